@@ -1,4 +1,8 @@
-//! A shard: the entities of several ranges.
+//! A shard holds the state of the entities of several ranges, applies rows to it, and reads features from it.
+//!
+//! State is stored in *pages*, one for each entity and *ladder* (a series of time tiles, from fine and recent to coarse
+//! and old). Rows arrive in *frames*, each of which covers an interval of offsets. The *frontier* of a range is its
+//! position in each partition.
 //!
 //! Frames are applied unchecked, because `feed::FeedReceiver` has admitted them. Each range has its own plan and
 //! frontier, because a replaying range may lag behind.
@@ -6,7 +10,7 @@
 //! - `range`, `slab`, `router`, `frontier`, `layout`: data structures. `lookahead`: prefetching.
 //! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
 //! - `apply`, `read`: applying frames and reading features. `answers`: the results of a batch of reads.
-//! - `entities`: what sinks ask besides. `table`: the rows of tables.
+//! - `entities`: additional queries for sinks. `table`: the rows of tables.
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`, `loading`: taking and restoring snapshots. `split`: splitting ranges.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk. `expiry`: freeing expired entities.
@@ -127,7 +131,7 @@ struct ScratchBuffers {
     has_rows: bool,
     /// Whether the current read differs from the last one only in its request values.
     is_repeat: bool,
-    /// Of all ladders, for the frame or the snapshot at hand.
+    /// The bounds of all ladders, for the current frame or snapshot.
     bounds: Vec<LadderBounds>,
     view_bounds: ViewBoundsCache,
     /// Per range: whether the frame advances it.
@@ -201,7 +205,7 @@ impl Shard {
         self.ranges.iter().filter(|state| !state.is_loading).map(|state| state.range)
     }
 
-    /// Those that are `range` or a part of it.
+    /// The shard's ranges that equal `range` or lie within it.
     pub fn ranges_within(&self, range: RangeId) -> impl Iterator<Item = RangeId> + '_ {
         let later = &self.ranges[self.ranges.partition_point(|state| state.range < range)..];
         let within = later.iter().take_while(move |state| range.includes(state.range));
@@ -220,7 +224,7 @@ impl Shard {
         Some(self.frontiers.positions(state.frontier))
     }
 
-    /// A number that the ranges of two keys share only while they have the same positions.
+    /// The id of the frontier of a key's range. Two ranges share an id only while they have the same positions.
     #[must_use]
     pub fn frontier_of(&self, hash: KeyHash) -> Option<usize> {
         self.find(hash).map(|at| self.ranges[at].frontier)
@@ -262,7 +266,8 @@ impl Shard {
 
     /// Allows reads to cache merged tiles, or drops all such caches.
     pub(crate) fn set_caching(&mut self, is_caching: bool) {
-        if std::mem::replace(&mut self.is_caching, is_caching) && !is_caching {
+        let was_caching = std::mem::replace(&mut self.is_caching, is_caching);
+        if was_caching && !is_caching {
             self.slab.drop_caches();
         }
     }
@@ -312,7 +317,7 @@ impl Shard {
         self.ranges.binary_search_by_key(&range, |state| state.range).ok().filter(|at| !self.ranges[*at].is_loading)
     }
 
-    /// The range that holds a hash.
+    /// The index of the range that contains a hash.
     #[inline]
     fn find(&self, hash: KeyHash) -> Option<usize> {
         match self.router.as_ref().map_or(RangeLookup::Search, |router| router.route(hash)) {
@@ -322,7 +327,8 @@ impl Shard {
         }
     }
 
-    /// The last range that starts at or before a hash, if it holds it: ranges do not overlap.
+    /// Like `find`, by binary search. Ranges do not overlap, so only the last one that starts at or before the hash can
+    /// contain it.
     fn search(&self, hash: KeyHash) -> Option<usize> {
         let after = self.ranges.partition_point(|state| state.range.prefix <= hash.0);
         after.checked_sub(1).filter(|at| self.ranges[*at].range.contains(hash) && !self.ranges[*at].is_loading)

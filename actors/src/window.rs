@@ -1,4 +1,5 @@
-//! The tile ladder, which evaluates windows in bounded memory.
+//! The tile ladder, which evaluates windows in bounded memory. A *tile* aggregates one slice of time, and a *ladder*
+//! has levels of tiles, from fine and recent to coarse and old.
 //!
 //! Invariant: the location of each row is a function of the rows and T, the source's maximum event time. An entity's
 //! newest rows (at most 64, not older than T - slack_exact) are raw. Every other row is in a tile of the first level

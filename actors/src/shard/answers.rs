@@ -1,4 +1,5 @@
-//! The readings of many entities in a few allocations, each with the offsets at which it was computed.
+//! The results of a batch of reads, packed into a few allocations. Each row has the readings (feature values) of one
+//! view of one entity, and a token: the offsets at which they were computed.
 
 mod wire;
 
@@ -16,7 +17,7 @@ use super::read::{ReadingContext, ReadingList, ViewReading};
 pub struct AnswerTable {
     rows: Vec<AnswerRow>,
     readings: PackedReadings,
-    /// Consecutive rows usually share one.
+    /// The tokens that rows refer to by index. Consecutive rows usually share one.
     tokens: Vec<Arc<OffsetVector>>,
 }
 
@@ -31,9 +32,9 @@ struct AnswerRow {
 #[derive(Clone, Copy, Debug)]
 pub struct ViewAnswer<'a> {
     pub context: &'a ReadingContext,
-    /// In the order of the selection.
+    /// The feature values, in the order in which they were selected.
     pub readings: PackedSlice<'a>,
-    /// The offsets that the readings are a function of.
+    /// The offsets at which the readings were computed.
     pub token: &'a Arc<OffsetVector>,
 }
 
@@ -54,11 +55,13 @@ impl AnswerTable {
     fn push_with_token(&mut self, reading: ViewReading, token: u32) {
         let (context, readings) = reading.into_parts();
         let first = self.next_reading();
-        readings.into_iter().for_each(|reading| self.readings.push(reading));
+        for reading in readings {
+            self.readings.push(reading);
+        }
         self.rows.push(AnswerRow { context, readings: first..self.next_reading(), token });
     }
 
-    /// Appends a row of another table. Equal tokens are stored one time.
+    /// Appends a row of another table, reusing an equal token if there is one.
     pub fn push_answer(&mut self, ViewAnswer { context, readings, token }: ViewAnswer<'_>) {
         let first = self.next_reading();
         self.readings.extend_from(readings);
@@ -92,7 +95,7 @@ impl AnswerTable {
         self.rows.len() - 1
     }
 
-    /// Adds the token unless it is the last one.
+    /// Returns the index of a token, after appending it unless it is already the last one.
     #[inline]
     fn token_index(&mut self, token: &Arc<OffsetVector>) -> u32 {
         if !self.tokens.last().is_some_and(|last| Arc::ptr_eq(last, token)) {

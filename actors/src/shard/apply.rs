@@ -1,4 +1,8 @@
-//! Applies an admitted frame: advances the frontier and adds the rows to their pages.
+//! Applies a frame (the rows of an interval of offsets): advances the frontier (the partition positions) of the
+//! affected ranges, and adds the rows to their entities' pages.
+//!
+//! T is the maximum event time of a source at the frontier, and determines which rows are merged into tiles. A prepared
+//! view is a hidden view that a backfill is building.
 
 use std::sync::Arc;
 
@@ -35,20 +39,23 @@ impl Shard {
         if frame.partition.is_backfill() {
             return AppliedFrame { rows: self.apply_backfill(frame, ranges) };
         }
+
         while let Some(child) = self.find_moving(ranges) {
             self.split_for(child);
         }
+
         for (state, _) in self.ranges.iter().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             self.frontiers.mark(state.frontier);
         }
         // Advancing T first is safe: any row that it tiles is also tiled in the canonical page at the new offsets.
         self.frontiers.advance(frame);
-        let mut last = None;
+        let mut last_frontier = None;
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             state.frontier = self.frontiers.moved(state.frontier);
-            last = Some(state.frontier);
+            last_frontier = Some(state.frontier);
             state.extend_tail(frame, self.frontiers.positions(state.frontier));
         }
+
         let rows = self.apply_rows(frame);
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             if state.ids.is_empty() {
@@ -56,18 +63,18 @@ impl Shard {
             }
             state.expire_ids(frame.partition, self.frontiers.positions(state.frontier));
         }
-        self.merge_frontiers(last);
+        self.merge_frontiers(last_frontier);
         AppliedFrame { rows }
     }
 
-    /// The retractions that have found no row. Each is a bug.
+    /// The number of retractions that found no row to subtract. Each indicates a bug.
     #[must_use]
     pub fn unmatched_retractions(&self) -> u64 {
         self.scratch.unmatched_retractions
     }
 
-    /// Raises T to `clock`, and applies rows of one view that are known to count. It is for training, where a shard has
-    /// one range and a read follows every few rows, so that the bookkeeping of a frame would cost more than its rows.
+    /// Raises T to `clock`, and applies rows of one view without deduplicating them. Training uses this: its shard has
+    /// one range and is read every few rows, so the bookkeeping of a frame would cost more than its rows.
     #[inline]
     pub(crate) fn apply_admitted<'r>(
         &mut self,
@@ -83,13 +90,15 @@ impl Shard {
         for (partition, row) in rows {
             for (ladder, bounds) in view.ladders.clone().zip(bounds) {
                 let arrival = IncomingRow { partition, row, columns: u64::MAX };
-                // The addition of a row may have been skipped, because no window reaches it.
+                // An unmatched retraction is no error here: its addition may have been skipped, because no window
+                // reaches it.
                 let _ = state.apply_row(ladder, &mut self.slab, bounds, &mut self.scratch.leaving, arrival, None);
             }
         }
     }
 
-    /// Marks the ranges of the set in the scratch buffer, unless it returns one for which the shard must split first.
+    /// Sets `scratch.moving` for the shard's ranges that are in `ranges`. If `ranges` has a child of one of them, stops
+    /// and returns that child: the shard must split first.
     fn find_moving(&mut self, ranges: &RangeSet) -> Option<RangeId> {
         let moving = &mut self.scratch.moving;
         moving.clear();
@@ -108,9 +117,11 @@ impl Shard {
         None
     }
 
+    /// Applies the rows that lie in the ranges marked in `scratch.moving`, and returns their number.
     fn apply_rows(&mut self, frame: &Frame) -> usize {
         let loaded = self.ranges.iter().enumerate().filter(|(_, state)| !state.is_loading);
         self.router.get_or_insert_with(|| RangeLookupTable::new(loaded.map(|(at, state)| (at, state.range))));
+
         let mut rows = 0;
         // Bounds are shared by ranges with the same plan and frontier.
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
@@ -123,31 +134,38 @@ impl Shard {
                 Some(lookahead) => lookahead.locate(self, index, key_of),
                 None => self.locate(usize::from(row.head.view), row.head.hash),
             };
-            let Some(PageLocation { range, hint, .. }) = location.filter(|it| self.scratch.moving[it.range]) else {
+            let Some(PageLocation { range, hint, .. }) =
+                location.filter(|location| self.scratch.moving[location.range])
+            else {
                 continue;
             };
+
             let state = &mut self.ranges[range];
             state.changed = state.generation;
             self.scratch.rows_since_sample += 1;
             if self.scratch.rows_since_sample == SAMPLE_INTERVAL {
                 self.scratch.rows_since_sample = 0;
-                // An older row may have an erased key.
+                // A row of an older plan is not sampled, because its key may have been erased since.
                 if frame.chunk.index == state.layout.plan.index {
                     state.hot_keys.sample(row.key);
                 }
             }
+
             let wanted = (state.frontier, Arc::as_ptr(&state.layout));
             if bounds_of != Some(wanted) {
                 state.layout.bounds(self.frontiers.clocks(state.frontier), &mut self.scratch.bounds);
                 bounds_of = Some(wanted);
             }
+
             if frame.chunk.index == state.layout.plan.index {
-                if !is_deferred(state, frame.partition, &row, self.frontiers.positions(state.frontier)) {
-                    rows +=
-                        usize::from(apply_row(state, &mut self.slab, &mut self.scratch, frame.partition, &row, hint));
+                let is_deferred = defer_row(state, frame.partition, &row, self.frontiers.positions(state.frontier));
+                if !is_deferred {
+                    let is_handled = apply_row(state, &mut self.slab, &mut self.scratch, frame.partition, &row, hint);
+                    rows += usize::from(is_handled);
                 }
             } else if let Some(plan) = self.plans.get(frame.chunk.index) {
-                rows += usize::from(apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row));
+                let is_handled = apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row);
+                rows += usize::from(is_handled);
             } else {
                 // Continuing would lose these rows. After a panic the shard is rebuilt from the log.
                 unreachable!("rows of {}, for which this shard has no plan", frame.chunk.index);
@@ -166,8 +184,9 @@ impl Shard {
     }
 }
 
-/// Whether the row is one of a prepared view that the range's backfill has yet to reach.
-fn is_deferred(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, positions: &PartitionPositions) -> bool {
+/// Defers a row of a prepared view that the range's backfill has not reached yet, by buffering it in the partition's
+/// tail if there is one. Returns whether the row was deferred.
+fn defer_row(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, positions: &PartitionPositions) -> bool {
     let Some(backfill) = state.layout.plan.backfill() else { return false };
     let is_prepared = (backfill.first_view..state.layout.views.len()).contains(&usize::from(row.head.view));
     let is_deferred = is_prepared && backfill.cursor(partition, positions).is_some();
@@ -177,7 +196,8 @@ fn is_deferred(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, po
     is_deferred
 }
 
-/// Notes the event id of a row in the list of `view`, and returns whether the row counts.
+/// Records the event id of a row under `view`. Returns whether to aggregate the row: `false` if it is a duplicate or an
+/// import has replaced it.
 #[inline(always)]
 pub(super) fn admit(
     ids: &mut KnownIds,
@@ -192,10 +212,12 @@ pub(super) fn admit(
     if is_replaced && partition.is_import() {
         return false;
     }
-    (row.id.is_none() || ids.admit(partition, view, row, id_rules(plan, partition))) && !is_replaced
+    let is_new = row.id.is_none() || ids.admit(partition, view, row, id_rules(plan, partition));
+    is_new && !is_replaced
 }
 
-/// `scratch` must have the bounds of the range. Rows of prepared views are not counted.
+/// Applies a row to all ladders of its view, unless it is a duplicate. Returns `false` if the plan has no such view.
+/// `scratch` must contain the bounds of the range. Rows of prepared views are left out of the row counts.
 #[inline(always)]
 pub(super) fn apply_row(
     state: &mut RangeState,
@@ -210,13 +232,16 @@ pub(super) fn apply_row(
     let (Some(layout), Some((_, source))) = (state.layout.views.get(view), plan.view_of_rows(view)) else {
         return false;
     };
+
     let is_served = view < plan.views.len();
-    if !admit(&mut state.ids, plan, source, layout.ids, partition, row) {
+    let is_new = admit(&mut state.ids, plan, source, layout.ids, partition, row);
+    if !is_new {
         if is_served {
             state.count_duplicate(view, partition, row.head.place);
         }
         return true;
     }
+
     for ladder in layout.ladders.clone() {
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition, row, columns: u64::MAX };
@@ -227,7 +252,7 @@ pub(super) fn apply_row(
     true
 }
 
-/// Applies a row that was decoded under an older plan than its range's: the interval before an activation.
+/// Like `apply_row`, for a row from before an activation, which was decoded under an older `plan` than its range's.
 fn apply_older(
     plan: &Plan,
     state: &mut RangeState,
@@ -242,13 +267,16 @@ fn apply_older(
     if is_prepared && !state.layout.plan.backfills.has_switched(plan.index) {
         return false;
     }
+
     let key = (plan.index, state.layout.plan.index);
     if scratch.translated != Some(key) {
         scratch.translations = translations(plan, &state.layout.plan);
         scratch.translated = Some(key);
     }
+
     let is_new = admit(&mut state.ids, plan, source, old.ids(), frame.partition, row);
     let Some((view, ladders)) = &scratch.translations[usize::from(row.head.view)] else {
+        // The view has been removed, so the row is only counted.
         if is_served {
             let rows = state.retired.entry(old.id).or_default();
             if is_new {
@@ -266,6 +294,7 @@ fn apply_older(
         }
         return true;
     }
+
     let is_erased = state.layout.plan.erases_entity(old, row.key, plan.index) && !enabled(Mutation::X1AppliesErasedRow);
     for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
         let Some(translation) = translation.as_ref().filter(|_| !is_erased) else { continue };

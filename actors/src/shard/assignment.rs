@@ -20,7 +20,7 @@ pub struct GroupedRows<'a> {
 }
 
 impl ShardAssignment {
-    /// `ranges` is a power of two. There are at most as many shards.
+    /// `ranges` must be a power of two. The number of shards is limited to the number of ranges.
     #[must_use]
     pub fn new(ranges: u32, shards: usize) -> Self {
         Self { bits: ranges.trailing_zeros() as u8, shards: shards.clamp(1, ranges as usize) }
@@ -58,10 +58,11 @@ impl ShardAssignment {
         split
     }
 
-    /// A counting sort.
+    /// Groups the rows by shard, with a counting sort.
     #[must_use]
     pub fn group(self, batch: &RowBatch) -> GroupedRows<'_> {
         let shard_of = |hash| self.shard_of(self.range_of(hash));
+        // The counts are shifted by two, so that after summing, `starts[shard + 1]` is the write cursor of `shard`.
         let mut starts = vec![0; self.shards + 2];
         for head in batch.heads() {
             starts[shard_of(head.hash) + 2] += 1;
@@ -69,6 +70,7 @@ impl ShardAssignment {
         for shard in 2..starts.len() {
             starts[shard] += starts[shard - 1];
         }
+
         let mut rows = batch.iter().next().map_or_else(Vec::new, |first| vec![first; batch.len()]);
         // Each cursor ends where the next shard begins.
         for row in batch {

@@ -1,7 +1,9 @@
-//! Applies the frames of a backfill to the prepared views, and hands those over to live frames (PROTOCOLS G R2).
+//! Applies the frames of a backfill to the prepared views, the hidden views that it builds. Once the backfill has
+//! caught up, live frames feed these views (PROTOCOLS G R2).
 //!
 //! A backfill never passes the live offset of a range, and on a busy topic it would never reach it. So a range whose
-//! backfill is close keeps the rows that it could not apply yet, and applies them when the backfill arrives.
+//! backfill is close buffers the live rows that it cannot apply yet in a *tail*, and applies them when the backfill
+//! arrives.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,9 +30,9 @@ pub(crate) struct LiveTail {
 
 /// What a backfill frame does to one range.
 struct BackfillStep {
-    /// The offsets whose rows it takes.
+    /// The offsets whose rows the range applies.
     offsets: Range<Offset>,
-    /// Whether live frames feed it afterwards.
+    /// Whether the backfill catches up with this frame, so that live frames feed the prepared views afterwards.
     joins: bool,
     position: PartitionPosition,
 }
@@ -47,11 +49,13 @@ impl RangeState {
                 let from = chunk.from.max(backfill.at.offsets.get(*partition));
                 self.tails.entry(*partition).or_insert_with(|| LiveTail { from, rows: RowBatch::default() });
             }
-            _ => _ = self.tails.remove(partition),
+            _ => {
+                self.tails.remove(partition);
+            }
         }
     }
 
-    /// `None` if the range ignores the chunk.
+    /// Determines the effect of a backfill chunk on this range. Returns `None` if the range ignores the chunk.
     fn backfill_step(
         &self,
         partition: PartitionId,
@@ -59,15 +63,20 @@ impl RangeState {
         positions: &PartitionPositions,
     ) -> Option<BackfillStep> {
         let backfill = self.layout.plan.backfill();
-        let backfill = backfill.filter(|it| it.index == chunk.index || enabled(Mutation::G5CancelledFrame))?;
+        let backfill =
+            backfill.filter(|backfill| backfill.index == chunk.index || enabled(Mutation::G5CancelledFrame))?;
         let next = backfill.cursor(partition, positions)?.next;
         let end = backfill.end(partition, positions)?;
+
         let joins = chunk.to >= end || self.tails.get(&partition).is_some_and(|tail| tail.from <= chunk.to);
         let continues = (chunk.from <= next || enabled(Mutation::G4FrameAfterGap)) && (next < chunk.to || joins);
         let until = if enabled(Mutation::G3PassesLive) { chunk.to } else { chunk.to.min(end) };
+
         let mut position = backfill.position((!joins).then_some(LogCursor { next: chunk.to, max: chunk.max_after }));
-        // Frames may overlap, so doubts are noted and not counted.
-        let earlier = positions.get(&partition.backfill()).into_iter().flat_map(|it| it.counters.views.keys());
+        // These counters are doubts: events that an approximate lookup may have assigned to the wrong entity. Frames
+        // may overlap, so each counter is only set to 1 instead of being summed.
+        let earlier =
+            positions.get(&partition.backfill()).into_iter().flat_map(|previous| previous.counters.views.keys());
         for doubt in earlier.chain(chunk.deltas.views.keys()) {
             position.counters.views.entry(*doubt).or_default().rows = 1;
         }
@@ -84,7 +93,8 @@ impl Shard {
         frame.chunk.rows.heads().iter().chain(reached).map(|head| head.hash)
     }
 
-    /// Unlike a live frame, it needs no admission: each range takes the part that continues its position, if any.
+    /// Applies a backfill frame and returns the number of its applied rows. Unlike a live frame, it needs no admission:
+    /// each range applies the part that continues its position, if any.
     pub(super) fn apply_backfill(&mut self, frame: &Frame, ranges: &RangeSet) -> usize {
         let partition = frame.partition.live();
         let step = |state: &RangeState| {
@@ -93,15 +103,18 @@ impl Shard {
                 .then(|| state.backfill_step(partition, &frame.chunk, positions))?
         };
         let steps: Vec<Option<BackfillStep>> = self.ranges.iter().map(step).collect();
+
         let mut bounds_of = None;
         let mut rows = 0;
         for row in &frame.chunk.rows {
             let is_taken =
-                |at: &usize| steps[*at].as_ref().is_some_and(|it| it.offsets.contains(&row.head.place.offset()));
+                |at: &usize| steps[*at].as_ref().is_some_and(|step| step.offsets.contains(&row.head.place.offset()));
             if let Some(at) = self.find(row.head.hash).filter(is_taken) {
                 rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
             }
         }
+
+        // Ranges that have caught up also apply the rest of their tails.
         for (at, step) in steps.iter().enumerate() {
             let Some(BackfillStep { offsets, joins: true, .. }) = step else { continue };
             let Some(tail) = self.ranges[at].tails.remove(&partition) else { continue };
@@ -109,11 +122,13 @@ impl Shard {
                 rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
             }
         }
+
         self.move_frontiers(frame.partition, steps);
         rows
     }
 
-    /// `bounds_of` is the range for whose frontier and plan the scratch buffer has the bounds.
+    /// Applies a row to the range at `at`, and returns the number of rows applied, 0 or 1. `bounds_of` is the range for
+    /// which `scratch.bounds` was computed last.
     fn apply_prepared(
         &mut self,
         at: usize,
@@ -128,6 +143,7 @@ impl Shard {
             state.layout.bounds(self.frontiers.clocks(state.frontier), &mut self.scratch.bounds);
             *bounds_of = Some(at);
         }
+
         let state = &mut self.ranges[at];
         state.changed = state.generation;
         let plan = &state.layout.plan;
@@ -141,7 +157,7 @@ impl Shard {
     }
 
     fn move_frontiers(&mut self, partition: PartitionId, steps: Vec<Option<BackfillStep>>) {
-        // The frontier and the step of the previous range, and its new frontier. Most ranges share them.
+        // The previous range's ((old frontier, joins), new frontier). Most ranges make the same move.
         let mut last: Option<((usize, bool), usize)> = None;
         for (state, step) in self.ranges.iter_mut().zip(steps) {
             let Some(BackfillStep { joins, position, .. }) = step else { continue };

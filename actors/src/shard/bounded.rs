@@ -22,12 +22,12 @@ use self::cleanup::EvictionCleanup;
 use super::expiry::{SweepBudget, SweepProgress};
 use super::{EvictedRecord, RecordQuery, ScanProgress, Shard, StoredKey, StoredRow, TableSection};
 
-/// The pages that are evicted at a time. They are in memory twice meanwhile.
+/// The maximum size of one eviction batch, whose pages are in memory twice until they are written.
 const EVICTED_BYTES_MAX: usize = 2 << 20;
 
 /// Storage for evicted entities. Each record is written once, under an increasing number.
 ///
-/// It need not be durable: after any error the shard is restored from its snapshots.
+/// The store need not be durable: after any error the shard is restored from its snapshots.
 pub trait EvictionStore: Debug + Send {
     fn has_room(&mut self) -> bool;
 
@@ -121,7 +121,7 @@ pub struct MemoryBound {
 #[derive(Debug)]
 pub struct BoundedShard {
     shard: Shard,
-    /// `None`: everything stays in memory.
+    /// Without a bound, everything stays in memory.
     bound: Option<MemoryBound>,
     reloaded: u64,
     scanned_evicted: u64,
@@ -135,13 +135,13 @@ impl BoundedShard {
         Self { shard, bound, reloaded: 0, scanned_evicted: 0, cleanup: EvictionCleanup::default() }
     }
 
-    /// For operations that access no page.
+    /// The inner shard, for operations that access no page.
     #[must_use]
     pub fn shard(&self) -> &Shard {
         &self.shard
     }
 
-    /// For operations on resident pages or whole ranges.
+    /// The inner shard, for operations on resident pages or whole ranges.
     pub fn shard_mut(&mut self) -> &mut Shard {
         &mut self.shard
     }
@@ -163,8 +163,8 @@ impl BoundedShard {
         self.scanned_evicted
     }
 
-    /// The rows of an undated table that have these hashes, in ascending order. It reloads none. `None` unless the
-    /// range is here, and has reached the end of the section.
+    /// The rows of an undated table that have these hashes, in ascending order. Evicted rows stay evicted. Returns
+    /// `None` unless the shard has the range, and the range has reached the end of the section.
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].
@@ -175,7 +175,7 @@ impl BoundedShard {
         self.shard.rows_with(section, hashes, pages.into_iter()).map_err(io::Error::other)
     }
 
-    /// Like [`Shard::stored_records`]. It reloads the rows, which are about to change.
+    /// Like [`Shard::stored_records`], but first reloads the rows, which are about to change.
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].
@@ -183,7 +183,7 @@ impl BoundedShard {
         Ok(self.with_entities(query.hashes.iter().copied())?.stored_records(query))
     }
 
-    /// All pages with these hashes, including erased ones that the store still has. It reloads none.
+    /// All pages with these hashes, including erased ones that the store still has. Evicted pages stay evicted.
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].
@@ -222,37 +222,47 @@ impl BoundedShard {
 
     /// Changes the limit for [`Self::enforce_limit`].
     pub fn set_limit(&mut self, bytes: usize) {
-        self.bound.iter_mut().for_each(|bound| bound.bytes = bytes);
+        if let Some(bound) = &mut self.bound {
+            bound.bytes = bytes;
+        }
     }
 
-    /// Evicts idle entities until memory is within the limit. If that fails, reads do without their caches. Returns the
-    /// bytes then in use.
+    /// Evicts idle entities until memory is within the limit. If that is not enough, disables the read caches. Returns
+    /// the bytes then in use.
     ///
     /// # Errors
     /// The store failed. The shard must be rebuilt.
     pub fn enforce_limit(&mut self) -> io::Result<usize> {
         let mut bytes = self.shard.bytes();
-        let Some(most) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
-        while bytes > most && self.shard.free_dropped(SLICE_WORDS) {
+        let Some(limit) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
+
+        while bytes > limit {
+            let has_freed = self.shard.free_dropped(SLICE_WORDS);
+            if !has_freed {
+                break;
+            }
             bytes = self.shard.bytes();
         }
-        let was_above = bytes > most;
-        while bytes > most
-            && self.shard.index_bytes() < bytes
-            && self.evict((bytes - most).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX))?
-        {
+
+        let was_above = bytes > limit;
+        while bytes > limit && self.shard.index_bytes() < bytes {
+            let had_room = self.evict((bytes - limit).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX))?;
+            if !had_room {
+                break;
+            }
             let before = std::mem::replace(&mut bytes, self.shard.bytes());
             if bytes >= before {
                 // Only index and event ids are left.
                 break;
             }
         }
-        if bytes > most {
+
+        if bytes > limit {
             self.shard.set_caching(false);
             return Ok(self.shard.bytes());
         }
         // Without a margin, the caches would be built and dropped in turns.
-        if was_above || bytes < most - most / 16 {
+        if was_above || bytes < limit - limit / 16 {
             self.shard.set_caching(true);
         }
         Ok(bytes)
@@ -267,6 +277,7 @@ impl BoundedShard {
         if !store.has_room() {
             return Ok(false);
         }
+
         self.shard.compact_next();
         let records = self.shard.evict(bytes);
         let sealed: Vec<_> = records.iter().map(|record| (record.number, seal_pages(&record.pages))).collect();
@@ -312,6 +323,7 @@ impl BoundedShard {
         let past = self.shard.begin_switch(Arc::clone(plan), at);
         let is_older = |range: &RangeId| self.shard.index(*range).is_some_and(|index| index < plan.index);
         let ranges: Vec<RangeId> = self.shard.ranges().filter(is_older).collect();
+
         for range in ranges {
             let changing = match self.shard.keeps_pages(range, plan) {
                 true => self.shard.prepared_records_in(range),
@@ -334,6 +346,7 @@ impl BoundedShard {
         if numbers.is_empty() {
             return Ok(self.shard.scan(range, words));
         }
+
         let records = self.read(&numbers)?;
         self.scanned_evicted += numbers.len() as u64;
         self.shard.add_scan_pages(range, records);

@@ -1,4 +1,5 @@
-//! Computes the derived results of the entity that is being read. Each result that they need is computed one time.
+//! Computes the derived results (formulas over other results) of the entity that is being read. Dependencies are
+//! memoized, so each is computed only once.
 
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::value::FeatureReading;
@@ -9,16 +10,16 @@ use crate::expression::EvaluationTally;
 
 #[derive(Debug, Default)]
 pub(super) struct DerivationState {
-    /// One per result of the view.
+    /// One reading per result of the view.
     readings: Vec<FeatureReading>,
-    /// Which of them are valid; those beyond its end are not.
+    /// Whether each reading is valid. Readings beyond the end of this list are not.
     is_known: Vec<bool>,
-    /// Of all reads so far.
+    /// The total number of expression steps of all reads so far.
     steps: u64,
 }
 
 impl DerivationState {
-    /// Starts a read, for which the first results are still valid.
+    /// Starts a read by invalidating all readings except the first `results`.
     #[inline]
     pub(super) fn keep_first(&mut self, results: usize) {
         self.is_known.truncate(results);
@@ -32,7 +33,8 @@ impl Shard {
         self.scratch.derivation.steps
     }
 
-    /// Computes a derived result after its dependencies. `tally` is that of the entity.
+    /// Computes a derived result after its dependencies. `sent` has the request values, `tally` counts the entity's
+    /// expression steps, and `of_feature` reads an aggregate.
     pub(super) fn derive(
         &mut self,
         view: &ViewLayout,
@@ -45,15 +47,18 @@ impl Shard {
         let mut state = std::mem::take(&mut self.scratch.derivation);
         state.readings.resize(view.dependencies.len(), FeatureReading::NOT_FOUND);
         state.is_known.resize(view.dependencies.len(), false);
+
         let steps = tally.steps();
         for needed in dependencies {
-            if !std::mem::replace(&mut state.is_known[*needed], true) {
+            if !state.is_known[*needed] {
+                state.is_known[*needed] = true;
                 state.readings[*needed] = match view.features.get(*needed) {
                     Some(feature) => of_feature(self, feature),
                     None => view.derivations.evaluate(*needed - view.features.len(), &state.readings, sent, tally),
                 };
             }
         }
+
         state.steps += tally.steps() - steps;
         self.scratch.derivation = state;
         Some(self.scratch.derivation.readings[result].clone())

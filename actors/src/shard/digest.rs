@@ -75,6 +75,7 @@ impl Shard {
         let mut views: Vec<ViewId> = self.layout.views.iter().map(|view| view.id).collect();
         views.sort();
         let ranges: Vec<RangeId> = self.ranges().collect();
+
         let mut builder = DigestBuilder::default();
         for view in views {
             for range in &ranges {
@@ -92,6 +93,8 @@ impl Shard {
         let visit_ids = |hash: KeyHash, bytes: &[u8], visitor: &mut dyn FnMut(&PageBytes<'_>)| {
             visitor(&PageBytes { view, hash, key: &[], ladder: IDS, bytes });
         };
+
+        // Merge the pseudo-pages of event ids into the pages, by key hash.
         self.visit_at(at, index, &mut |page| {
             while let Some(first) = ids.first_entry().filter(|first| *first.key() <= page.hash) {
                 let (hash, bytes) = first.remove_entry();
@@ -99,7 +102,9 @@ impl Shard {
             }
             visitor(page);
         });
-        ids.into_iter().for_each(|(hash, bytes)| visit_ids(hash, &bytes, visitor));
+        for (hash, bytes) in ids {
+            visit_ids(hash, &bytes, visitor);
+        }
     }
 
     /// Encodes a view's retained ids by key hash: partition, offset, event time (signed) and hash of each, in order of
@@ -108,7 +113,7 @@ impl Shard {
         let state = &self.ranges[at];
         let mut ids: BTreeMap<KeyHash, Vec<u8>> = BTreeMap::new();
         let known = state.known_ids(self.frontiers.positions(state.frontier));
-        for (partition, _, known) in known.filter(|(_, of, _)| *of == view) {
+        for (partition, _, known) in known.filter(|(_, id_view, _)| *id_view == view) {
             let bytes = ids.entry(known.key).or_default();
             put(bytes, partition.0.into());
             put(bytes, known.place.word().into());

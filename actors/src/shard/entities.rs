@@ -1,4 +1,4 @@
-//! Lists the entities of a range, and tells which events they have.
+//! Queries beyond feature reads, mainly for sinks: lists the entities of a range, and checks which events they contain.
 
 use std::ops::Range;
 
@@ -17,13 +17,18 @@ use crate::dedup::DedupHorizon;
 use crate::entity::{EntityPage, key_in};
 
 impl Shard {
-    /// The `count` smallest key hashes from `from` on, ascending: those of the views, and of all evicted entities.
+    /// The `count` smallest key hashes from `from` on, ascending, among the resident entities of `views` and all
+    /// evicted entities.
     pub(crate) fn hashes_from(&self, range: RangeId, views: &[usize], from: KeyHash, count: usize) -> Vec<KeyHash> {
         let Some(state) = self.find_range(range).map(|at| &self.ranges[at]) else { return Vec::new() };
-        let ladders = views.iter().filter_map(|view| state.layout.views.get(*view)).flat_map(|it| it.ladders.clone());
+        let ladders =
+            views.iter().filter_map(|view| state.layout.views.get(*view)).flat_map(|view| view.ladders.clone());
         let resident = ladders.clone().flat_map(|ladder| &state.tables[ladder]).map(|entry| entry.hash);
-        let mut hashes: Vec<_> = resident.chain(state.evicted.hashes()).map(KeyHash).filter(|it| *it >= from).collect();
-        // A hash occurs in each ladder, and more often only if keys collide.
+        let mut hashes: Vec<_> =
+            resident.chain(state.evicted.hashes()).map(KeyHash).filter(|hash| *hash >= from).collect();
+
+        // Avoid a full sort. Unless keys collide, a hash occurs at most once per ladder, so `enough` has `count`
+        // distinct ones.
         let enough = count * (ladders.count() + 1);
         if hashes.len() > enough {
             hashes.select_nth_unstable(enough);
@@ -35,11 +40,12 @@ impl Shard {
         hashes
     }
 
-    /// Those of all entities of a range or its children, in any order and possibly repeated.
+    /// The key hashes of all entities of a range or its children, in any order and possibly repeated.
     #[must_use]
     pub fn hashes_within(&self, range: RangeId) -> Vec<KeyHash> {
         let states = self.ranges.iter().filter(|state| range.includes(state.range));
-        let all = states.flat_map(|it| it.tables.iter().flatten().map(|entry| entry.hash).chain(it.evicted.hashes()));
+        let all = states
+            .flat_map(|state| state.tables.iter().flatten().map(|entry| entry.hash).chain(state.evicted.hashes()));
         all.map(KeyHash).collect()
     }
 
@@ -49,6 +55,7 @@ impl Shard {
         let Some(state) = self.find(hash).map(|at| &mut self.ranges[at]) else { return pages };
         let Self { slab, scratch, frontiers, .. } = self;
         state.layout.bounds(frontiers.clocks(state.frontier), &mut scratch.bounds);
+
         for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {
             for entry in table.iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
                 if let Some(scan) = &mut state.scan {

@@ -4,7 +4,8 @@
 //! All pages with the same key hash are evicted and reloaded together, as one immutable record. An evicted entity must
 //! be reloaded before a row or read accesses it.
 //!
-//! An erasure changes no record. Its pages are left out whenever an older record is read (trace X2).
+//! An erasure does not rewrite records. Instead, the erased pages are skipped whenever a record from before the erasure
+//! is read (trace X2).
 
 mod origins;
 
@@ -33,13 +34,13 @@ use crate::window::LadderBounds;
 #[derive(Clone, Copy, Debug)]
 struct EvictedEntity {
     hash: u64,
-    /// The number of its record.
+    /// The number of the entity's record in the eviction store.
     number: u64,
-    /// The T at which all its data has expired.
+    /// The event time at which all of the entity's data has expired.
     expires_at: Timestamp,
     /// The mark of its most recently changed page.
     mark: PageMark,
-    /// Its keys, counted once for each view.
+    /// The number of keys with this hash, counted once for each view.
     keys: u16,
     origins: OriginsId,
 }
@@ -49,7 +50,8 @@ struct EvictedEntity {
 pub(crate) struct EvictedIndex {
     entities: HashTable<EvictedEntity>,
     keys: usize,
-    /// The last erasure that the range had when it evicted the records from this number on.
+    /// Maps a record number to the range's latest erasure at the time when that record and the following ones were
+    /// evicted.
     erasures: BTreeMap<u64, ControlIndex>,
 }
 
@@ -58,7 +60,7 @@ pub(crate) struct EvictedIndex {
 pub struct EvictedRecord {
     /// Unique within a shard instance, and increasing.
     pub number: u64,
-    /// Folded to T at the time of eviction.
+    /// The pages, folded to the maximum event time at their eviction.
     pub pages: Vec<SnapshotPage>,
 }
 
@@ -73,6 +75,7 @@ pub(super) struct ClockHand {
 #[derive(Debug, Default)]
 pub(super) struct EvictionState {
     hand: ClockHand,
+    /// The number of the next record.
     next: u64,
     /// The index of the range whose pages were compacted last.
     compacted: usize,
@@ -87,7 +90,7 @@ impl EvictedIndex {
         self.entities.allocation_size()
     }
 
-    /// Their keys, counted once for each view.
+    /// The number of evicted keys, counted once for each view.
     pub(crate) fn keys(&self) -> usize {
         self.keys
     }
@@ -110,13 +113,15 @@ impl EvictedIndex {
         self.entities.shrink_to(len + len / 4, |evicted| spread(evicted.hash));
     }
 
-    /// The records of the entities that changed in or after `generation`, ascending, as they lie on the disk.
+    /// The record numbers of the entities that changed in or after `generation`, ascending, which is their order on
+    /// disk.
     pub(super) fn changed_since(&self, generation: u32) -> Vec<u64> {
         self.records_where(|evicted| evicted.mark.generation() >= generation)
     }
 
     fn records_where(&self, is_wanted: impl Fn(&EvictedEntity) -> bool) -> Vec<u64> {
-        let mut numbers: Vec<u64> = self.entities.iter().filter(|it| is_wanted(it)).map(|it| it.number).collect();
+        let mut numbers: Vec<u64> =
+            self.entities.iter().filter(|entity| is_wanted(entity)).map(|entity| entity.number).collect();
         numbers.sort_unstable();
         numbers
     }
@@ -141,7 +146,9 @@ impl EvictedIndex {
 
     /// Moves each entity to the child that has its hash, with a new mark.
     pub(super) fn distribute(self, children: &mut [RangeState], child_of: impl Fn(u64) -> usize, mark: PageMark) {
-        children.iter_mut().for_each(|child| child.evicted.erasures.clone_from(&self.erasures));
+        for child in children.iter_mut() {
+            child.evicted.erasures.clone_from(&self.erasures);
+        }
         for evicted in self.entities {
             children[child_of(evicted.hash)].evicted.insert(EvictedEntity { mark, ..evicted });
         }
@@ -169,7 +176,10 @@ impl Shard {
         let buckets = self.ranges.iter().flat_map(|state| &state.tables).map(HashTable::num_buckets).sum::<usize>();
         // Two rounds, because the first only clears the bit of recently used pages.
         let mut left = 2 * buckets;
-        let mut bounds: (Option<usize>, Vec<LadderBounds>) = (None, Vec::new());
+        // `bounds` is computed once for each range that the hand enters.
+        let mut bounds_range = None;
+        let mut bounds: Vec<LadderBounds> = Vec::new();
+
         while left > 0 && self.slab.used_bytes() > goal {
             let ClockHand { range, ladder, bucket } = self.records.hand;
             let Some(state) = self.ranges.get_mut(range) else {
@@ -184,6 +194,7 @@ impl Shard {
                 self.records.hand = ClockHand { range, ladder: ladder + 1, bucket: 0 };
                 continue;
             }
+
             self.records.hand.bucket += 1;
             left -= 1;
             let Some(entry) = table.get_bucket_mut(bucket) else { continue };
@@ -191,32 +202,34 @@ impl Shard {
                 entry.mark = entry.mark.unused();
                 continue;
             }
+
             let hash = entry.hash;
-            if bounds.0 != Some(range) {
-                state.layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds.1);
-                bounds.0 = Some(range);
+            if bounds_range != Some(range) {
+                state.layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
+                bounds_range = Some(range);
             }
-            records.extend(self.take_entity(range, hash, &bounds.1));
+            records.extend(self.take_entity(range, hash, &bounds));
         }
-        self.ranges.iter_mut().for_each(RangeState::shrink);
+
+        for state in &mut self.ranges {
+            state.shrink();
+        }
         records
     }
 
-    /// Compacts the pages of the next range, if the slab needs that. As the index of evicted entities grows, the pages
-    /// must give up memory, but a single one keeps its chunk.
+    /// Compacts the pages of the next range if the slab is fragmented. As the index of evicted entities grows, the slab
+    /// must release memory, but a single remaining page pins its whole chunk.
     pub(super) fn compact_next(&mut self) {
         if self.ranges.is_empty() || !self.slab.is_fragmented() {
             return;
         }
         self.records.compacted = (self.records.compacted + 1) % self.ranges.len();
-        self.ranges[self.records.compacted]
-            .tables
-            .iter_mut()
-            .flatten()
-            .for_each(|entry| self.slab.compact(&mut entry.slot));
+        for entry in self.ranges[self.records.compacted].tables.iter_mut().flatten() {
+            self.slab.compact(&mut entry.slot);
+        }
     }
 
-    /// Removes all pages with this hash from memory; `None` if they are all empty.
+    /// Removes all pages with this hash from memory and returns them as a record, or `None` if they are all empty.
     fn take_entity(&mut self, at: usize, hash: u64, bounds: &[LadderBounds]) -> Option<EvictedRecord> {
         let state = &mut self.ranges[at];
         let layout = Arc::clone(&state.layout);
@@ -230,12 +243,14 @@ impl Shard {
         };
         let mut origins = PageOrigins::default();
         let mut pages: Vec<SnapshotPage> = Vec::new();
+
         for (ladder, shape) in layout.shapes.iter().enumerate() {
             while let Ok(found) = state.tables[ladder].find_entry(spread(hash), |entry| entry.hash == hash) {
                 let (mut entry, _) = found.remove();
                 if let Some(scan) = &mut state.scan {
                     scan.before_change(ladder, &layout, &mut entry, &mut self.slab);
                 }
+
                 let slab = &mut self.slab;
                 let leaving = &mut self.scratch.leaving;
                 if let Some(page) = canonical(&layout, ladder, &bounds[ladder], &mut entry.slot, slab, leaving) {
@@ -244,7 +259,7 @@ impl Shard {
                     evicted.mark = evicted.mark.later(entry.mark);
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
                     evicted.keys += u16::from(!pages.iter().any(is_known));
-                    origins.is_prepared |= layout.plan.backfill().is_some_and(|it| it.prepares(page.view));
+                    origins.is_prepared |= layout.plan.backfill().is_some_and(|backfill| backfill.prepares(page.view));
                     if let Some(view) = layout.views.iter().find(|view| view.ladders.contains(&ladder)) {
                         origins.add(view.source);
                     }
@@ -256,6 +271,7 @@ impl Shard {
         if pages.is_empty() {
             return None;
         }
+
         evicted.origins = self.records.origins.intern(origins);
         self.records.next += 1;
         if state.evicted.erasure_at(evicted.number) < layout.plan.erasures.last_index() {
@@ -273,6 +289,7 @@ impl Shard {
         if !self.has_evicted() {
             return numbers;
         }
+
         for hash in hashes {
             let Some(at) = self.find(hash) else { continue };
             let with_hash = self.ranges[at].evicted.entities.iter_hash(spread(hash.0));
@@ -289,7 +306,8 @@ impl Shard {
         self.find_range(range).map(|at| self.ranges[at].evicted.changed_since(0)).unwrap_or_default()
     }
 
-    /// Those of [`Self::evicted_records_in`] that have a page of a prepared view.
+    /// Like [`Self::evicted_records_in`], but only the records that contain a page of a view that a backfill is
+    /// building.
     pub(super) fn prepared_records_in(&self, range: RangeId) -> Vec<u64> {
         let is_prepared = |evicted: &EvictedEntity| self.records.origins.get(evicted.origins).is_prepared;
         let prepared = |at: usize| self.ranges[at].evicted.records_where(is_prepared);
@@ -302,11 +320,11 @@ impl Shard {
         self.ranges[at].evicted.entities.iter().filter(has_page).map(|evicted| evicted.hash)
     }
 
-    /// The entities of a range or its children that were evicted before an erasure, as they lie on the disk.
+    /// The entities of a range or its children that were evicted before an erasure, in their order on disk.
     pub(super) fn evicted_before(&self, range: RangeId, erasure: ControlIndex) -> Vec<KeyHash> {
         let mut older: Vec<&EvictedEntity> = Vec::new();
         for RangeState { evicted, .. } in self.ranges.iter().filter(|state| range.includes(state.range)) {
-            older.extend(evicted.entities.iter().filter(|it| evicted.erasure_at(it.number) < erasure));
+            older.extend(evicted.entities.iter().filter(|entity| evicted.erasure_at(entity.number) < erasure));
         }
         older.sort_unstable_by_key(|evicted| evicted.number);
         older.into_iter().map(|evicted| KeyHash(evicted.hash)).collect()
@@ -327,7 +345,8 @@ impl Shard {
 
     /// The pages of a record that its range has not erased.
     pub(super) fn live_pages(&self, record: EvictedRecord) -> Vec<SnapshotPage> {
-        self.range_of_record(&record).map_or_else(Vec::new, |it| it.evicted.live_pages(&it.layout.plan, record))
+        self.range_of_record(&record)
+            .map_or_else(Vec::new, |state| state.evicted.live_pages(&state.layout.plan, record))
     }
 
     pub(super) fn has_ever_evicted(&self) -> bool {
@@ -356,10 +375,13 @@ impl Shard {
             let state = &mut self.ranges[at];
             let Some(evicted) = state.evicted.remove(hash, number) else { continue };
             self.records.obsolete.push(number);
+
             // A scan that started after the eviction reads the record instead.
             let mark = evicted.mark.visited(state.generation).used();
             let pages = state.evicted.live_pages(&state.layout.plan, EvictedRecord { number, pages });
-            pages.iter().try_for_each(|page| insert_page(state, &mut self.slab, page, mark))?;
+            for page in &pages {
+                insert_page(state, &mut self.slab, page, mark)?;
+            }
         }
         Ok(())
     }

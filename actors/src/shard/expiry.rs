@@ -17,7 +17,7 @@ const SLICE_BUCKETS: usize = 1024;
 /// expiry, and costs little while most entities are alive.
 const PRODUCTIVE_SLICE_ENTITIES: usize = SLICE_BUCKETS / 32;
 
-/// How many more slices that free little a run of the sweep may take.
+/// The number of unproductive slices, which free few entities, that a run of the sweep may still take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SweepBudget(pub(super) u32);
 
@@ -65,6 +65,8 @@ impl Shard {
             let next_range = SweepCursor { range: range + 1, ..SweepCursor::default() };
             let start_of = |index| SweepCursor { range, index, bucket: 0 };
 
+            // `end` is the number of buckets to sweep in the current index, and `next` is where the cursor goes
+            // afterwards.
             let (end, next) = match index {
                 _ if state.is_loading => (0, next_range),
                 SweptIndex::NotBegun if state.swept_at == clocks => (0, next_range),
@@ -96,7 +98,8 @@ impl Shard {
                 SweptIndex::NotBegun | SweptIndex::Evicted => self.discard_expired(range, buckets),
             };
             if freed_here > 0 {
-                // The next pass returns, in case a resized index has moved other expired entities behind the cursor.
+                // Make the next pass visit this range again, in case a resized index has moved expired entities behind
+                // the cursor.
                 self.ranges[range].swept_at.clear();
             }
             freed += freed_here;

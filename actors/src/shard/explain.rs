@@ -1,4 +1,5 @@
-//! What a value is made of: its windows and their tiles, or the version of a table's row.
+//! Explains how a feature value came about: lists its windows and their tiles (the aggregates of slices of time), or
+//! the version of a table's row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,7 +21,7 @@ use crate::aggregate::answer;
 use crate::entity::{EntityPage, PagePart, PartKind, PartView};
 use crate::window::{AsOf, LadderBounds, requested_time, resolve};
 
-/// The values of all tiles must fit into a message.
+/// The size limit for the value of one tile, because the values of all tiles must fit into a message.
 const TILE_VALUE_BYTES_MAX: usize = 12 << 10;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,33 +33,34 @@ pub struct ExplainQuery {
     /// Canonical key bytes.
     pub key: Vec<u8>,
     pub as_of: AsOf,
-    /// One row.
+    /// The request values, as a single row.
     pub sent: TypedRequestColumns,
-    /// Returns one tile for this interval, instead of all.
+    /// If set, the reply has one tile that covers this interval, instead of all tiles.
     pub interval: Option<Range<Timestamp>>,
 }
 
-/// One view of one entity, from one state.
+/// The explanation of one view of one entity. All fields describe the same state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EntityExplanation {
-    /// All results.
+    /// The values of all results of the view.
     pub reading: ViewReading,
     /// The evaluation time before it is rounded.
     pub requested: Timestamp,
     pub is_out_of_range: bool,
-    /// Of the view's source.
+    /// The positions in the partitions of the view's source.
     pub positions: BTreeMap<PartitionId, LogCursor>,
-    /// Those in which the entity has unexpired events.
+    /// The partitions in which the entity has unexpired events.
     pub partitions: BTreeSet<PartitionId>,
-    /// Of the features that the result depends on; of an aggregate, its own.
+    /// The windows of the features that the result depends on, or of the result itself if it is an aggregate.
     pub windows: Vec<FeatureWindows>,
-    /// Of an aggregate, oldest first.
+    /// The tiles, oldest first, if the result is an aggregate.
     pub tiles: Vec<TileFacts>,
     pub version: Option<VersionFacts>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureWindows {
+    /// The feature's main window, as opposed to its baseline.
     pub own: Range<Timestamp>,
     pub baseline: Option<Range<Timestamp>>,
     /// No earlier event affects these bounds.
@@ -69,9 +71,10 @@ pub struct FeatureWindows {
 pub struct TileFacts {
     pub times: Range<Timestamp>,
     pub kind: PartKind,
-    /// Those that count for the feature.
+    /// The number of events in the tile that the feature includes.
     pub events: u64,
-    /// `None` if the operator has no meaning for a part of its window, or if it is a long list.
+    /// The operator's value over this tile. `None` if the operator has no meaning for a part of its window, or if the
+    /// value is a long list.
     pub value: Option<Value>,
     pub in_window: bool,
 }
@@ -85,7 +88,7 @@ pub struct VersionFacts {
 }
 
 impl Shard {
-    /// `None` if the range or the view is absent.
+    /// Reads an entity and explains the result. Returns `None` if the range or the view is absent.
     pub fn explain(&mut self, query: &ExplainQuery) -> Option<EntityExplanation> {
         let reading = self.read_with(query.view, &query.key, query.as_of, query.sent.row(0))?;
         let hash = KeyHash::of(&query.key);
@@ -94,6 +97,7 @@ impl Shard {
         let view = &layout.views[query.view];
         let plan = layout.plan.views.get(query.view)?;
         let source = layout.plan.source_of(plan);
+
         let t_max = view.t_max(self.frontiers.clocks(self.ranges[at].frontier));
         let seen = self.fold_entity(at, &layout, view, t_max, hash, &query.key);
         let requested = requested_time(query.as_of, seen, source.max_skew);
@@ -108,20 +112,23 @@ impl Shard {
                 self.scratch.window_results[*group].bounds(&shape.groups[target.group], target.window)
             };
             is_in_range(time).then(|| {
-                let own = bounds(&feature.own);
-                let needed_from = needed_from(&plan.features[*result], own.start, reading.evaluation_time);
+                let window = bounds(&feature.own);
+                let needed_from = needed_from(&plan.features[*result], window.start, reading.evaluation_time);
                 let baseline = feature.baseline.as_ref().map(bounds);
                 FeatureWindows {
-                    needed_from: baseline.iter().map(|it| it.start).fold(needed_from, Ord::min),
-                    own,
+                    needed_from: baseline.iter().map(|baseline| baseline.start).fold(needed_from, Ord::min),
+                    own: window,
                     baseline,
                 }
             })
         };
         let dependencies = query.result.and_then(|result| view.dependencies.get(result));
         let windows: Vec<_> = dependencies.into_iter().flatten().filter_map(windows_of).collect();
-        let positions =
-            self.positions(reading.range)?.iter().filter(|(it, _)| it.source() == view.source && !it.is_import());
+
+        let positions = self
+            .positions(reading.range)?
+            .iter()
+            .filter(|(partition, _)| partition.source() == view.source && !partition.is_import());
         let mut explanation = EntityExplanation {
             requested,
             is_out_of_range: plan.table.is_none() && !is_in_range(requested),
@@ -143,35 +150,41 @@ impl Shard {
             };
             let mut memory = self.slab.lend(&mut entry.slot);
             let page = EntityPage::open(shape, &mut memory);
+
             if let Some(table) = &shape.table {
                 let time = explanation.reading.evaluation_time;
-                explanation.version = page.version_at(time).map(|it| VersionFacts {
-                    since: it.time,
-                    offset: it.offset,
-                    is_deletion: it.words.is_empty(),
-                    has_expired: table.has_expired(it.time, time),
+                explanation.version = page.version_at(time).map(|version| VersionFacts {
+                    since: version.time,
+                    offset: version.offset,
+                    is_deletion: version.words.is_empty(),
+                    has_expired: table.has_expired(version.time, time),
                 });
                 continue;
             }
+
             explanation.partitions.extend(page.inspect().positions.iter().map(|last| last.position.partition));
-            let Some((feature, written)) = aggregate.filter(|(feature, _)| feature.ladder == nth) else { continue };
-            let windows = explanation.windows.first();
-            let sees = PartView {
-                column: feature.column,
-                is_lifetime: written.window.tail().is_none(),
-                is_session: matches!(written.window, Window::Session { .. }),
+            let Some((feature, feature_plan)) = aggregate.filter(|(feature, _)| feature.ladder == nth) else {
+                continue;
             };
-            let parts = page.parts(&LadderBounds::at(shape, t_max), sees, |time, home| match &query.interval {
-                Some(interval) => interval.contains(&time).then(|| interval.clone()),
-                None => Some(cut(home, time, windows)),
-            });
-            explanation.tiles = parts.into_iter().map(|part| tile(part, feature, written, windows)).collect();
+            let windows = explanation.windows.first();
+            let part_view = PartView {
+                column: feature.column,
+                is_lifetime: feature_plan.window.tail().is_none(),
+                is_session: matches!(feature_plan.window, Window::Session { .. }),
+            };
+            let parts =
+                page.parts(&LadderBounds::at(shape, t_max), part_view, |time, tile_times| match &query.interval {
+                    Some(interval) => interval.contains(&time).then(|| interval.clone()),
+                    None => Some(cut(tile_times, time, windows)),
+                });
+            explanation.tiles = parts.into_iter().map(|part| tile(part, feature, feature_plan, windows)).collect();
         }
         Some(explanation)
     }
 }
 
-/// The start of a session, and whether an exact edge is rounded, depend on events before the window.
+/// The time of the earliest event that can affect a window's bounds. The start of a session, and whether an exact edge
+/// is rounded, depend on events before the window.
 fn needed_from(feature: &FeaturePlan, start: Timestamp, time: Timestamp) -> Timestamp {
     match feature.window {
         Window::Session { session, .. } => session.lookback_start(time - EVALUATION_TIME_STEP),
@@ -180,27 +193,33 @@ fn needed_from(feature: &FeaturePlan, start: Timestamp, time: Timestamp) -> Time
     }
 }
 
-/// The part of `home` that has `time`, between the edges of the windows.
-fn cut(home: Range<Timestamp>, time: Timestamp, windows: Option<&FeatureWindows>) -> Range<Timestamp> {
-    let all = windows.into_iter().flat_map(|it| [&it.own].into_iter().chain(&it.baseline));
-    all.flat_map(|window| [window.start, window.end]).fold(home, |part, edge| match edge <= time {
+/// Cuts `tile_times` at the edges of the windows, and returns the piece that contains `time`.
+fn cut(tile_times: Range<Timestamp>, time: Timestamp, windows: Option<&FeatureWindows>) -> Range<Timestamp> {
+    let all = windows.into_iter().flat_map(|windows| [&windows.own].into_iter().chain(&windows.baseline));
+    all.flat_map(|window| [window.start, window.end]).fold(tile_times, |part, edge| match edge <= time {
         true => part.start.max(edge)..part.end,
         false => part.start..part.end.min(edge),
     })
 }
 
-fn tile(part: PagePart, feature: &FeatureLayout, written: &FeaturePlan, windows: Option<&FeatureWindows>) -> TileFacts {
-    let is_whole = feature.baseline.is_some()
+fn tile(
+    part: PagePart,
+    feature: &FeatureLayout,
+    feature_plan: &FeaturePlan,
+    windows: Option<&FeatureWindows>,
+) -> TileFacts {
+    let needs_whole_window = feature.baseline.is_some()
         || feature.answer.decay.is_some()
-        || matches!(written.window, Window::Session { .. } | Window::LastN { .. });
+        || matches!(feature_plan.window, Window::Session { .. } | Window::LastN { .. });
     let collected = feature.own.gather.and_then(|gather| part.collections.get(gather));
-    let in_window = windows.is_some_and(|it| it.own.contains(&part.times.start));
+    let in_window = windows.is_some_and(|windows| windows.own.contains(&part.times.start));
     // Ages count from the end of the window, as in the feature itself.
-    let end = windows.map_or(part.times.end, |it| it.own.end.max(part.times.end));
+    let end = windows.map_or(part.times.end, |windows| windows.own.end.max(part.times.end));
+
     TileFacts {
         kind: part.kind,
         events: part.rows.n,
-        value: (!is_whole)
+        value: (!needs_whole_window)
             .then(|| answer(&feature.answer, &part.rows, collected, end).value)
             .filter(|value| value.bytes() <= TILE_VALUE_BYTES_MAX),
         in_window,

@@ -1,5 +1,5 @@
-//! Collects one shard's part of several frames. Consecutive frames of a partition merge into one, which changes no value
-//! (law 1), so the work of a shard depends on its rows and not on the number of frames or shards.
+//! Collects one shard's part of several frames. Consecutive frames of a partition merge into one, which changes no
+//! value (law 1), so the work of a shard depends on its rows and not on the number of frames or shards.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ pub struct FrameShare<'a> {
     pub frame: &'a Frame,
     /// The ranges that the frame advances.
     pub ranges: &'a Arc<RangeSet>,
-    /// Those of the frame's rows that lie in the shard.
+    /// The rows of the frame that belong to the shard.
     pub rows: &'a [Row<'a>],
 }
 
@@ -33,18 +33,25 @@ impl FrameBatch {
             let (Frame { chunk, .. }, other) = &self.frames[*at];
             chunk.to == next.from && chunk.index == next.index && Arc::ptr_eq(other, ranges)
         });
-        let at = continued.unwrap_or_else(|| {
-            let chunk = DecodedChunk { deltas: Default::default(), rows: RowBatch::default(), ..*next };
-            self.frames.push((Frame { chunk, ..*frame }, Arc::clone(ranges)));
-            self.frames.len() - 1
-        });
+        let at = match continued {
+            Some(at) => at,
+            None => {
+                let chunk = DecodedChunk { deltas: Default::default(), rows: RowBatch::default(), ..*next };
+                self.frames.push((Frame { chunk, ..*frame }, Arc::clone(ranges)));
+                self.frames.len() - 1
+            }
+        };
+
         let chunk = &mut self.frames[at].0.chunk;
         chunk.to = next.to;
         chunk.max_after = next.max_after;
         chunk.last_after = next.last_after;
         chunk.deltas += &next.deltas;
+
         self.bytes -= chunk.rows.bytes();
-        rows.iter().for_each(|row| chunk.rows.copy(row));
+        for row in rows {
+            chunk.rows.copy(row);
+        }
         self.bytes += chunk.rows.bytes();
         self.rows += rows.len();
     }
@@ -56,7 +63,7 @@ impl FrameBatch {
             || self.frames.len() >= SHARD_BATCH_FRAMES_MAX
     }
 
-    /// In the order in which they must be applied, each with the ranges that it advances.
+    /// The frames in the order in which they must be applied, each with the ranges that it advances.
     #[must_use]
     pub fn frames(&self) -> &[(Frame, Arc<RangeSet>)] {
         &self.frames

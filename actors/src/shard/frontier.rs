@@ -1,5 +1,5 @@
-//! Partition positions shared between ranges. Ranges at equal positions share one frontier, so the cost of a frame does
-//! not grow with ranges x partitions.
+//! A frontier is the position of a range in every partition. Ranges at equal positions share one frontier, so the cost
+//! of a frame does not grow with ranges x partitions. A frontier forks when a frame advances only some of its ranges.
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::SourceId;
@@ -7,7 +7,7 @@ use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, t_ma
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
-/// T(v) by source.
+/// The maximum event time of each source, by source id. Other comments call it T, or T(v) at the offsets v.
 type Clocks = SmallVec<[Timestamp; 2]>;
 
 fn clocks(positions: &PartitionPositions) -> Clocks {
@@ -15,7 +15,7 @@ fn clocks(positions: &PartitionPositions) -> Clocks {
     (0..last.map_or(0, |last| last + 1)).map(|source| t_max(positions, SourceId(source))).collect()
 }
 
-/// T(v) of one source.
+/// The maximum event time of one source.
 pub(crate) fn max_event_time(clocks: &[Timestamp], source: SourceId) -> Timestamp {
     clocks.get(usize::from(source.0)).copied().unwrap_or(Timestamp::MIN)
 }
@@ -23,7 +23,6 @@ pub(crate) fn max_event_time(clocks: &[Timestamp], source: SourceId) -> Timestam
 #[derive(Debug, Default)]
 struct SharedFrontier {
     positions: PartitionPositions,
-    /// By source.
     clocks: Clocks,
     /// The number of ranges that use this frontier. At 0 the slot can be reused.
     members: usize,
@@ -64,12 +63,12 @@ impl FrontierTable {
         &self.0[at].positions
     }
 
-    /// T(v) of every source that has one; see [`max_event_time`].
+    /// The maximum event time of every source that has one; see [`max_event_time`].
     pub(crate) fn clocks(&self, at: usize) -> &[Timestamp] {
         &self.0[at].clocks
     }
 
-    /// Advances T without the positions, which a replay for training does not need.
+    /// Raises the maximum event time without advancing the positions, which a replay for training does not need.
     #[inline]
     pub(crate) fn raise_clock(&mut self, at: usize, source: SourceId, time: Timestamp) {
         self.0[at].raise_clock(source, time);
@@ -94,6 +93,7 @@ impl FrontierTable {
                 frontier.fork = Some(at);
                 continue;
             }
+
             frontier.members -= moving;
             let mut fork = SharedFrontier {
                 positions: frontier.positions.clone(),

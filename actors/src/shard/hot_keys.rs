@@ -40,26 +40,31 @@ pub(crate) struct HotKeyTracker {
 impl HotKeyTracker {
     pub(super) fn sample(&mut self, key: &[u8]) {
         self.rows += 1;
-        if let Some(known) = self.counters.iter_mut().find(|it| *it.key == *key) {
+        if let Some(known) = self.counters.iter_mut().find(|counter| *counter.key == *key) {
             known.count += 1;
         } else if self.counters.len() < TRACKED_KEYS {
             self.counters.push(KeyCounter { key: key.into(), count: 1, overcount: 0 });
-        } else if let Some(least) = self.counters.iter_mut().min_by_key(|it| it.count) {
+        } else if let Some(least) = self.counters.iter_mut().min_by_key(|counter| counter.count) {
             *least = KeyCounter { key: key.into(), count: least.count + 1, overcount: least.count };
         }
+
         if self.rows >= DECAY_SAMPLES {
             self.rows /= 2;
-            self.counters.iter_mut().for_each(|it| (it.count, it.overcount) = (it.count / 2, it.overcount / 2));
+            for counter in &mut self.counters {
+                counter.count /= 2;
+                counter.overcount /= 2;
+            }
         }
     }
 
     /// The hot keys, hottest first. Empty if no key dominates.
     pub(super) fn hot_keys(&self) -> Vec<HotKey> {
-        let min_share = |it: &KeyCounter| (it.count - it.overcount) * 1000 / self.rows.max(SAMPLES_MIN);
+        let min_share = |counter: &KeyCounter| (counter.count - counter.overcount) * 1000 / self.rows.max(SAMPLES_MIN);
         let is_hot = |per_mille: u32| per_mille >= 1000 / TRACKED_KEYS as u32;
-        let hot_keys = self.counters.iter().map(|it| HotKey { key: it.key.to_vec(), per_mille: min_share(it) });
+        let hot_keys =
+            self.counters.iter().map(|counter| HotKey { key: counter.key.to_vec(), per_mille: min_share(counter) });
         let mut hot_keys: Vec<HotKey> =
-            hot_keys.filter(|it| self.rows >= SAMPLES_MIN && is_hot(it.per_mille)).collect();
+            hot_keys.filter(|hot_key| self.rows >= SAMPLES_MIN && is_hot(hot_key.per_mille)).collect();
         hot_keys.sort_by(|a, b| b.per_mille.cmp(&a.per_mille).then_with(|| a.key.cmp(&b.key)));
         hot_keys
     }

@@ -30,11 +30,12 @@ impl Shard {
         let hash = KeyHash::of(key);
         let at = self.find(hash)?;
         let layout = std::sync::Arc::clone(&self.ranges[at].layout);
-        let plan = layout.views.get(view)?;
-        let t_max = plan.t_max(self.frontiers.clocks(self.ranges[at].frontier));
-        self.fold_entity(at, &layout, plan, t_max, hash, key);
-        let mut ladders = Vec::with_capacity(plan.ladders.len());
-        for (ladder, bucket) in plan.ladders.clone().zip(&self.scratch.buckets) {
+        let view_layout = layout.views.get(view)?;
+        let t_max = view_layout.t_max(self.frontiers.clocks(self.ranges[at].frontier));
+        self.fold_entity(at, &layout, view_layout, t_max, hash, key);
+
+        let mut ladders = Vec::with_capacity(view_layout.ladders.len());
+        for (ladder, bucket) in view_layout.ladders.clone().zip(&self.scratch.buckets) {
             let shape = &layout.shapes[ladder];
             let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
             ladders.push(entry.and_then(|entry| {
@@ -44,6 +45,7 @@ impl Shard {
                 (!page.is_empty()).then(|| page.inspect())
             }));
         }
+
         let range = self.ranges[at].range;
         let v = self.positions(range).map(offsets).unwrap_or_default();
         Some(ActorFacts { range, index: layout.plan.index, v, is_evicted: false, ladders })

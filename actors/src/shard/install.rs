@@ -24,7 +24,7 @@ use crate::entity::{StandalonePage, decode, tail_words};
 /// Why a part cannot be installed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InstallError {
-    /// Its pages follow a plan that is not known.
+    /// The part was written under a plan that this node does not know.
     #[error(
         "range {range}: a part has control index {found}, which this node does not know yet; read the control log first"
     )]
@@ -49,10 +49,10 @@ pub enum InstallError {
     )]
     Order {
         range: RangeId,
-        /// Counted from the base, 0.
+        /// The index of the part; the base is 0.
         number: usize,
     },
-    /// A backfill has ended since its manifest was read.
+    /// A backfill has ended since the range's manifest was read.
     #[error("range {range}: the snapshot is from before the end of a backfill; read its manifest again")]
     Outdated { range: RangeId },
     /// The part's bytes are invalid.
@@ -73,6 +73,7 @@ impl Shard {
     ) -> Result<(), InstallError> {
         let Some(range) = parts.first().map(|base| base.head.range) else { return Ok(()) };
         self.remove_range(range);
+
         let installed = parts.iter().enumerate().try_for_each(|(number, part)| {
             let found = part.head.index;
             let plan = plan(found).filter(|plan| plan.index == found);
@@ -90,7 +91,9 @@ impl Shard {
         let state = &mut self.ranges[at];
         let mut positions = positions.clone();
         pass_ended_backfills(&state.layout.plan, &mut positions);
-        positions.keys().for_each(|partition| state.expire_ids(partition.live(), &positions));
+        for partition in positions.keys() {
+            state.expire_ids(partition.live(), &positions);
+        }
         let frontier = self.frontiers.join(positions);
         self.frontiers.leave(std::mem::replace(&mut state.frontier, frontier));
     }
@@ -122,6 +125,7 @@ impl Shard {
                 return Err(InstallError::Damaged { range, damaged });
             }
         }
+
         if number == 0 {
             self.add_range(range, head.positions.clone());
             let Some(at) = self.find_range(range) else { return Ok(()) };
@@ -130,16 +134,21 @@ impl Shard {
         } else {
             self.switch_range(range, plan);
         }
+
         let Some(at) = self.find_range(range) else { return Ok(()) };
         let state = &mut self.ranges[at];
         let mark = PageMark::restored(FIRST_GENERATION);
-        part.pages.iter().try_for_each(|page| insert_page(state, &mut self.slab, page, mark))?;
+        for page in &part.pages {
+            insert_page(state, &mut self.slab, page, mark)?;
+        }
         for list in &head.ids {
             let first =
                 if number == 0 { 0 } else { first_id_after(&state.layout.plan, list.partition, list.view, &before) };
-            let fresh = list.known.iter().filter(|known| known.place.offset() >= first);
-            fresh.for_each(|known| state.ids.insert(list.partition, list.view, *known));
+            for known in list.known.iter().filter(|known| known.place.offset() >= first) {
+                state.ids.insert(list.partition, list.view, *known);
+            }
         }
+
         state.set_rows(head.rows.clone());
         state.marks = GenerationStarts::at(&head.positions);
         self.advance_to(range, &head.positions);
@@ -174,11 +183,13 @@ pub(super) fn insert_page(
     if !range.contains(hash) {
         return Err(InstallError::ForeignKey { range });
     }
+
     let (ladder, page) = decode_page(range, layout, stored)?;
     let shape = &layout.shapes[ladder];
     let table = &mut tables[ladder];
     let tail = tail_words(shape, &page.words);
     let slot = slab.store(page, tail);
+
     let older = find(table, shape, slab, hash, key);
     match older.and_then(|bucket| table.get_bucket_mut(bucket)) {
         Some(entry) => {

@@ -1,4 +1,8 @@
 //! A plan prepared for execution in a shard: the shapes of all ladders, and how each feature is computed.
+//!
+//! A ladder is a series of time tiles, from fine and recent to coarse and old, and its shape describes how a page
+//! stores them. T is the maximum event time of a view's source, which determines the boundaries between the levels of a
+//! ladder.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,13 +32,13 @@ pub(crate) struct PlanLayout {
 #[derive(Debug)]
 pub(crate) struct ViewLayout {
     pub(crate) id: ViewId,
-    /// The id under which its event ids are listed.
+    /// The view id under which this view's event ids are stored.
     pub(crate) ids: ViewId,
-    /// Its T is at least this (trace G14).
+    /// A lower bound on the view's T, so that imported events are folded even if the topic is empty (trace G14).
     clock_floor: Timestamp,
     /// The source whose maximum event time is used to fold the view's pages.
     pub(crate) source: SourceId,
-    /// Its ladders in [`PlanLayout::shapes`].
+    /// The indexes of the view's ladders in [`PlanLayout::shapes`].
     pub(crate) ladders: Range<usize>,
     pub(crate) max_age: Option<Span>,
     pub(crate) missing: MissingPolicy,
@@ -58,12 +62,13 @@ pub(crate) struct FeatureLayout {
     /// The baseline window of an anomaly feature.
     pub(crate) baseline: Option<WindowAccess>,
     pub(crate) answer: AnswerSpec,
-    /// Set if its value follows from the [`crate::aggregate::BasicStatistics`] of its window at the evaluation time.
+    /// Set if the value can be computed from the [`crate::aggregate::BasicStatistics`] of the window at the evaluation
+    /// time, which is the fast path.
     pub(crate) basic: Option<BasicSlots>,
     /// Values at earlier evaluation times have partial coverage.
     pub(crate) whole_from: Timestamp,
     pub(crate) reach: Option<LadderLevel>,
-    /// Set if it uses lookups.
+    /// How to detect approximate lookups, if the feature uses looked-up values.
     pub(crate) marks: Option<FeatureMarks>,
 }
 
@@ -85,7 +90,8 @@ pub(crate) struct ViewBoundsCache(Vec<ViewBounds>);
 
 #[derive(Debug, Default)]
 struct ViewBounds {
-    of: Option<(ControlIndex, ViewId, Timestamp)>,
+    /// The control index, view and T for which `ladders` was computed.
+    key: Option<(ControlIndex, ViewId, Timestamp)>,
     ladders: Vec<LadderBounds>,
 }
 
@@ -95,8 +101,11 @@ impl ViewBoundsCache {
         if self.0.len() <= view.ladders.start {
             self.0.resize_with(view.ladders.start + 1, ViewBounds::default);
         }
-        let ViewBounds { of, ladders } = &mut self.0[view.ladders.start];
-        if of.replace((layout.plan.index, view.id, t_max)) != *of {
+
+        let ViewBounds { key, ladders } = &mut self.0[view.ladders.start];
+        let wanted = Some((layout.plan.index, view.id, t_max));
+        if *key != wanted {
+            *key = wanted;
             ladders.clear();
             layout.extend_bounds(view, t_max, ladders);
         }
@@ -114,6 +123,7 @@ impl PlanLayout {
             let clock_floor = source.past.clock_floor;
             shapes.extend((0..view.ladders.len()).map(|ladder| LadderShape::new(source, view, ladder)));
             places.extend((0..view.ladders.len()).map(|ladder| (view.id, ladder as u16)));
+
             let features = features(&plan, view, &shapes[first..]);
             let id = view.id;
             let source = view.source;
@@ -153,7 +163,7 @@ impl PlanLayout {
         out.extend(self.shapes[view.ladders.clone()].iter().map(|shape| LadderBounds::at(shape, t_max)));
     }
 
-    /// The view of a ladder, if an erasure after entry `since` may have some of its keys.
+    /// The view of a ladder, if an erasure after control entry `since` may affect its keys.
     pub(crate) fn erased_view(&self, ladder: usize, since: ControlIndex) -> Option<&ViewPlan> {
         let erasures = Some(&self.plan.erasures).filter(|erasures| erasures.last_index() > since)?;
         let (view, _) = self.plan.view_of_rows(self.view(self.places[ladder].0)?)?;
@@ -167,7 +177,7 @@ impl PlanLayout {
 }
 
 impl ViewLayout {
-    /// T(v), from the clocks of a frontier.
+    /// The view's T, from the clocks of a frontier.
     pub(crate) fn t_max(&self, clocks: &[Timestamp]) -> Timestamp {
         max_event_time(clocks, self.source).max(self.clock_floor)
     }
@@ -194,26 +204,28 @@ fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
 fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<FeatureLayout> {
     let layout = |feature: &featuregrid_protocol::plan::FeaturePlan| {
         let shape = &shapes[feature.ladder];
-        let before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
+        let groups_before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
         let access = |window: Window, requested: Option<CollectionKind>| {
             let target = shape.target(window, feature.shift);
             let collected = window.last_n().map(CollectionKind::LastRows).or(requested);
             WindowAccess {
                 target,
-                group: before + target.group,
+                group: groups_before + target.group,
                 gather: collected.and_then(|collects| shape.collection_index(feature.column, collects)),
                 last_n: window.last_n().map(|n| (n, requested)),
             }
         };
+
         let baseline = feature.operator.baseline();
         let answer = AnswerSpec::of(view, feature);
-        let own = access(feature.window, answer.collection());
-        let is_of_cells = own.gather.is_none() && own.last_n.is_none();
-        let group = &shape.groups[own.target.group];
-        // The lifetime follows the windows.
-        let row = own.target.window.unwrap_or(group.windows.len());
-        let marks = FeatureMarks::new(view, feature, shape, before);
+        let main_window = access(feature.window, answer.collection());
+        let is_of_cells = main_window.gather.is_none() && main_window.last_n.is_none();
+        let group = &shape.groups[main_window.target.group];
+        // The lifetime aggregate is stored in the row after those of the windows.
+        let row = main_window.target.window.unwrap_or(group.windows.len());
+        let marks = FeatureMarks::new(view, feature, shape, groups_before);
         let is_plain = is_of_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
+
         FeatureLayout {
             ladder: feature.ladder,
             column: feature.column,
@@ -223,7 +235,7 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
                 .basic_slots(row, feature.column, feature.operator)
                 .filter(|_| is_plain && marks.is_none()),
             marks,
-            own,
+            own: main_window,
             baseline: baseline.map(|baseline| access(baseline.window, None)),
             answer,
             whole_from: plan.whole_from(view, feature),

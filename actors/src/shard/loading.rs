@@ -38,7 +38,8 @@ impl DecodedPage {
     }
 }
 
-/// All of a range but its pages. The shard only takes it over, whatever the number of event ids.
+/// The state of a range without its pages. The shard only moves it, so the cost does not depend on the number of event
+/// ids.
 #[derive(Debug)]
 struct RangeStart {
     state: RangeState,
@@ -46,15 +47,15 @@ struct RangeStart {
     plans: KnownPlans,
 }
 
-/// Whole entities of about [`SLICE_WORDS`] words.
+/// A slice of a restored range: whole entities with a total size of about [`SLICE_WORDS`] words.
 #[derive(Debug)]
 pub struct RestoreSlice {
     range: RangeId,
-    /// Only in the first slice.
+    /// The range's initial state, only in the first slice.
     start: Option<Box<RangeStart>>,
     pages: Vec<DecodedPage>,
     is_last: bool,
-    /// Only in the last slice.
+    /// The offsets of the snapshot, only in the last slice.
     reached: Option<OffsetVector>,
 }
 
@@ -65,12 +66,13 @@ impl RestoreSlice {
     }
 }
 
+/// One of the successive plans through which the restored pages are converted.
 #[derive(Debug)]
 struct RestoreStage {
     layout: Arc<PlanLayout>,
-    /// The way from the stage before, if its layout differs.
+    /// How the ladders of the previous stage map to this one, if the layouts differ.
     moves: Option<Vec<LadderMove>>,
-    /// Those of the layout at the range's positions.
+    /// The ladder bounds of `layout` at the range's positions.
     bounds: Vec<LadderBounds>,
 }
 
@@ -79,17 +81,18 @@ impl RestoreStage {
     fn convert(&self, before: &PlanLayout, entity: &mut Vec<DecodedPage>) {
         let Some(moves) = &self.moves else { return };
         for mut decoded in std::mem::take(entity) {
-            let Some(LadderMove { from, to, columns }) = moves.iter().find(|it| it.from == decoded.ladder) else {
+            let Some(LadderMove { from, to, columns }) = moves.iter().find(|moved| moved.from == decoded.ladder) else {
                 continue;
             };
             let since = before.plan.index;
             if self
                 .layout
                 .erased_view(*to, since)
-                .is_some_and(|it| self.layout.plan.erases_entity(it, &decoded.key, since))
+                .is_some_and(|view| self.layout.plan.erases_entity(view, &decoded.key, since))
             {
                 continue;
             }
+
             let [old, new] = [&before.shapes[*from], &self.layout.shapes[*to]];
             if !columns.is_identity(old, new) {
                 decoded.page = remap(&EntityPage::open(old, &mut decoded.page), new, columns);
@@ -109,7 +112,7 @@ impl RestoreStage {
 pub struct RangeAssembler {
     range: RangeId,
     start: Option<Box<RangeStart>>,
-    /// One for each part, then one for each later plan.
+    /// One stage for each snapshot part, then one for each later plan.
     stages: Vec<RestoreStage>,
     entity: Vec<DecodedPage>,
     pages: Vec<DecodedPage>,
@@ -119,7 +122,8 @@ pub struct RangeAssembler {
 }
 
 impl RangeAssembler {
-    /// `shard` has only the range, without pages. `plans` are those of the parts, then those to which it was switched.
+    /// `shard` must contain only the range, without pages. `plans` lists the plan of each part, then the plans to which
+    /// the range was switched.
     #[must_use]
     pub fn new(mut shard: Shard, plans: Vec<Arc<Plan>>) -> Option<Self> {
         let clocks = shard.frontiers.clocks(shard.ranges.last()?.frontier);
@@ -137,6 +141,7 @@ impl RangeAssembler {
             layout.bounds(clocks, &mut bounds);
             stages.push(RestoreStage { layout, moves, bounds });
         }
+
         let state = shard.ranges.pop()?;
         let range = state.range;
         let positions = shard.frontiers.positions(state.frontier).clone();
@@ -164,6 +169,7 @@ impl RangeAssembler {
                 self.entity.push(DecodedPage { ladder, hash, key: stored.key, page });
             }
         }
+
         self.words += self.entity.iter().map(DecodedPage::words).sum::<usize>();
         self.pages.append(&mut self.entity);
         Ok(())
@@ -183,13 +189,13 @@ impl RangeAssembler {
             start: self.start.take(),
             pages,
             is_last,
-            reached: self.reached.take_if(|_| is_last),
+            reached: if is_last { self.reached.take() } else { None },
         }
     }
 }
 
 impl Shard {
-    /// Takes the next slice of a range. The first one replaces any existing state.
+    /// Loads the next slice of a range. The first slice replaces any existing state.
     ///
     /// # Errors
     /// [`InstallError::Outdated`]. The caller must remove the range.
@@ -203,11 +209,15 @@ impl Shard {
             let state = RangeState { layout, frontier: self.frontiers.join(positions), is_loading: true, ..state };
             self.insert_range(state);
         }
-        reached.map_or(Ok(()), |reached| self.check_backfills(range, &reached))?;
+
+        if let Some(reached) = reached {
+            self.check_backfills(range, &reached)?;
+        }
         let found = self.ranges.binary_search_by_key(&range, |state| state.range).ok();
         let Some(at) = found.filter(|at| self.ranges[*at].is_loading) else {
             return Err(InstallError::Outdated { range });
         };
+
         let state = &mut self.ranges[at];
         let mark = PageMark::restored(FIRST_GENERATION);
         for DecodedPage { ladder, hash: KeyHash(hash), page, .. } in pages {
@@ -215,6 +225,7 @@ impl Shard {
             let entry = PageEntry { hash, slot: self.slab.store(page, tail), mark };
             state.tables[ladder].insert_unique(spread(hash), entry, |entry| spread(entry.hash));
         }
+
         if is_last {
             state.is_loading = false;
             self.router = None;
@@ -255,7 +266,9 @@ impl Shard {
                     freed += self.slab.words(entry.slot).len();
                     self.slab.free(entry.slot);
                 }
-                None => _ = self.dropped.pop(),
+                None => {
+                    self.dropped.pop();
+                }
             }
         }
         had_pages

@@ -12,12 +12,13 @@ use super::range::{PageEntry, bucket_hint};
 use crate::entity::tail_words;
 use crate::window::LadderShape;
 
-/// Items that pass a stage together.
+/// The number of items that pass a prefetch stage together.
 const BLOCK: usize = 8;
 const STAGES: usize = 3;
 const RING: usize = (STAGES + 1) * BLOCK;
 const LINE_WORDS: usize = 8;
-/// So few pages stay in the cache of the CPU, as does the one entity that a training set replays.
+/// Pages up to this total size stay in the CPU cache and need no prefetching, like the one entity that training
+/// replays.
 pub(super) const CACHED_BYTES: usize = 64 << 10;
 /// The level of `prefetch_read_data` for the innermost cache.
 const L1: i32 = 0;
@@ -25,9 +26,9 @@ const L1: i32 = 0;
 /// The cache lines of a page that will be needed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageAccess {
-    /// From its start.
+    /// The number of lines from the start of the page.
     front: usize,
-    /// From the place of the next raw row.
+    /// The number of lines from where the next raw row will be written.
     back: usize,
 }
 
@@ -62,8 +63,8 @@ impl PageLookahead {
         Self { access, items, steps: 0, ring: [None; RING] }
     }
 
-    /// The location of `item`; `None` if the shard lacks its range. Items must be asked for in order. `key_of` gives the
-    /// view and the key hash of any item.
+    /// The location of `item`; `None` if the shard lacks its range. Items must be asked for in order. `key_of` gives
+    /// the view and the key hash of any item.
     #[inline]
     pub(super) fn locate(
         &mut self,
@@ -79,20 +80,22 @@ impl PageLookahead {
 
     #[inline]
     fn step(&mut self, shard: &Shard, key_of: impl Fn(usize) -> (usize, KeyHash)) {
-        let [new, located, known] = [0, 1, 2].map(|stage| match self.steps.checked_sub(stage) {
+        // The blocks whose index entries, page headers and raw rows this step prefetches.
+        let [entry_block, header_block, row_block] = [0, 1, 2].map(|stage| match self.steps.checked_sub(stage) {
             Some(block) => block * BLOCK..self.items.min((block + 1) * BLOCK),
             None => 0..0,
         });
-        for at in new {
+        for at in entry_block {
             let (view, hash) = key_of(at);
             self.ring[at % RING] = shard.locate(view, hash);
         }
+
         let page = |at: usize| shard.page_at(self.ring[at % RING]?);
-        for (shape, words) in known.filter_map(page) {
+        for (shape, words) in row_block.filter_map(page) {
             let next_row = (words.len() - tail_words(shape, words)).saturating_sub(shape.row_words());
             prefetch(&words[next_row..], self.access.back);
         }
-        for (_, words) in located.filter_map(page) {
+        for (_, words) in header_block.filter_map(page) {
             prefetch(words, self.access.front);
         }
         self.steps += 1;
@@ -114,6 +117,7 @@ impl Shard {
         let Some(view) = state.layout.views.get(view) else {
             return Some(PageLocation { range, ladder: 0, hint: None });
         };
+
         let ladder = view.ladders.start;
         let location = PageLocation { range, ladder, hint: bucket_hint(&state.tables[ladder], hash) };
         if let Some(entry) = self.entry_at(location) {

@@ -1,7 +1,10 @@
 //! Finds the results that include an approximate lookup (PROTOCOLS L R8).
 //!
-//! A ladder has a column that counts the rows with a marked value. That does not suffice if the value decides the
-//! entity, because the right one then lacks the row. Such events are counted in the positions, which all ranges have.
+//! A looked-up value is *marked* if it could not be read for the time of its event. Each ladder has a hidden column
+//! that counts the rows with a marked value, so a read can flag the windows that contain one.
+//!
+//! The column fails if the value determines the entity, because the correct entity may then lack the row. Such an
+//! event is a *doubt*. Doubts are counted in the partition positions, which all ranges have, and flag all entities.
 
 use featuregrid_protocol::plan::{DoubtCounters, FeaturePlan, Plan, ViewPlan};
 use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
@@ -13,8 +16,9 @@ use crate::window::LadderShape;
 
 #[derive(Debug)]
 pub(crate) struct FeatureMarks {
+    /// The hidden column that counts the rows with a marked value.
     column: usize,
-    /// Those that cover the rows of the feature.
+    /// The windows that cover the rows of the feature.
     pub(super) windows: Vec<MarkedWindow>,
     doubt_counters: Option<DoubtCounters>,
     feature: FeaturePlan,
@@ -22,13 +26,13 @@ pub(crate) struct FeatureMarks {
 
 #[derive(Debug)]
 pub(super) struct MarkedWindow {
-    /// Its index among all groups of the view.
+    /// The index of the window's group among all groups of the view.
     pub(super) group: usize,
     window: Option<usize>,
 }
 
 impl FeatureMarks {
-    /// `first_group` is that of the feature's ladder.
+    /// Returns `None` if the feature uses no lookup. `first_group` is the first window group of the feature's ladder.
     pub(super) fn new(view: &ViewPlan, feature: &FeaturePlan, shape: &LadderShape, first_group: usize) -> Option<Self> {
         let ladder = &view.ladders[feature.ladder];
         let marks = view.measures[ladder.columns[feature.column].measure].marks?;
@@ -50,16 +54,18 @@ impl FeatureMarks {
     }
 }
 
-/// Moves positions past the backfills that have ended. Of their doubts, those about the served ladders stay.
+/// Moves positions past the backfills that have ended. Only the doubts about ladders that are served are retained.
 pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositions) {
     for (partition, last) in &plan.backfills.ended.0 {
         let position = positions.entry(*partition).or_insert_with(|| PartitionPosition::start(0));
         if position.next > *last {
             continue;
         }
-        let served = || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|it| view.doubt_counters(it)));
+
+        let served =
+            || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)));
         let mut counters = std::mem::take(&mut position.counters);
-        counters.views.retain(|id, _| served().any(|it| it.all().contains(id)));
+        counters.views.retain(|id, _| served().any(|doubts| doubts.all().contains(id)));
         *position = PartitionPosition { counters, ..PartitionPosition::start(*last) };
     }
 }
@@ -67,7 +73,10 @@ pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositio
 impl Shard {
     /// Whether a window of the entity that was evaluated last has a row with a marked value.
     pub(super) fn has_marked_row(&self, shape: &LadderShape, marks: &FeatureMarks) -> bool {
-        marks.windows.iter().any(|it| self.scratch.window_results[it.group].cell(shape, it.window, marks.column).n > 0)
+        marks
+            .windows
+            .iter()
+            .any(|marked| self.scratch.window_results[marked.group].cell(shape, marked.window, marks.column).n > 0)
     }
 
     /// Whether any entity of a range may lack an event of the feature, or have one of another entity.
@@ -83,13 +92,16 @@ impl Shard {
         let Some(marks) = &feature.marks else { return false };
         let Some(counters) = marks.doubt_counters else { return false };
         let positions = self.frontiers.positions(self.ranges[range].frontier).iter();
-        let own = positions.filter(|(partition, _)| partition.live().source() == view.source);
-        let counted = own.filter_map(|(_, it)| Some(it.counters.views.range(counters.all()).next_back()?.0));
-        let trained =
-            layout.plan.source(view.source).and_then(|it| it.past.derived.doubts.range(counters.all()).next_back());
-        counted
-            .chain(trained)
-            .max()
-            .is_some_and(|id| time < marks.feature.whole_after(DoubtCounters::newest_event(*id)))
+
+        // The id of a doubt counter encodes the day of its events, so the greatest id is the newest doubt.
+        let source_positions = positions.filter(|(partition, _)| partition.live().source() == view.source);
+        let from_positions = source_positions
+            .filter_map(|(_, position)| Some(position.counters.views.range(counters.all()).next_back()?.0));
+        let from_training = layout
+            .plan
+            .source(view.source)
+            .and_then(|source| source.past.derived.doubts.range(counters.all()).next_back());
+        let newest_doubt = from_positions.chain(from_training).max();
+        newest_doubt.is_some_and(|id| time < marks.feature.whole_after(DoubtCounters::newest_event(*id)))
     }
 }

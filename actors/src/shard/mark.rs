@@ -1,4 +1,5 @@
-//! Per-page flags in the index, for snapshots and eviction.
+//! Per-page flags in the index, for snapshots and eviction. Each snapshot scan of a range starts a new *generation*. A
+//! page is visited if its visited bit equals the lowest bit of the generation, so a scan need not reset the bits.
 
 /// Packs the snapshot generation of a page's last change, a visited bit whose meaning flips with each scan, and a bit
 /// for use since the last eviction sweep.
@@ -47,7 +48,7 @@ impl PageMark {
         Self(self.0 & !USED)
     }
 
-    /// The one that changed later.
+    /// The mark with the later generation.
     pub(crate) fn later(self, other: Self) -> Self {
         if other.generation() > self.generation() { other } else { self }
     }

@@ -22,18 +22,18 @@ use crate::schemas::NeededSchema;
 
 pub struct PageOwners {
     layout: PlanLayout,
-    /// For the records in row views.
+    /// Decoders for row views, whose pages store the whole current record of a row key.
     decoders: BTreeMap<SourceId, RecordDecoder>,
 }
 
 impl PageOwners {
-    /// For pages that follow `plan`.
+    /// Prepares a search for `keys` in pages that were written under `plan`.
     #[must_use]
     pub fn new(plan: &Plan, keys: &[ErasureKey]) -> Self {
         Self { layout: PlanLayout::new(Arc::new(plan.searching(keys))), decoders: BTreeMap::new() }
     }
 
-    /// By a part of its key, or in a row view also by its record.
+    /// Whether a page belongs to one of the keys, judging by the parts of its key, or in a row view also by its record.
     pub fn is_of_keys<E: From<InstallError>>(
         &mut self,
         range: RangeId,
@@ -47,11 +47,13 @@ impl PageOwners {
         if has_key || !view.is_row_view() {
             return Ok(has_key);
         }
+
         let (ladder, mut memory) = decode_page(range, &self.layout, page)?;
         let row = EntityPage::open(&self.layout.shapes[ladder], &mut memory);
-        let Some(current) = row.versions().last().filter(|it| !it.words.is_empty()) else { return Ok(false) };
+        let Some(current) = row.versions().last().filter(|version| !version.words.is_empty()) else { return Ok(false) };
         let version = RecordVersion::decode(&packed_bytes(current.words));
         let version = version.map_err(|damaged| InstallError::Damaged { range, damaged })?;
+
         let decoder = self.decoders.entry(view.source).or_insert_with(|| {
             let partition = PartitionId::of_table(view.source);
             RecordDecoder::without_views(Arc::clone(plan), partition, PartitionPosition::start(0))

@@ -1,4 +1,5 @@
-//! The state of one range: a page index per ladder, event ids and row counts.
+//! The state of one range in a shard: event ids, row counts, and a page index for each ladder. A ladder is a series of
+//! time tiles, and a page is the state of one entity in one ladder.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub(crate) type PageTable = HashTable<PageEntry>;
 #[derive(Debug)]
 pub(crate) struct RangeState {
     pub(crate) range: RangeId,
-    /// Whether slices of its snapshot are still to come.
+    /// Whether the range is still being restored, slice by slice.
     pub(crate) is_loading: bool,
     pub(crate) layout: Arc<PlanLayout>,
     /// Index into the shard's frontiers.
@@ -54,7 +55,7 @@ pub(crate) struct RangeState {
     pub(crate) evicted: EvictedIndex,
     /// Retained event ids, including those of removed views.
     pub(crate) ids: KnownIds,
-    /// Empty without sinks.
+    /// Recent duplicate rows, which must not trigger sinks. Empty if the plan has no sinks.
     pub(crate) duplicates: RecentDuplicates,
     /// Rows by view of the layout.
     pub(crate) rows: Vec<RowCounts>,
@@ -65,14 +66,15 @@ pub(crate) struct RangeState {
     /// The generation in which the last row arrived.
     pub(crate) changed: u32,
     pub(crate) marks: GenerationStarts,
-    /// `None` unless one delta can describe all changes since then.
+    /// Where the last full snapshot began, as long as one delta can describe all changes since then.
     pub(crate) base: Option<BaseStart>,
     pub(crate) scan: Option<Box<SnapshotScan>>,
     /// Not part of the canonical state: replicas may sample different rows.
     pub(crate) hot_keys: HotKeyTracker,
-    /// Not part of the canonical state.
+    /// Live rows that are buffered until a backfill catches up. Not part of the canonical state.
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
-    /// By generation and table, the T at which the first deletion of that generation is dropped (PROTOCOLS T R9).
+    /// By generation and table, the event time at which the first deletion of that generation is dropped (PROTOCOLS T
+    /// R9).
     pub(crate) deletions: BTreeMap<(u32, SourceId), Timestamp>,
     /// The source clocks when the expiry sweep last entered the range. Nothing more expires until one advances.
     pub(crate) swept_at: Vec<Timestamp>,
@@ -191,17 +193,20 @@ impl RangeState {
         let table = &mut self.tables[ladder];
         let shape = &self.layout.shapes[ladder];
         let row = arrival.row;
-        let now = PageMark::changed(self.generation);
-        let bucket = find_or_create(table, shape, slab, row.head.hash, row.key, hint, now);
+        let mark = PageMark::changed(self.generation);
+        let bucket = find_or_create(table, shape, slab, row.head.hash, row.key, hint, mark);
         if let Some(entry) = table.get_bucket_mut(bucket) {
             if let Some(scan) = &mut self.scan {
                 scan.before_change(ladder, &self.layout, entry, slab);
             }
-            entry.mark = now;
+            entry.mark = mark;
             if shape.has_retractions {
                 return EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_change(bounds, leaving, arrival);
             }
-            if !append_row(shape, slab.words_mut(entry.slot), arrival) {
+
+            let is_appended = append_row(shape, slab.words_mut(entry.slot), arrival);
+            if !is_appended {
+                // In a table, a row without values is a deletion.
                 if shape.table.as_ref().is_some_and(|table| !table.is_dated) && row.numbers.is_empty() {
                     let dropped =
                         self.deletions.entry((self.generation, arrival.partition.source())).or_insert(Timestamp::MAX);
@@ -252,9 +257,10 @@ pub(crate) fn horizon_of(
     DedupHorizon::of(max, next, id_rules(plan, partition))
 }
 
-/// The first offset of the ids under `view` that a range gets after `all`, which has the offsets of backfills too.
+/// The first offset from which a range at the offsets `all` records new event ids under `view`. `all` includes the
+/// offsets of backfills.
 pub(crate) fn first_id_after(plan: &Plan, partition: PartitionId, view: ViewId, all: &OffsetVector) -> u64 {
-    let backfill = plan.backfill().filter(|it| it.prepares(view) && !enabled(Mutation::G6DeltaLacksIds));
+    let backfill = plan.backfill().filter(|backfill| backfill.prepares(view) && !enabled(Mutation::G6DeltaLacksIds));
     backfill.and_then(|backfill| backfill.next_offset(partition, all)).unwrap_or(all.get(partition))
 }
 
@@ -286,18 +292,18 @@ fn find_or_create(
     hash: KeyHash,
     key: &[u8],
     hint: Option<usize>,
-    now: PageMark,
+    mark: PageMark,
 ) -> usize {
-    let is_it = |entry: &PageEntry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key);
-    if let Some(bucket) = hint.filter(|bucket| table.get_bucket(*bucket).is_some_and(is_it)) {
+    let is_match = |entry: &PageEntry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key);
+    if let Some(bucket) = hint.filter(|bucket| table.get_bucket(*bucket).is_some_and(is_match)) {
         return bucket;
     }
-    match table.entry(spread(hash.0), is_it, |entry| spread(entry.hash)) {
+    match table.entry(spread(hash.0), is_match, |entry| spread(entry.hash)) {
         TableEntry::Occupied(found) => found.bucket_index(),
         TableEntry::Vacant(place) => {
             let mut slot = slab.allocate(initial_words(shape, key));
             EntityPage::create(shape, &mut slab.lend(&mut slot), key);
-            place.insert(PageEntry { hash: hash.0, slot, mark: now }).bucket_index()
+            place.insert(PageEntry { hash: hash.0, slot, mark }).bucket_index()
         }
     }
 }

@@ -1,4 +1,8 @@
 //! Reads the features of one view of one entity.
+//!
+//! A read first *folds* the entity's pages, which merges old rows into time tiles according to T, the maximum event
+//! time of the source. It then resolves the evaluation time, evaluates the groups of windows that are needed, and
+//! computes each result from them. The steps pass their data through the shard's scratch buffers.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -61,9 +65,9 @@ impl ResultSelection {
 pub struct ViewReading {
     /// The effective evaluation time, or the requested one if that is out of range.
     pub evaluation_time: Timestamp,
-    /// Whether it had to be rounded.
+    /// Whether the evaluation time had to be rounded.
     pub edge: EdgePrecision,
-    /// In the order of the selection.
+    /// The feature values, in the order of the selection.
     pub readings: Vec<FeatureReading>,
     /// The control index in force.
     pub index: ControlIndex,
@@ -183,47 +187,55 @@ impl Shard {
         let is_repeat = std::mem::take(&mut self.scratch.is_repeat);
         let at = self.find(hash)?;
         let layout = Arc::clone(&self.ranges[at].layout);
-        let plan = layout.views.get(view)?;
+        let view_layout = layout.views.get(view)?;
         let t_max = match as_of {
             AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
-            _ => plan.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
+            _ => view_layout.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
         };
         if key.is_empty() || mutations::enabled(Mutation::Q9KeylessIsNull) && key == KEYLESS {
             return Some(self.read_null_key(at, results, as_of, readings));
         }
-        let seen = self.fold_entity(at, &layout, plan, t_max, hash, key);
-        if let Some(table) = &layout.shapes[plan.ladders.start].table {
-            let read = VersionRead { range: at, ladder: plan.ladders.start, table, as_of, t_max };
+
+        let seen = self.fold_entity(at, &layout, view_layout, t_max, hash, key);
+        if let Some(table) = &layout.shapes[view_layout.ladders.start].table {
+            let read = VersionRead { range: at, ladder: view_layout.ladders.start, table, as_of, t_max };
             return Some(self.read_version(read, results, readings));
         }
+
         let source = layout.plan.source_of(&layout.plan.views[view]);
         let requested = requested_time(as_of, seen, source.max_skew);
         let resolve = |requested| resolve(requested, seen, t_max, source.slack);
         let evaluation_time = resolve(requested);
         // A feature that excludes the current event is evaluated one tick earlier.
         let before = resolve(requested - Span::TICK);
+
         if !is_repeat {
-            self.mark_needed_groups(&layout, plan, results);
-            self.scratch.has_rows =
-                evaluation_time.is_some_and(|time| self.evaluate(at, &layout, plan, time.at, before));
+            self.mark_needed_groups(&layout, view_layout, results);
+            self.scratch.has_rows = match evaluation_time {
+                Some(time) => self.evaluate(at, &layout, view_layout, time.at, before),
+                None => false,
+            };
         }
-        self.scratch.derivation.keep_first(if is_repeat { plan.features.len() } else { 0 });
+        self.scratch.derivation.keep_first(if is_repeat { view_layout.features.len() } else { 0 });
+
         let tally = EvaluationTally::default();
-        let found = evaluation_time.filter(|_| self.scratch.has_rows || plan.missing == MissingPolicy::Empty);
+        let found = evaluation_time.filter(|_| self.scratch.has_rows || view_layout.missing == MissingPolicy::Empty);
         let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
-        let too_old = found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, plan, evaluation_time));
+        let too_old =
+            found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, view_layout, evaluation_time));
         let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
         let of_feature = |shard: &Self, feature: &FeatureLayout| {
             let mut reading = match found {
                 None => feature.null_with_status(absent, time),
-                Some(_) => shard.reading(&layout, plan, feature, time, before),
+                Some(_) => shard.reading(&layout, view_layout, feature, time, before),
             };
-            reading.inexact_input |= shard.is_in_doubt(at, &layout, plan, feature, time);
+            reading.inexact_input |= shard.is_in_doubt(at, &layout, view_layout, feature, time);
             reading
         };
+
         for result in results {
-            let is_too_old = too_old.is_some_and(|newest| plan.ages_with(*result, newest, time));
-            let reading = match plan.features.get(*result) {
+            let is_too_old = too_old.is_some_and(|newest| view_layout.ages_with(*result, newest, time));
+            let reading = match view_layout.features.get(*result) {
                 Some(feature)
                     if found.is_some()
                         && !is_too_old
@@ -233,12 +245,15 @@ impl Shard {
                     continue;
                 }
                 Some(feature) => of_feature(self, feature),
-                None => self.derive(plan, *result, sent, &tally, of_feature)?,
+                None => self.derive(view_layout, *result, sent, &tally, of_feature)?,
             };
             readings.append_reading(with_age(reading, is_too_old));
         }
+
         let shown = match evaluation_time {
-            Some(evaluation_time) => EvaluationTime { edge: plan.edge(evaluation_time, before), ..evaluation_time },
+            Some(evaluation_time) => {
+                EvaluationTime { edge: view_layout.edge(evaluation_time, before), ..evaluation_time }
+            }
             None => EvaluationTime { at: time, edge: EdgePrecision::Exact },
         };
         Some(ReadingContext {
@@ -250,7 +265,8 @@ impl Shard {
         })
     }
 
-    /// The next call must be a read that differs from the last one only in its request values. It reuses the windows.
+    /// Lets the next read reuse the windows of the last one. The next call must be a read that differs from the last
+    /// one only in its request values.
     pub fn repeat_read(&mut self) {
         self.scratch.is_repeat = true;
     }
@@ -262,7 +278,9 @@ impl Shard {
         as_of: AsOf,
         readings: &mut impl ReadingList,
     ) -> ReadingContext {
-        results.iter().for_each(|_| readings.append_reading(FeatureReading::NOT_FOUND));
+        for _ in results {
+            readings.append_reading(FeatureReading::NOT_FOUND);
+        }
         let state = &self.ranges[at];
         ReadingContext {
             evaluation_time: nominal_time(as_of),
@@ -273,8 +291,8 @@ impl Shard {
         }
     }
 
-    /// Calls `read` with each item, while the pages of the next ones are prefetched. `key_of` gives the view and the key
-    /// hash of an item.
+    /// Calls `read` with each item, while the pages of the next ones are prefetched. `key_of` gives the view and the
+    /// key hash of an item.
     pub(crate) fn for_each_read<T>(
         &mut self,
         items: &[T],
@@ -307,6 +325,7 @@ impl Shard {
             let bucket = find(table, shape, &self.slab, hash, key);
             self.scratch.buckets.push(bucket);
             let Some(entry) = bucket.and_then(|bucket| table.get_bucket_mut(bucket)) else { continue };
+
             // A running snapshot scan needs the page at its own T, so it must encode the page before this fold.
             if let Some(scan) = &mut state.scan {
                 scan.before_change(ladder, layout, entry, &mut self.slab);
@@ -325,18 +344,21 @@ impl Shard {
     /// Marks the window groups that these results need.
     fn mark_needed_groups(&mut self, layout: &PlanLayout, view: &ViewLayout, results: &[usize]) {
         let groups = layout.shapes[view.ladders.clone()].iter().map(|shape| shape.groups.len()).sum::<usize>();
-        let ScratchBuffers { wanted, window_results: snapshots, .. } = &mut self.scratch;
+        let ScratchBuffers { wanted, window_results, .. } = &mut self.scratch;
         wanted.clear();
         wanted.resize(groups, false);
-        snapshots.resize_with(snapshots.len().max(groups), WindowResults::default);
+        window_results.resize_with(window_results.len().max(groups), WindowResults::default);
         if let [only] = wanted.as_mut_slice() {
             *only = true;
             return;
         }
+
         let needed = results.iter().filter_map(|result| view.dependencies.get(*result)).flatten();
         for feature in needed.filter_map(|needed| view.features.get(*needed)) {
             wanted[feature.own.group] = true;
-            feature.marks.iter().flat_map(|marks| &marks.windows).for_each(|window| wanted[window.group] = true);
+            for window in feature.marks.iter().flat_map(|marks| &marks.windows) {
+                wanted[window.group] = true;
+            }
             if let Some(baseline) = &feature.baseline {
                 wanted[baseline.group] = true;
             }
@@ -362,11 +384,14 @@ impl Shard {
             for (nth, (group, (out, is_wanted))) in shape.groups.iter().zip(groups.by_ref()).enumerate() {
                 // The first group determines whether the entity is found, so it is evaluated even if unmarked.
                 let has_recent_tile = |memory| EntityPage::open(shape, memory).has_recent_tile(evaluation_time);
-                found = found || nth == 0 && !is_wanted && memory.as_mut().is_some_and(has_recent_tile);
+                if !found && nth == 0 && !is_wanted {
+                    found = memory.as_mut().is_some_and(has_recent_tile);
+                }
                 let determines_found = nth == 0 && !found;
                 if !is_wanted && !determines_found {
                     continue;
                 }
+
                 let evaluation_time = match (group.anchor.is_before, before) {
                     (false, _) => evaluation_time,
                     _ if mutations::enabled(Mutation::CurrentIncluded) => evaluation_time,
@@ -411,11 +436,15 @@ impl Shard {
     /// Equal to [`Self::reading`] for a basic feature, in a fraction of the time.
     #[inline(always)]
     fn basic_reading(&self, feature: &FeatureLayout, evaluation_time: Timestamp) -> Option<PackedReading> {
-        let seen = &self.scratch.window_results[feature.own.group];
+        let results = &self.scratch.window_results[feature.own.group];
         let window = feature.own.target.window;
-        let rows = seen.basic(feature.basic.as_ref()?);
-        let partial_coverage = seen.is_truncated() | (evaluation_time < feature.whole_from);
-        Some(basic_answer(&feature.answer, rows)?.with_flags(rows.bad > 0, partial_coverage, seen.is_rounded(window)))
+        let rows = results.basic(feature.basic.as_ref()?);
+        let partial_coverage = results.is_truncated() | (evaluation_time < feature.whole_from);
+        Some(basic_answer(&feature.answer, rows)?.with_flags(
+            rows.bad > 0,
+            partial_coverage,
+            results.is_rounded(window),
+        ))
     }
 
     #[inline(never)]
@@ -430,25 +459,27 @@ impl Shard {
         if feature.shift == WindowShift::Current && before.is_none() {
             return feature.null_with_status(ValueStatus::OutOfRange, evaluation_time);
         }
+
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
-        let seen = |access: &WindowAccess| &self.scratch.window_results[access.group];
-        let own = &feature.own;
+        let results_of = |access: &WindowAccess| &self.scratch.window_results[access.group];
+        let main_window = &feature.own;
         let window = feature.own.target.window;
-        let mut is_cut = seen(own).is_truncated();
-        let mut rounded = seen(own).is_rounded(window);
-        let (rows, collected) = window_aggregate(shape, feature.column, own, seen(own));
+        let mut is_cut = results_of(main_window).is_truncated();
+        let mut rounded = results_of(main_window).is_rounded(window);
+        let (rows, collected) = window_aggregate(shape, feature.column, main_window, results_of(main_window));
         let mut reading = match (&feature.baseline, &collected) {
             (Some(baseline), Some(collected)) => {
-                is_cut |= seen(baseline).is_truncated();
-                rounded |= seen(baseline).is_rounded(baseline.target.window);
-                let (baseline_rows, _) = window_aggregate(shape, feature.column, baseline, seen(baseline));
+                is_cut |= results_of(baseline).is_truncated();
+                rounded |= results_of(baseline).is_rounded(baseline.target.window);
+                let (baseline_rows, _) = window_aggregate(shape, feature.column, baseline, results_of(baseline));
                 compare_with_baseline(&feature.answer, &rows, collected, &baseline_rows)
             }
             _ => {
-                let head = seen(own).head(&shape.groups[own.target.group], window);
+                let head = results_of(main_window).head(&shape.groups[main_window.target.group], window);
                 answer(&feature.answer, &rows, collected.as_deref(), head)
             }
         };
+
         reading.partial_coverage = is_cut | (evaluation_time < feature.whole_from);
         reading.rounded = rounded;
         reading.inexact_input |= feature.marks.as_ref().is_some_and(|marks| self.has_marked_row(shape, marks));
@@ -464,7 +495,8 @@ impl FeatureLayout {
 }
 
 impl ViewLayout {
-    /// Whether a result is too old if the event at `newest` is. With `missing: empty`, only its own windows matter.
+    /// Whether a result is flagged as too old, given that the entity's `newest` event exceeds `max_age`. With `missing:
+    /// empty`, only results whose windows reach that event are flagged.
     fn ages_with(&self, result: usize, newest: Timestamp, time: Timestamp) -> bool {
         let mut features = self.dependencies[result].iter().filter_map(|needed| self.features.get(*needed));
         features.any(|feature| {
@@ -487,17 +519,17 @@ fn window_aggregate<'s>(
     shape: &LadderShape,
     column: usize,
     access: &WindowAccess,
-    seen: &'s WindowResults,
+    results: &'s WindowResults,
 ) -> (MeasureAccumulator, Option<Cow<'s, ValueCollection>>) {
     let rows = match shape.groups[access.target.group].anchor.is_decaying() {
-        true => seen.decayed(column),
-        false => seen.cell(shape, access.target.window, column),
+        true => results.decayed(column),
+        false => results.cell(shape, access.target.window, column),
     };
-    let collected = access.gather.and_then(|gather| seen.collection(access.target.window, gather));
+    let collected = access.gather.and_then(|gather| results.collection(access.target.window, gather));
     match access.last_n {
         None => (rows, collected.map(Cow::Borrowed)),
-        Some((n, nominal_time)) => {
-            let (rows, collected) = last_n(n, collected, rows.bad, nominal_time);
+        Some((n, collection_kind)) => {
+            let (rows, collected) = last_n(n, collected, rows.bad, collection_kind);
             (rows, collected.map(Cow::Owned))
         }
     }

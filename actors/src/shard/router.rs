@@ -10,7 +10,7 @@ const SEVERAL: u32 = u32::MAX - 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RangeLookup {
-    /// No range holds it.
+    /// No range contains the hash.
     Absent,
     /// The range's index, in ascending order of prefix.
     Found(usize),
@@ -32,7 +32,7 @@ impl Default for RangeLookupTable {
 }
 
 impl RangeLookupTable {
-    /// `ranges` must be disjoint and sorted by prefix. Each has its index.
+    /// `ranges` are pairs of index and range, which must be disjoint and sorted by prefix.
     pub(crate) fn new(ranges: impl Iterator<Item = (usize, RangeId)> + Clone) -> Self {
         let bits = ranges.clone().map(|(_, range)| range.bits).max().unwrap_or(0).min(BITS_MAX);
         let mut places = vec![NONE; 1 << bits];

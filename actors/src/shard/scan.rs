@@ -36,7 +36,7 @@ const MARKS_MAX: usize = 16;
 pub(crate) struct GenerationStarts(Vec<(u32, OffsetVector)>);
 
 impl GenerationStarts {
-    /// For a range that is restored, or empty, at `positions`.
+    /// The first generation of a range that is restored, or empty, at `positions`.
     pub(crate) fn at(positions: &PartitionPositions) -> Self {
         Self(vec![(FIRST_GENERATION, all_offsets(positions))])
     }
@@ -57,13 +57,13 @@ impl GenerationStarts {
     }
 }
 
-/// Which pages a snapshot should have. If the shard no longer knows the changes, it takes all.
+/// Which pages a snapshot should contain. If the shard no longer knows what has changed, it includes all pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotScope {
     All,
-    /// Those that have changed after these offsets.
+    /// The pages that have changed after these offsets.
     Since(OffsetVector),
-    /// Those that have changed after the base at these offsets. The part replaces all deltas.
+    /// The pages that have changed after the base at these offsets. The part replaces all deltas.
     SinceBase(OffsetVector),
 }
 
@@ -87,14 +87,14 @@ pub(crate) const FIRST_GENERATION: u32 = 1;
 #[derive(Debug)]
 pub(crate) struct SnapshotScan {
     head: RangeHead,
-    /// The range may have a later one before the scan has all evicted records.
+    /// The plan at the start of the scan. The range may switch to a later one before all evicted records are read.
     plan: Arc<Plan>,
     replaces_deltas: bool,
     erasure: ControlIndex,
     generation: u32,
     /// The scan includes pages changed in or after this generation.
     from: u32,
-    /// Per ladder, at the scan's T(v).
+    /// The bounds of each ladder at the scan's offsets.
     bounds: Vec<LadderBounds>,
     /// Unvisited pages per ladder.
     left: Vec<usize>,
@@ -161,6 +161,7 @@ impl Shard {
         if self.ranges[at].scan.is_some() {
             return None;
         }
+
         self.discard_expired(at, 0..self.ranges[at].evicted.buckets());
         let state = &mut self.ranges[at];
         let positions = self.frontiers.positions(state.frontier).clone();
@@ -241,7 +242,8 @@ impl SnapshotScan {
         scope: &SnapshotScope,
     ) -> Self {
         let index = state.layout.plan.index;
-        let settled = match scope {
+        // The generation and the offsets from which a delta starts, or `None` for a full snapshot.
+        let delta_start = match scope {
             SnapshotScope::All => None,
             SnapshotScope::Since(since) => state.marks.trim_to(since),
             // A switch of plans changes pages without marking them, and a restore repeats it between two parts.
@@ -251,26 +253,31 @@ impl SnapshotScan {
                 .filter(|base| base.offsets == *offsets && base.index == index)
                 .map(|base| (base.generation, base.offsets)),
         };
-        if let Some((from, _)) = &settled
-            && state.deletions.extract_if(.., |(generation, _), _| generation < from).count() > 0
-        {
-            // From now on, only the stored deltas tell of these deletions.
-            state.base = None;
+
+        if let Some((from, _)) = &delta_start {
+            let stored_deletions = state.deletions.extract_if(.., |(generation, _), _| generation < from).count();
+            if stored_deletions > 0 {
+                // Only the stored deltas record these deletions now, so a single delta cannot replace them.
+                state.base = None;
+            }
         }
         // A delta cannot remove a page (trace T7).
         let is_dropped = |((_, table), at): (&(u32, SourceId), &Timestamp)| *at <= t_max(&positions, *table);
         let needs_base = state.deletions.iter().any(is_dropped) && !mutations::enabled(Mutation::T7DeltaLacksDeletion);
-        let settled = settled.filter(|_| !needs_base);
+        let delta_start = delta_start.filter(|_| !needs_base);
+
         state.generation += 1;
         state.marks.begin(state.generation, all_offsets(&positions));
-        if settled.is_none() {
+        if delta_start.is_none() {
             state.base = Some(BaseStart { generation: state.generation, offsets: all_offsets(&positions), index });
         }
-        let replaces_deltas = settled.is_some() && matches!(scope, SnapshotScope::SinceBase(_));
-        let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));
+
+        let replaces_deltas = delta_start.is_some() && matches!(scope, SnapshotScope::SinceBase(_));
+        let (from, since) = delta_start.map_or((0, None), |(from, since)| (from, Some(since)));
         let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
         let from =
             if mutations::enabled(Mutation::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
+
         let ids = ids(state, &positions, since.as_ref());
         let mut head = RangeHead { range: state.range, index, positions, since, rows: state.rows_by_view(), ids };
         if mutations::enabled(Mutation::TornSnapshot)
@@ -278,6 +285,7 @@ impl SnapshotScan {
         {
             position.next += 1;
         }
+
         let left = state.tables.iter().map(PageTable::len).collect();
         let generation = state.generation;
         let records = state.evicted.changed_since(from);
@@ -339,27 +347,30 @@ impl SnapshotScan {
         // A finished scan may be given the tables of a later plan.
         while let (Some(left), Some(table)) = (self.left.get(self.ladder), tables.get_mut(self.ladder)) {
             if *left == 0 {
-                (self.ladder, self.bucket) = (self.ladder + 1, 0);
+                self.ladder += 1;
+                self.bucket = 0;
                 continue;
             }
             if self.bucket >= table.num_buckets() {
                 // The table grew during the scan and its entries moved.
                 self.bucket = 0;
             }
+
             if let Ok(mut occupied) = table.get_bucket_entry(self.bucket)
                 && !occupied.get().mark.is_visited(self.generation)
             {
                 self.left[self.ladder] -= 1;
-                let page = slab.words(occupied.get().slot).len();
+                let page_words = slab.words(occupied.get().slot).len();
                 let before = self.bytes;
                 let is_empty = self.visit(self.ladder, layout, occupied.get_mut(), slab);
                 if is_empty || self.bytes > before {
-                    spent += page;
+                    spent += page_words;
                 }
                 if is_empty {
                     slab.free(occupied.remove().0.slot);
                 }
             }
+
             self.bucket += 1;
             spent += 1;
             if spent >= words {
@@ -376,6 +387,7 @@ impl SnapshotScan {
         if !is_included {
             return false;
         }
+
         let bounds = &self.bounds[ladder];
         let Some(page) = canonical(layout, ladder, bounds, &mut entry.slot, slab, &mut self.leaving) else {
             return true;

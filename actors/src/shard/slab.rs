@@ -12,8 +12,8 @@ use crate::entity::{PageHeap, PageMemory, StandalonePage};
 const SMALLEST: usize = 16;
 /// Size classes per doubling.
 const STEPS: usize = 8;
-/// Words of a chunk; a larger slot has a chunk of its own. They grow with the slab, so that a rarely used class costs
-/// little in a small one and chunks are few in a large one.
+/// The size of a chunk in words; a larger slot has a chunk of its own. Chunks grow with the slab, so that a rarely used
+/// class costs little in a small slab, and a large slab has few chunks.
 const CHUNK_WORDS: RangeInclusive<usize> = 512..=8192;
 /// A new chunk has about this fraction of the words in use.
 const CHUNK_SHARE: usize = 128;
@@ -24,7 +24,7 @@ const OVERALLOCATE_BELOW: usize = 2048;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SlabSlot {
     class: u16,
-    /// Its first word in the chunk.
+    /// The index of the slot's first word in the chunk.
     start: u16,
     chunk: u32,
     /// Index of the page's heap data, or [`NO_HEAP`].
@@ -78,6 +78,7 @@ impl PageSlab {
         if class >= self.open.len() {
             self.open.resize_with(class + 1, BTreeSet::new);
         }
+
         self.used_words += words_of(class);
         let number = self.open[class].first().copied().unwrap_or_else(|| self.open_chunk(class));
         let chunk = &mut self.usage[number as usize];
@@ -97,6 +98,7 @@ impl PageSlab {
             self.usage.push(ChunkUsage::default());
             self.chunks.len() as u32 - 1
         });
+
         self.chunks[number as usize] = vec![0; words * count].into_boxed_slice();
         self.reserved_words += words * count;
         let free = (0..count).rev().map(|index| (index * words) as u16).collect();
@@ -107,10 +109,11 @@ impl PageSlab {
 
     pub(crate) fn free(&mut self, slot: SlabSlot) {
         self.used_words -= words_of(slot.class.into());
-        if let Some(gathered) = self.heaps.get_mut(slot.heap as usize) {
-            self.heap_bytes -= std::mem::take(gathered).bytes();
+        if let Some(heap) = self.heaps.get_mut(slot.heap as usize) {
+            self.heap_bytes -= std::mem::take(heap).bytes();
             self.free_heaps.push(slot.heap);
         }
+
         let open = &mut self.open[usize::from(slot.class)];
         let chunk = &mut self.usage[slot.chunk as usize];
         if chunk.free.is_empty() {
@@ -118,6 +121,7 @@ impl PageSlab {
         }
         chunk.free.push(slot.start);
         chunk.used -= 1;
+
         // The last open chunk stays, so that a page that comes and goes allocates nothing.
         if chunk.used == 0 && open.len() > 1 {
             *chunk = ChunkUsage::default();
@@ -133,12 +137,14 @@ impl PageSlab {
         self.reserved_words - self.used_words > self.used_words / 16 + last_chunks
     }
 
-    /// Moves a page to a lower chunk, if one has room. Once all pages have been offered that, the others are released.
+    /// Moves a page to a lower chunk, if one has room. Calling this for all pages empties and releases the higher
+    /// chunks.
     pub(crate) fn compact(&mut self, slot: &mut SlabSlot) {
         let class = usize::from(slot.class);
         if self.open[class].first().is_none_or(|lowest| *lowest >= slot.chunk) {
             return;
         }
+
         let new = self.allocate(words_of(class));
         let mut chunk = self.take(new);
         let (from, to) = span(new);
@@ -169,7 +175,7 @@ impl PageSlab {
     }
 
     /// Moves a page into a new slot, keeping its last `tail` words at the end.
-    pub(crate) fn store(&mut self, StandalonePage { words, heap: gathered }: StandalonePage, tail: usize) -> SlabSlot {
+    pub(crate) fn store(&mut self, StandalonePage { words, heap }: StandalonePage, tail: usize) -> SlabSlot {
         let mut slot = self.allocate(words.len());
         let mut guard = self.lend(&mut slot);
         let all = guard.words_mut();
@@ -177,8 +183,8 @@ impl PageSlab {
         let end = all.len();
         all[..front].copy_from_slice(&words[..front]);
         all[end - tail..].copy_from_slice(&words[front..]);
-        if gathered.bytes() > 0 {
-            *guard.heap_mut() = gathered;
+        if heap.bytes() > 0 {
+            *guard.heap_mut() = heap;
         }
         drop(guard);
         slot
@@ -199,14 +205,14 @@ impl PageSlab {
 
     /// Bytes of the slots in use, including heap data.
     pub(crate) fn used_bytes(&self) -> usize {
-        let gathering = self.heaps.len() - self.free_heaps.len();
-        self.used_words * size_of::<u64>() + self.heap_bytes + gathering * size_of::<PageHeap>()
+        let heaps_in_use = self.heaps.len() - self.free_heaps.len();
+        self.used_words * size_of::<u64>() + self.heap_bytes + heaps_in_use * size_of::<PageHeap>()
     }
 
     /// Bytes of all slots, including heap data.
     pub(crate) fn reserved_bytes(&self) -> usize {
-        let gathered = self.heap_bytes + self.heaps.capacity() * size_of::<PageHeap>();
-        self.reserved_words * size_of::<u64>() + gathered
+        let heap_bytes = self.heap_bytes + self.heaps.capacity() * size_of::<PageHeap>();
+        self.reserved_words * size_of::<u64>() + heap_bytes
     }
 
     fn take(&mut self, slot: SlabSlot) -> Box<[u64]> {
@@ -218,6 +224,7 @@ impl PageSlab {
     }
 }
 
+/// The start and the end of a slot in its chunk, in words.
 #[inline]
 fn span(slot: SlabSlot) -> (usize, usize) {
     let from = usize::from(slot.start);
@@ -254,6 +261,7 @@ impl PageMemory for SlotGuard<'_> {
         if class_of(generous) == usize::from(old.class) {
             return;
         }
+
         let new = self.slab.allocate(generous);
         let (from, to) = span(new);
         let copied = (to - from).min(self.to - self.from);
@@ -261,10 +269,12 @@ impl PageMemory for SlotGuard<'_> {
         chunk[from..from + copied].copy_from_slice(&self.chunk[self.from..self.from + copied]);
         let before = std::mem::replace(&mut self.chunk, chunk);
         self.slab.put(old, before);
+
         // The heap data does not move.
         self.slab.free(SlabSlot { heap: NO_HEAP, ..old });
         *self.slot = SlabSlot { heap: old.heap, ..new };
-        (self.from, self.to) = (from, to);
+        self.from = from;
+        self.to = to;
     }
 
     fn heap(&self) -> &PageHeap {

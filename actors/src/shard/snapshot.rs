@@ -16,7 +16,7 @@ use super::slab::{PageSlab, SlabSlot};
 use crate::entity::{EntityPage, encode, key_in};
 use crate::window::LadderBounds;
 
-/// Holds the encoded page of a quiet entity, which would otherwise grow in four steps.
+/// The initial buffer size. The encoded page of an entity with few events fits, which saves four reallocations.
 const USUAL_PAGE_BYTES: usize = 64;
 
 /// A range at (control index, positions). Canonical, so equal on all replicas.
@@ -24,7 +24,7 @@ const USUAL_PAGE_BYTES: usize = 64;
 pub struct RangeSnapshot {
     /// Everything but the pages.
     pub head: RangeHead,
-    /// In [`SnapshotPage::order`]. A delta's pages replace those of earlier parts.
+    /// The pages, in [`SnapshotPage::order`]. A delta's pages replace those of earlier parts.
     pub pages: Vec<SnapshotPage>,
 }
 
@@ -35,7 +35,9 @@ impl RangeSnapshot {
     /// When memory for compression runs out.
     pub fn encode(&self) -> io::Result<Vec<u8>> {
         let mut writer = PartWriter::default();
-        self.pages.iter().try_for_each(|page| writer.push(page))?;
+        for page in &self.pages {
+            writer.push(page)?;
+        }
         writer.finish(&self.head)
     }
 
@@ -60,6 +62,7 @@ pub(super) fn canonical(
     if page.is_empty() {
         return None;
     }
+
     let mut bytes = Vec::with_capacity(USUAL_PAGE_BYTES);
     encode(&page, &mut bytes);
     let (view, number) = layout.places[ladder];
@@ -71,6 +74,7 @@ impl Shard {
     pub fn snapshot(&mut self, range: RangeId) -> Option<RangeSnapshot> {
         let at = self.find_range(range)?;
         debug_assert!(self.ranges[at].evicted.is_empty(), "everything is in memory");
+
         // Complete any running scan and set it aside, to preserve its result.
         self.complete_scan(at);
         let running = self.ranges[at].scan.take();
@@ -88,6 +92,7 @@ impl Shard {
         let layout = Arc::clone(&self.ranges[at].layout);
         let view = &layout.views[view];
         layout.bounds(self.frontiers.clocks(self.ranges[at].frontier), &mut self.scratch.bounds);
+
         let mut entries = Vec::new();
         for ladder in view.ladders.clone() {
             let bounds = &self.scratch.bounds[ladder];
@@ -95,11 +100,13 @@ impl Shard {
             self.ranges[at].sweep(ladder, bounds, &mut self.slab, leaving);
             entries.extend(self.ranges[at].tables[ladder].iter().map(|entry| (*entry, ladder)));
         }
+
         // Compare keys only on a hash collision, which is rare.
         entries.sort_unstable_by(|(a, left), (b, right)| {
             let key = |entry: &PageEntry, ladder: usize| key_in(&layout.shapes[ladder], self.slab.words(entry.slot));
             a.hash.cmp(&b.hash).then_with(|| key(a, *left).cmp(&key(b, *right))).then(left.cmp(right))
         });
+
         let mut bytes = Vec::new();
         for (mut entry, ladder) in entries {
             let shape = &layout.shapes[ladder];

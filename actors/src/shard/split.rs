@@ -14,18 +14,21 @@ use super::range::{PageEntry, RangeState, spread};
 use super::scan::{FIRST_GENERATION, GenerationStarts};
 
 impl Shard {
-    /// Splits one range that has fewer bits. Returns whether there was one.
+    /// Splits the next range whose prefix has fewer than `bits` bits. Returns whether there was one.
     pub fn split_next(&mut self, bits: u8) -> bool {
-        let parent = self.ranges().find(|range| range.bits < bits);
-        parent.inspect(|parent| self.split_for(parent.with_bits(bits))).is_some()
+        let Some(parent) = self.ranges().find(|range| range.bits < bits) else { return false };
+        self.split_for(parent.with_bits(bits));
+        true
     }
 
-    /// If `child` is a part of one of the shard's ranges, splits that. A running scan of it ends without a result.
+    /// Splits the range of which `child` is a part, if the shard has one. A running snapshot scan of that range is
+    /// discarded.
     pub fn split_for(&mut self, child: RangeId) {
         let parent = self.search(KeyHash(child.prefix)).filter(|at| self.ranges[*at].range.bits < child.bits);
         let Some(at) = parent else { return };
         let parent = self.ranges.remove(at);
         let positions = self.frontiers.positions(parent.frontier).clone();
+
         // Like a restored range, a child does not know what has changed before.
         let mark = PageMark::restored(FIRST_GENERATION);
         let new_child = |range| {
@@ -44,7 +47,9 @@ impl Shard {
         }
         for (ladder, table) in parent.tables.into_iter().enumerate() {
             let hasher = |entry: &PageEntry| spread(entry.hash);
-            children.iter_mut().for_each(|child| child.tables[ladder].reserve(table.len() / count, hasher));
+            for state in &mut children {
+                state.tables[ladder].reserve(table.len() / count, hasher);
+            }
             for entry in table {
                 children[child_of(entry.hash)].tables[ladder].insert_unique(
                     hasher(&entry),
@@ -54,6 +59,7 @@ impl Shard {
             }
         }
         parent.evicted.distribute(&mut children, child_of, mark);
+
         self.ranges.splice(at..at, children);
         self.router = None;
     }

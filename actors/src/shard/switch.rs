@@ -1,10 +1,12 @@
 //! Activates a new plan by converting pages to its columns.
 //!
-//! A ladder is retained if its levels, lifetime flag, exactness and row column are unchanged. A column is retained if
-//! its measure and `since` are. All others start empty, which replies report as partial coverage. Event ids are always
-//! retained, because they apply to all ladders. A plan never raises the slack of a retained ladder, since folding is
-//! irreversible. At the end of a backfill, the ladders of a prepared view move to the view that answers.
-//! After an addition, that view has these ladders too, and its pages absorb the prepared ones.
+//! A ladder (a series of time tiles) is retained if its levels, lifetime flag, exactness and row column are unchanged.
+//! A column is retained if its measure and `since` are unchanged. All others start empty, which replies report as
+//! partial coverage. Event ids are always retained, because they apply to all ladders. A plan never raises the slack of
+//! a retained ladder, since folding is irreversible.
+//!
+//! At the end of a backfill, the ladders of its hidden prepared view move to the served view. If the backfill only
+//! added imported rows (an *addition*), the served view has these ladders too, and its pages absorb the prepared ones.
 
 use std::sync::Arc;
 
@@ -56,26 +58,27 @@ impl Shard {
         past
     }
 
-    /// Whether the pages of the served views of a range are the same under `plan`, but for what they absorb.
+    /// Whether `plan` leaves the pages of a range's served views unchanged, apart from absorbing prepared pages.
     pub(super) fn keeps_pages(&self, range: RangeId, plan: &Arc<Plan>) -> bool {
         let Some(at) = self.find_range(range) else { return true };
         let old = &self.ranges[at].layout;
         let new = self.layout_of(Arc::clone(plan));
-        old.plan.served_views().zip(&old.views).all(|(before, places)| {
-            let Some(at) = new.view(places.id) else { return false };
+
+        old.plan.served_views().zip(&old.views).all(|(before, old_view)| {
+            let Some(at) = new.view(old_view.id) else { return false };
             let Some((after, _)) = new.plan.view_of_rows(at) else { return false };
             let first = new.views[at].ladders.start;
-            places.ladders.clone().enumerate().all(|(ladder, from)| {
+            old_view.ladders.clone().enumerate().all(|(ladder, from)| {
                 let retained = after.ladders.get(ladder).and_then(|_| ancestor(before, after, ladder));
-                retained.is_some_and(|(of, map)| {
-                    of == ladder && map.is_identity(&old.shapes[from], &new.shapes[first + ladder])
+                retained.is_some_and(|(old_ladder, map)| {
+                    old_ladder == ladder && map.is_identity(&old.shapes[from], &new.shapes[first + ladder])
                 })
             })
         })
     }
 
-    /// Whether a range of an older index has applied rows that belong to `newer`, which holds from `at` on, or lacks
-    /// rows of a backfill.
+    /// Whether a range cannot switch to the plan `newer`, which is active from `at` on: the range has already applied
+    /// later rows under its older plan, or lacks rows of a backfill.
     fn is_unfit(&self, range: RangeId, newer: &Plan, at: &OffsetVector) -> bool {
         let is_older = self.index(range).is_some_and(|index| index < newer.index);
         let Some(positions) = self.positions(range).filter(|_| is_older) else { return false };
@@ -120,13 +123,17 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     let old = std::mem::replace(&mut state.layout, Arc::clone(&new));
     state.rows = vec![RowCounts::default(); new.views.len()];
     state.set_rows(rows);
-    // They may be keys of a removed view.
+
+    // The hot keys may belong to a removed view.
     state.hot_keys = HotKeyTracker::default();
     state.tails.clear();
     let backfill = old.plan.backfill();
-    if let Some(backfill) = backfill.filter(|it| !new.plan.backfills.has_switched(it.index)) {
-        backfill.views.iter().for_each(|view| state.ids.remove_view(view.id));
+    if let Some(backfill) = backfill.filter(|backfill| !new.plan.backfills.has_switched(backfill.index)) {
+        for view in &backfill.views {
+            state.ids.remove_view(view.id);
+        }
     }
+
     // If pages change, the caller has reloaded all evicted entities.
     let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
     for LadderMove { from, to, columns } in ladder_moves(&old, &new) {
@@ -137,6 +144,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
             false => add_pages(&mut tables[to], pages, slab, &new.shapes[to], &bounds[to]),
         }
     }
+
     state.free_pages(slab);
     state.tables = tables;
     drop_erased(state, slab, old.plan.index);
@@ -162,10 +170,11 @@ pub(super) struct LadderMove {
     pub(super) columns: ColumnRemap,
 }
 
-/// The pages of all other ladders are dropped. Two ladders have the same target after an addition, the served one first.
+/// Lists the ladders that are retained; the pages of all others are dropped. After an addition, two ladders have the
+/// same target, and the served one comes first.
 pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove> {
     let mut moves = Vec::new();
-    for (at, (before, places)) in old.plan.all_views().zip(&old.views).enumerate() {
+    for (at, (before, old_view)) in old.plan.all_views().zip(&old.views).enumerate() {
         let id = match old.plan.backfill().filter(|backfill| at >= backfill.first_view) {
             Some(backfill) if new.plan.backfills.has_switched(backfill.index) => backfill.served_id(before),
             Some(_) => continue,
@@ -176,7 +185,7 @@ pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove
         };
         for (index, to) in layout.ladders.clone().enumerate() {
             let Some((from, columns)) = ancestor(before, view, index) else { continue };
-            moves.push(LadderMove { from: places.ladders.start + from, to, columns });
+            moves.push(LadderMove { from: old_view.ladders.start + from, to, columns });
         }
     }
     moves
@@ -193,6 +202,7 @@ fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Colu
     let rank = new.ladders[..index].iter().filter(|ladder| identity(new, ladder) == wanted).count();
     let mut equal = (0..old.ladders.len()).filter(|ladder| identity(old, &old.ladders[*ladder]) == wanted);
     let from = equal.nth(rank)?;
+
     let column_of = |column: &featuregrid_protocol::plan::ColumnPlan| {
         old.ladders[from].columns.iter().position(|other| {
             let is_same = old.measures[other.measure].id == new.measures[column.measure].id;
@@ -212,6 +222,7 @@ fn move_pages(
     if map.is_identity(before, after) {
         return pages;
     }
+
     let mut moved = PageTable::with_capacity(pages.len());
     for mut entry in pages.drain() {
         let page = remap(&EntityPage::open(before, &mut slab.lend(&mut entry.slot)), after, map);
@@ -223,7 +234,7 @@ fn move_pages(
     moved
 }
 
-/// Adds pages to those of the same keys.
+/// Merges `pages` into the pages with the same keys in `table`.
 fn add_pages(table: &mut PageTable, pages: PageTable, slab: &mut PageSlab, shape: &LadderShape, bounds: &LadderBounds) {
     let mut leaving = Vec::new();
     for mut added in pages {
@@ -233,6 +244,7 @@ fn add_pages(table: &mut PageTable, pages: PageTable, slab: &mut PageSlab, shape
             table.insert_unique(spread(added.hash), added, |entry| spread(entry.hash));
             continue;
         };
+
         // The slab lends one page at a time.
         let mut page = StandalonePage::take(&mut slab.lend(&mut added.slot));
         slab.free(added.slot);

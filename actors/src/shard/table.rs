@@ -23,12 +23,12 @@ use crate::window::{AsOf, TableShape};
 pub struct StoredKey {
     pub hash: KeyHash,
     pub key: Vec<u8>,
-    /// That of its record.
+    /// The checksum of the row's record.
     pub checksum: u64,
 }
 
 impl StoredKey {
-    /// `None` for a deleted row.
+    /// The current row of a page, or `None` if the row is deleted.
     fn of(page: &EntityPage<'_, impl PageMemory>) -> Option<Self> {
         let checksum = *page.versions().last()?.words.first()?;
         let key = page.key();
@@ -78,7 +78,8 @@ pub(super) struct VersionRead<'a> {
 }
 
 impl Shard {
-    /// Reads the entity that was folded last (PROTOCOLS T R7, R8).
+    /// Reads the version of a row that is valid at `as_of` (PROTOCOLS T R7, R8). The caller must have located the row's
+    /// page with `fold_entity`.
     pub(super) fn read_version(
         &mut self,
         VersionRead { range, ladder, table, as_of, t_max }: VersionRead<'_>,
@@ -90,18 +91,22 @@ impl Shard {
         let entry = self.scratch.buckets[0].and_then(|bucket| state.tables[ladder].get_bucket_mut(bucket));
         let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
         let page = memory.as_mut().map(|memory| EntityPage::open(shape, memory));
+
         let time = match as_of {
             AsOf::At(time) => time,
             AsOf::Now { clock } if table.is_dated => clock,
             // The clock of the loader may be ahead (trace T18).
             AsOf::Now { clock } => page.as_ref().map_or(clock, |page| clock.max(page.newest())),
         };
+
         let is_before_keep = time < t_max - shape.slack;
         let in_force = page.as_ref().and_then(|page| page.version_at(time));
         let in_force = in_force.filter(|_| !(is_before_keep && enabled(Mutation::J7LimitOfWholeTable)));
+        // A missing version may have been dropped, either by retention or by the limit on versions per row.
         let is_full = || page.as_ref().is_some_and(|page| page.limited_versions(table, t_max) >= ROW_VERSIONS_MAX);
         let is_unknown = in_force.is_none() && (is_before_keep || is_full());
         let absent = if is_unknown { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
+
         let row = in_force.filter(|version| version.holds_at(table, time));
         // Pages are checked when they are decoded.
         let values = row.and_then(|row| unpack_values(&table.row, row.words).ok()).unwrap_or_default();
@@ -115,6 +120,7 @@ impl Shard {
                 FeatureReading { value, status, inexact_input: false, partial_coverage: false, rounded: false };
             readings.append_reading(reading);
         }
+
         ReadingContext {
             evaluation_time: time,
             edge: EdgePrecision::Exact,
@@ -124,7 +130,7 @@ impl Shard {
         }
     }
 
-    /// Where a range has the pages of a table; `None` unless it has all records of the table log before `end`.
+    /// Locates the pages of a table in a range. Returns `None` unless the range has applied the table log up to `end`.
     fn table_place(&self, TableSection { view, range, end }: TableSection) -> Option<TablePlace> {
         let at = self.find_range(range)?;
         let state = &self.ranges[at];
@@ -137,7 +143,7 @@ impl Shard {
         (!is_behind).then_some(TablePlace { at, ladder: view.ladders.start, source: view.source })
     }
 
-    /// The hashes of the rows of a table, in any order. A few may be those of another table. It reads no page.
+    /// The hashes of the rows of a table, in any order, without reading a page. A few may belong to another table.
     #[must_use]
     pub fn row_hashes(&self, section: TableSection) -> Option<Vec<KeyHash>> {
         let TablePlace { at, ladder, source } = self.table_place(section)?;
@@ -157,6 +163,7 @@ impl Shard {
         let Some(TablePlace { at, ladder, .. }) = self.table_place(section) else { return Ok(None) };
         let RangeState { tables, layout, .. } = &mut self.ranges[at];
         let shape = &layout.shapes[ladder];
+
         let mut keys = Vec::with_capacity(hashes.len());
         for hash in hashes {
             for entry in tables[ladder].iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
@@ -167,11 +174,12 @@ impl Shard {
             let (_, mut page) = decode_page(section.range, layout, &stored)?;
             keys.extend(StoredKey::of(&EntityPage::open(shape, &mut page)));
         }
+
         keys.sort_unstable();
         Ok(Some(keys))
     }
 
-    /// `None` if a range is absent or behind. The entities must be in memory.
+    /// The current rows with these hashes, or `None` if a range is absent or behind. The entities must be in memory.
     pub fn stored_records(&mut self, RecordQuery { view, end, hashes }: &RecordQuery) -> Option<Vec<StoredRow>> {
         let mut rows = Vec::with_capacity(hashes.len());
         for hash in hashes {

@@ -1,8 +1,8 @@
 //! Translates rows decoded under an older plan for the pages of a newer one.
 //!
-//! After a decision, pages have only the new plan's columns, while records before the activation are still decoded
-//! under the old plan. Such a row feeds a column exactly if the column's `since` is at most the row's control index.
-//! The old plan then has the same measure under the same id.
+//! After a switch of plans, pages have only the new plan's columns, while records before the activation are still
+//! decoded under the old plan. Such a row feeds a column exactly if the column's `since` is at most the row's control
+//! index. The old plan then has the same measure under the same id.
 
 use featuregrid_protocol::ids::ControlIndex;
 
@@ -47,12 +47,15 @@ impl RowTranslation {
         };
         let mut head = RowHead { present: 0, bad: 0, ..*row.head };
         let has_text = |measure: usize| has_number(measure) && old.measures[measure].has_text();
+
         let TranslatedValues { numbers, texts } = values;
         numbers.clear();
         texts.clear();
         if old.table.is_some() {
             numbers.extend(row.numbers);
         }
+
+        // A row stores numbers and texts only for the measures that have one, so an index is the count of earlier ones.
         for (from, to) in &self.measures {
             head.present |= bit(row.head.present, *from) << to;
             head.bad |= bit(row.head.bad, *from) << to;
@@ -76,10 +79,11 @@ pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Opt
         let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);
         let id = prepared_by.map_or(view.id, |backfill| backfill.served_id(view));
         let (at, target) = new.served_views().enumerate().find(|(_, other)| other.id == id)?;
-        // The ladders that began with a backfill have their rows from its prepared views, and those feed no others.
+        // A ladder that a backfill built gets its rows only from the backfill's prepared views, which feed no other
+        // ladders.
         let is_fed = |ladder: &LadderPlan| {
             let is_backfilled =
-                old.backfill().is_some() && ladder.columns.first().is_some_and(|it| it.since == old.index);
+                old.backfill().is_some() && ladder.columns.first().is_some_and(|column| column.since == old.index);
             is_backfilled == prepared_by.is_some()
         };
         let translation = |ladder| RowTranslation::new(view, old.index, target, ladder).filter(|_| is_fed(ladder));

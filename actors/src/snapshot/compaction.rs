@@ -1,5 +1,5 @@
-//! Decides when a new base replaces the deltas. The owner holds the whole range, so it writes a base instead of merging
-//! parts.
+//! Decides when a new base (a full snapshot) replaces the deltas (incremental ones). The owner holds the whole range,
+//! so it writes a base instead of merging parts.
 
 use featuregrid_protocol::limits::DELTAS_MAX;
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
@@ -26,8 +26,8 @@ pub fn next_delta_start(manifest: &Manifest) -> Option<OffsetVector> {
     (!base_is_due(&manifest.parts) && !manifest.has_inherited_parts()).then(|| manifest.parts_offsets())
 }
 
-/// Whether a range writes a base even without new rows, so that its parts can be deleted: they are those of its parent,
-/// or may have an erased key.
+/// Whether a range must write a base even without new rows, so that its parts can be deleted: they were inherited in a
+/// split, or may contain an erased key.
 #[must_use]
 pub fn must_replace_parts(manifest: &Manifest, plan: &Plan) -> bool {
     let has_erased = manifest.precedes_erasure(plan.erasures.last_index()) && !enabled(Mutation::X3DeltaOnOldBase);
@@ -35,8 +35,8 @@ pub fn must_replace_parts(manifest: &Manifest, plan: &Plan) -> bool {
 }
 
 impl SnapshotScope {
-    /// Many small deltas are replaced by one. So the quiet entities of a range, which may be on disk, are written again
-    /// only after changes of half their size.
+    /// The scope of the next snapshot. Many small deltas are replaced by one delta instead of a base. So unchanged
+    /// entities, which may be on disk, are rewritten only when the deltas exceed half the size of the base.
     #[must_use]
     pub fn next(manifest: &Manifest, plan: &Plan) -> Self {
         if must_replace_parts(manifest, plan) {

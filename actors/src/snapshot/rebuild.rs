@@ -27,14 +27,15 @@ pub enum RebuildError {
     Install(#[from] InstallError),
 }
 
-/// The pages that one part has of a range, in order. A part of an ancestor also has those of other ranges.
+/// Reads the pages of a range from one part, in order. A part that was inherited in a split also has pages of other
+/// ranges, which are skipped.
 #[derive(Debug)]
 struct PartCursor {
     name: String,
     bytes: Arc<[u8]>,
     index: PartIndex,
     range: RangeId,
-    /// Those that are still to be read.
+    /// The indexes of the blocks that are still to be read.
     blocks: Range<usize>,
     pages: vec::IntoIter<(KeyHash, SnapshotPage)>,
     /// The last page of the block before.
@@ -50,13 +51,16 @@ impl PartCursor {
         Ok(Self { name, bytes: Arc::clone(bytes), index, range, blocks, pages: vec::IntoIter::default(), last: None })
     }
 
-    /// The head for the range, if the part is stored under `stored`. The first child inherits the row counts.
+    /// The part's header, restricted to this range if the part belongs to its ancestor `stored`. Only the first child
+    /// inherits the row counts.
     fn take_head(&mut self, stored: RangeId) -> RangeHead {
         let ids = std::mem::take(&mut self.index.head.ids);
         let mut head = RangeHead { ids, ..self.index.head.clone() };
         if head.range == stored && stored != self.range {
             head.range = self.range;
-            head.ids.iter_mut().for_each(|list| list.known.retain(|known| self.range.contains(known.key)));
+            for list in &mut head.ids {
+                list.known.retain(|known| self.range.contains(known.key));
+            }
             head.rows.retain(|_, _| stored.prefix == self.range.prefix);
         }
         head
@@ -119,6 +123,7 @@ impl RangeLoader {
         if heads.is_empty() {
             return Ok(Self::without_parts(empty, range, positions.clone()));
         }
+
         empty.install(&heads, &plan)?;
         let mut plans: Vec<Arc<Plan>> = heads.iter().filter_map(|part| plan(part.head.index)).collect();
         // The manifest of an idle range may be ahead of its parts.
@@ -134,7 +139,7 @@ impl RangeLoader {
         Ok(Self { range, parts: cursors, assembler: RangeAssembler::new(empty, plans) })
     }
 
-    /// For a range without rows.
+    /// A loader for a range that has no snapshot parts.
     #[must_use]
     pub fn without_parts(mut empty: Shard, range: RangeId, positions: PartitionPositions) -> Self {
         empty.add_range(range, positions);
@@ -155,16 +160,19 @@ impl RangeLoader {
         self.range
     }
 
-    /// Passes all slices at once.
+    /// Loads all slices into `shard` in one step.
     ///
     /// # Errors
     /// A page is damaged, or the snapshot is outdated. The range is absent then.
     pub fn load_into(mut self, shard: &mut Shard) -> Result<(), RebuildError> {
-        let loaded = self.try_for_each(|slice| Ok(shard.load(slice?)?));
-        loaded.inspect_err(|_| _ = shard.remove_range(self.range))
+        let loaded: Result<(), RebuildError> = self.try_for_each(|slice| Ok(shard.load(slice?)?));
+        if loaded.is_err() {
+            shard.remove_range(self.range);
+        }
+        loaded
     }
 
-    /// Returns whether entities remain.
+    /// Adds entities to `assembler` until it is full. Returns whether entities remain.
     fn fill(&mut self, assembler: &mut RangeAssembler) -> Result<bool, RebuildError> {
         let mut versions = Vec::new();
         loop {
@@ -176,6 +184,7 @@ impl RangeLoader {
             if assembler.is_full() {
                 return Ok(true);
             }
+
             for (number, part) in self.parts.iter_mut().enumerate() {
                 while part.peek()? == Some(hash) {
                     versions.extend(part.pages.next().map(|(_, page)| (number, page)));
@@ -191,18 +200,20 @@ impl Iterator for RangeLoader {
 
     fn next(&mut self) -> Option<Self::Item> {
         let mut assembler = self.assembler.take()?;
-        Some(self.fill(&mut assembler).map(|has_more| {
-            let slice = assembler.take_slice(!has_more);
-            self.assembler = has_more.then_some(assembler);
-            slice
-        }))
+        let has_more = match self.fill(&mut assembler) {
+            Ok(has_more) => has_more,
+            Err(error) => return Some(Err(error)),
+        };
+        let slice = assembler.take_slice(!has_more);
+        self.assembler = has_more.then_some(assembler);
+        Some(Ok(slice))
     }
 }
 
 /// Installs the range of `manifest` in `shard` under the plan of the shard, replacing any existing state.
 ///
 /// # Errors
-/// Those of [`RangeLoader::new`] and [`RangeLoader::load_into`].
+/// The errors of [`RangeLoader::new`] and [`RangeLoader::load_into`].
 pub fn rebuild(
     shard: &mut Shard,
     manifest: &Manifest,

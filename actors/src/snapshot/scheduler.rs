@@ -5,7 +5,8 @@
 //!
 //! Snapshots are spread over the interval, and at most [`SNAPSHOT_SCANS_MAX`] run at once, which bounds the memory for
 //! copied pages and pending parts. A failed snapshot is retried soon. While the store is unavailable, running snapshots
-//! wait and block new ones. Idle ranges need no snapshot: the node record advances all of them at once.
+//! wait and block new ones. Idle ranges need no snapshot: the *node record* in the node's lease advances the offsets of
+//! all of them at once.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +89,8 @@ impl SnapshotScheduler {
 
     /// Changes the interval and spreads the snapshots over it again.
     pub fn set_interval(&mut self, now: MonotonicTime, interval: Span) {
-        (self.interval, self.record_due) = (interval, now + interval);
+        self.interval = interval;
+        self.record_due = now + interval;
         for (due, schedule) in spread(now, interval, self.schedules.len()).zip(self.schedules.values_mut()) {
             schedule.due = due;
         }
@@ -96,13 +98,17 @@ impl SnapshotScheduler {
 
     /// Forgets the running attempts, whose results will not come. Their ranges stay due.
     pub fn abandon_attempts(&mut self) {
-        self.schedules.values_mut().for_each(|schedule| schedule.begun = None);
+        for schedule in self.schedules.values_mut() {
+            schedule.begun = None;
+        }
         self.recording = None;
     }
 
     /// Makes all ranges and the node record due now.
     pub fn make_all_due(&mut self, now: MonotonicTime) {
-        self.schedules.values_mut().for_each(|schedule| schedule.due = schedule.due.min(now));
+        for schedule in self.schedules.values_mut() {
+            schedule.due = schedule.due.min(now);
+        }
         self.record_due = self.record_due.min(now);
     }
 
@@ -111,13 +117,16 @@ impl SnapshotScheduler {
         if self.in_progress() >= SNAPSHOT_SCANS_MAX {
             return None;
         }
+
         let records = self.records;
         let is_due = |schedule: &RangeSchedule| {
             schedule.retry_at <= now && (schedule.due <= now || applied.saturating_sub(schedule.applied) >= records)
         };
         let waiting = self.schedules.iter_mut().filter(|(_, schedule)| schedule.begun.is_none() && is_due(schedule));
         let (range, schedule) = waiting.min_by_key(|(range, schedule)| (schedule.due, **range))?;
-        (schedule.begun, schedule.applied_next) = (Some(now), applied);
+
+        schedule.begun = Some(now);
+        schedule.applied_next = applied;
         Some(*range)
     }
 

@@ -1,4 +1,5 @@
-//! The level boundaries of a ladder at T.
+//! The boundaries between the levels of a tile ladder at T, the source's maximum event time. As T advances, a *fold*
+//! moves raw rows into tiles, and fine tiles into the coarser tiles of the next level.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 use smallvec::SmallVec;

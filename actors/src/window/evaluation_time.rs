@@ -45,7 +45,8 @@ pub fn requested_time(as_of: AsOf, seen: NewestEvents, max_skew: Span) -> Timest
     }
 }
 
-/// Rounds `at` down if a tiled event is at or after it. `None` if it is out of range, before T - slack.
+/// Rounds `at` down if an event at or after it is already merged into a tile, which cannot be split. Returns `None` if
+/// `at` is out of range: more than `slack` before the source's maximum event time `t_max`.
 #[must_use]
 pub fn resolve(at: Timestamp, seen: NewestEvents, t_max: Timestamp, slack: Span) -> Option<EvaluationTime> {
     if at < t_max - slack {

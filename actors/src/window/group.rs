@@ -1,4 +1,6 @@
-//! Groups of windows that are evaluated in one pass from newest to oldest.
+//! Groups of windows that are evaluated in one pass from newest to oldest. The *head* of a window is its recent end,
+//! and the *tail* its old end. The windows of a group share an *anchor*, which determines their head. A *hop* is the
+//! step in which an edge moves.
 
 use std::ops::Range;
 
@@ -14,9 +16,9 @@ use super::units::CalendarUnits;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WindowGroup {
     pub(crate) anchor: WindowAnchor,
-    /// Without duplicates.
+    /// The distinct tails of the windows.
     pub(crate) windows: Vec<WindowTail>,
-    /// By window: whether a pass computes its collections.
+    /// For each window, whether a pass must compute its collections (sketches and lists).
     pub(crate) gathers: Vec<bool>,
 }
 
@@ -130,6 +132,7 @@ impl WindowAnchor {
             WindowShift::Current => (true, None),
             WindowShift::Back(back) => (false, Some(back)),
         };
+
         let (head, tail) = match (window, back) {
             (Window::Complete { span, every, ago }, _) => {
                 let back = back.unwrap_or_default() + ago;

@@ -2,6 +2,9 @@
 //!
 //! Windows with the same end are nested, so each input is accumulated once. When the pass crosses a window's tail edge,
 //! the running cells are that window's result. Panes are disjoint, so the running cells are reset after each.
+//!
+//! A *cell* has the fixed-size aggregates of one column, such as count and sum. A *collection* is an aggregate of
+//! variable size, such as a sketch or a list.
 
 use std::ops::Range;
 
@@ -17,7 +20,7 @@ use crate::aggregate::{
 };
 
 /// The results of a pass, in buffers reused between reads: the cells of each window, the lifetime cells and the running
-/// cells. They use the page's form, since its weight bounds the sum of all its rows.
+/// cells. The cells have the same width as those of the page, which is sufficient for the sum of all its rows.
 #[derive(Debug)]
 pub(crate) struct WindowResults {
     words: Vec<u64>,
@@ -81,8 +84,8 @@ impl WindowResults {
 
     /// The times of a window's rows; `None` selects the lifetime.
     pub(crate) fn bounds(&self, group: &WindowGroup, window: Option<usize>) -> Range<Timestamp> {
-        let own = self.edges.iter().find(|(_, index)| Some(*index) == window);
-        own.map_or(Timestamp::MIN, |(edge, _)| *edge)..self.head(group, window)
+        let tail = self.edges.iter().find(|(_, index)| Some(*index) == window);
+        tail.map_or(Timestamp::MIN, |(edge, _)| *edge)..self.head(group, window)
     }
 
     /// Whether a window's start was rounded down. Never true for the lifetime.
@@ -103,9 +106,9 @@ impl WindowResults {
 
     /// A column's total over all half-life periods, each weighted by its age.
     pub(crate) fn decayed(&self, column: usize) -> MeasureAccumulator {
-        let own = self.decayed.iter().find(|it| it.column == column);
-        debug_assert!(own.is_some() || self.decayed.is_empty(), "a column has the half-life of its features");
-        own.map(|it| it.total).unwrap_or_default()
+        let found = self.decayed.iter().find(|decayed| decayed.column == column);
+        debug_assert!(found.is_some() || self.decayed.is_empty(), "a column has the half-life of its features");
+        found.map(|decayed| decayed.total).unwrap_or_default()
     }
 
     /// A collection of a window's result; `None` selects the lifetime.
@@ -130,6 +133,7 @@ pub(crate) struct WindowPass<'a> {
     panes: Option<Span>,
     /// The end of the current window.
     head: Timestamp,
+    /// The index of the current window in `out.edges`.
     next: usize,
     has_lifetime: bool,
     /// See [`WindowGroup::gathers`].
@@ -172,19 +176,25 @@ impl<'a> WindowPass<'a> {
         out.edges.clear();
         out.rounded.clear();
         out.decayed.clear();
-        out.edges.extend(group.windows.iter().enumerate().map(|(index, window)| {
+
+        out.edges.reserve(group.windows.len());
+        for (index, window) in group.windows.iter().enumerate() {
             let crowded = window.edge_hop(from).filter(&is_crowded);
             out.rounded.push(crowded.is_some());
             let edge = crowded.map_or_else(|| window.edge(from), |piece| piece.start);
-            (if mutations::enabled(Mutation::TailOffByOne) { edge + window.hop() } else { edge }, index)
-        }));
+            let edge = if mutations::enabled(Mutation::TailOffByOne) { edge + window.hop() } else { edge };
+            out.edges.push((edge, index));
+        }
         out.edges.sort_unstable_by(|a, b| b.cmp(a));
+
+        // There is a slot for each window, one for the lifetime, and one for the running state.
         out.words.clear();
         out.words.resize(out.stride * (out.edges.len() + 2), 0);
         out.collections.clear();
         if !shape.collection_specs.is_empty() {
             out.collections.resize_with(out.edges.len() + 2, || shape.empty_collections());
         }
+
         out.end = group.end(from);
         let head = exclusive_end(out.end);
         Self { out, panes: group.anchor.panes(), head, next: 0, has_lifetime: shape.lifetime, gathers: &group.gathers }

@@ -12,11 +12,11 @@ use featuregrid_protocol::time::Timestamp;
 /// A raw row or a tile. All its events belong to one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionPiece {
-    /// Its position in a pass: a row's time or a tile's start.
+    /// The position of the piece in a pass: a row's time or a tile's start.
     pub(crate) place: Timestamp,
-    /// Its first event.
+    /// The time of the first event.
     pub(crate) first: Timestamp,
-    /// Its last event.
+    /// The time of the last event.
     pub(crate) last: Timestamp,
 }
 
@@ -39,8 +39,8 @@ impl SessionExtent {
 
     /// Finds the session open at `at`, or the last closed one. `piece` gives each of `count` pieces, oldest first.
     ///
-    /// The pieces in `unbroken` are known to have no gap, and to lie within the lookback limit. It is replaced by the
-    /// longest such run that the search has passed.
+    /// `unbroken` is a cache: its pieces are known to have no gap and to lie within the lookback limit, so the search
+    /// skips them. On return it holds the longest such run that the search has passed.
     pub(crate) fn find(
         session: SessionWindow,
         is_last: bool,
@@ -54,6 +54,8 @@ impl SessionExtent {
         let mut end = (0..count).rfind(|index| piece(*index).place < at).map_or(0, |newest| newest + 1);
         let within = |index: Option<usize>| index.map(&piece).filter(|piece| piece.place >= furthest);
         let is_truncated = |oldest: &SessionPiece| oldest.first - session.gap < furthest;
+
+        // Each iteration finds one session, the pieces `end..session_end`, going back in time.
         let mut head = at;
         while let Some(newest) = within(end.checked_sub(1)) {
             let mut oldest = newest;
@@ -71,6 +73,7 @@ impl SessionExtent {
             if session_end - end > unbroken.len() {
                 *unbroken = end..session_end;
             }
+
             // Only the newest session can be open: each older one is followed by more than a gap.
             let is_closed = at - newest.last > session.gap;
             match (is_last, is_closed) {

@@ -1,4 +1,7 @@
 //! A ladder of the plan, prepared for execution: word layouts, window groups and the mapping from measures to columns.
+//!
+//! A ladder stores an entity's newest rows raw, and older ones in levels of ever coarser time tiles. A *measure* is a
+//! filter with an input, and a *column* aggregates one measure. T is the maximum event time of the source.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
@@ -18,7 +21,7 @@ const PACKED_COLUMNS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LadderShape {
-    /// Finest first.
+    /// The levels of tiles, finest first.
     pub(crate) levels: Vec<LadderLevel>,
     /// Whether tiles that leave level 0 are also merged into a lifetime aggregate.
     pub(crate) lifetime: bool,
@@ -32,7 +35,7 @@ pub(crate) struct LadderShape {
     pub(crate) slack_exact: Span,
     /// The cells of a tile.
     pub(crate) cells: CellShape,
-    /// One per column.
+    /// The input of each column.
     pub(crate) inputs: Vec<ColumnInput>,
     /// The collections of each tile.
     pub(crate) collection_specs: Vec<CollectionSpec>,
@@ -50,11 +53,11 @@ pub(crate) struct LadderShape {
     /// The features' windows, grouped by anchor. The first group ends at the evaluation time and contains the longest
     /// window.
     pub(crate) groups: Vec<WindowGroup>,
-    /// The longest one's index in the first group; `None` where only lifetime is kept.
+    /// The index of the longest window in the first group; `None` if the ladder has only a lifetime aggregate.
     pub(crate) longest: Option<usize>,
     /// Set if pages have the versions of a row, and neither raw rows nor tiles.
     pub(crate) table: Option<TableShape>,
-    /// Whether it aggregates rows that change.
+    /// Whether the ladder aggregates rows that change, and so must be able to subtract them.
     pub(crate) has_retractions: bool,
 }
 
@@ -114,28 +117,28 @@ impl LadderShape {
             !plan.levels.is_empty() && !plan.columns.is_empty(),
             "every ladder covers the slack and counts rows"
         );
+
         let has_value = |measure: usize| view.measures[measure].value.is_some();
         let spec = |column: &ColumnPlan| match has_value(column.measure) {
             true => CellSpec { has_value: true, keeps: column.accumulators },
             false => CellSpec { has_value: false, keeps: column.accumulators.of_rows() },
         };
         let spec: Vec<CellSpec> = plan.columns.iter().map(spec).collect();
+
         let mut value_columns = 0;
         let mut text_columns = 0;
         let has_text = |measure: usize| view.measures[measure].has_text();
         let is_identity_mapping = plan.columns.iter().enumerate().all(|(column, spec)| spec.measure == column);
-        let inputs = plan
-            .columns
-            .iter()
-            .map(|column| {
-                let value = has_value(column.measure).then_some(value_columns);
-                value_columns += usize::from(value.is_some());
-                let text = has_text(column.measure).then_some(text_columns);
-                text_columns += usize::from(text.is_some());
-                let is_ranked = view.measures[column.measure].rank.is_some();
-                ColumnInput { measure: column.measure as u32, value, text, is_ranked }
-            })
-            .collect();
+        let mut inputs = Vec::with_capacity(plan.columns.len());
+        for column in &plan.columns {
+            let value = has_value(column.measure).then_some(value_columns);
+            value_columns += usize::from(value.is_some());
+            let text = has_text(column.measure).then_some(text_columns);
+            text_columns += usize::from(text.is_some());
+            let is_ranked = view.measures[column.measure].rank.is_some();
+            inputs.push(ColumnInput { measure: column.measure as u32, value, text, is_ranked });
+        }
+
         let gather = |(column, spec): (usize, &CellSpec)| {
             CollectionKind::of(spec.keeps, exact_limits(view, plan.columns[column].measure))
                 .map(move |collects| CollectionSpec { column, collects })
@@ -146,9 +149,11 @@ impl LadderShape {
         };
         let summed = plan.columns.iter().filter(sums).fold(0, |bits, column| bits | 1 << column.measure);
         let texts = (0..view.measures.len()).filter(|measure| has_text(*measure));
+
+        // Group the windows of the ladder's features, and its longest window, by their anchors.
         let mut groups = vec![WindowGroup::new(WindowAnchor::EVALUATION_TIME)];
-        let own = view.features.iter().filter(|feature| feature.ladder == ladder);
-        let own = own.flat_map(|feature| {
+        let features = view.features.iter().filter(|feature| feature.ladder == ladder);
+        let feature_windows = features.flat_map(|feature| {
             let baseline = feature.operator.baseline().map(|baseline| (baseline.window, false));
             let gathers = feature.window.last_n().is_some() || AnswerSpec::of(view, feature).collection().is_some();
             let windows = [(feature.window, gathers)].into_iter().chain(baseline);
@@ -160,17 +165,20 @@ impl LadderShape {
             None if plan.exact => WindowTail::Exact(level),
             None => WindowTail::Level(level),
         });
-        for ((anchor, window), gathers) in own.chain([((WindowAnchor::EVALUATION_TIME, longest.clone()), false)]) {
+        let longest_window = ((WindowAnchor::EVALUATION_TIME, longest.clone()), false);
+        for ((anchor, window), gathers) in feature_windows.chain([longest_window]) {
             let at = groups.iter().position(|group| group.anchor == anchor).unwrap_or(groups.len());
             if at == groups.len() {
                 groups.push(WindowGroup::new(anchor));
             }
             if let Some(window) = window {
-                // A pass gathers across the edge of any other window, which must neither cut a tile nor begin anew.
+                // A pass merges collections across the edge of a window that needs none. That is not possible if the
+                // edge cuts a tile (exact windows) or resets the running state (panes).
                 groups[at].add(window, gathers || plan.exact || anchor.panes().is_some());
             }
         }
         let longest = longest.and_then(|longest| groups[0].windows.iter().position(|window| *window == longest));
+
         let value_bits = view.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
         let dated = source.table.as_ref().and_then(|table| table.dated);
         let table = view.table.clone().map(|row| TableShape {
@@ -178,7 +186,7 @@ impl LadderShape {
             is_dated: dated.is_some(),
             is_row_view: view.is_row_view(),
             keeps_rows_ahead: dated.is_some() && source.level >= FormatLevel::FOUR,
-            ttl: dated.and_then(|it| it.ttl),
+            ttl: dated.and_then(|dated| dated.ttl),
         });
         let mut shape = Self {
             row_words: 0,
@@ -240,7 +248,7 @@ impl LadderShape {
     /// The end of the tile of a level that has this start.
     pub(crate) fn tile_end(&self, level: usize, start: Timestamp) -> Timestamp {
         let quarters = self.quarters.as_ref().filter(|_| level + 1 == self.levels.len());
-        self.tile_start(level, start + quarters.map_or(self.levels[level].hop, |it| it.longest() + it.hop()))
+        self.tile_start(level, start + quarters.map_or(self.levels[level].hop, |units| units.longest() + units.hop()))
     }
 
     /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate.
@@ -270,17 +278,20 @@ impl LadderShape {
         self.row_words
     }
 
-    /// Words of the tile counts in a page's header.
+    /// The words that the tile counts take in a page's header, at four levels per word.
     pub(crate) fn level_words(&self) -> usize {
         self.levels.len().div_ceil(4)
     }
 }
 
 fn exact_limits(view: &ViewPlan, measure: usize) -> ExactLimits {
-    let own = &view.measures[measure];
+    let measure_plan = &view.measures[measure];
     if enabled(Mutation::Q4SharedLimit) {
-        let alike = view.measures.iter().filter(|other| other.value == own.value && other.filter == own.filter);
+        let alike = view
+            .measures
+            .iter()
+            .filter(|other| other.value == measure_plan.value && other.filter == measure_plan.filter);
         return ExactLimits::of(alike.filter_map(|other| other.exact_up_to).max());
     }
-    own.exact_limits()
+    measure_plan.exact_limits()
 }

@@ -1,5 +1,5 @@
-//! The forms of an [`AnswerTable`] between nodes. Below format level 4, its tokens are followed by each row with the index
-//! of its token, and one row at a time is unpacked.
+//! The two wire formats of an [`AnswerTable`] between nodes. From format level 4 on, `PackedAnswers` sends the table in
+//! its packed form. At lower levels, the tokens come first, followed by each unpacked row with the index of its token.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::{AnswerRow, AnswerTable};
 use crate::shard::read::{ReadingContext, ViewReading};
 
-/// A table that is sent as it is in memory. Format level 4.
+/// A table that is sent in its in-memory form. Requires format level 4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PackedAnswers(pub AnswerTable);
 
@@ -27,8 +27,8 @@ impl<'de> Deserialize<'de> for PackedAnswers {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (tokens, rows, readings) =
             <(Vec<OffsetVector>, Vec<AnswerRow>, PackedReadings)>::deserialize(deserializer)?;
-        let is_valid = |AnswerRow { readings: own, token, .. }: &AnswerRow| {
-            own.start <= own.end && own.end as usize <= readings.len() && (*token as usize) < tokens.len()
+        let is_valid = |AnswerRow { readings: span, token, .. }: &AnswerRow| {
+            span.start <= span.end && span.end as usize <= readings.len() && (*token as usize) < tokens.len()
         };
         if !rows.iter().all(is_valid) {
             return Err(D::Error::custom("a row names readings or a token that the reply lacks"));
@@ -67,7 +67,7 @@ impl Serialize for ReadingsOf<'_> {
 
 struct TableVisitor;
 
-/// Reads the rows into a table that has its tokens.
+/// Deserializes the rows into a table that already contains its tokens.
 struct RowsVisitor(AnswerTable);
 
 impl<'de> Deserialize<'de> for AnswerTable {

@@ -1,6 +1,7 @@
 //! Removes erased entities from the eviction store, in slices (PROTOCOLS X R6).
 //!
-//! Each record from before the erasure is read, and reloaded if it has an erased page. Then the store copies the rest.
+//! Each record from before the erasure is read. One that contains an erased page is reloaded into memory, which drops
+//! that page and makes the record obsolete. Then the store copies the remaining records to new storage.
 
 use std::io;
 
@@ -19,7 +20,7 @@ pub enum CleanupProgress {
     Done,
 }
 
-/// It stays with the shard, so a caller may stop after any slice.
+/// The progress of the cleanup. The shard stores it, so a caller may stop after any slice.
 #[derive(Debug, Default)]
 pub(super) struct EvictionCleanup {
     /// The erasure of the running cleanup, or else of the last one.
@@ -31,7 +32,7 @@ pub(super) struct EvictionCleanup {
 enum CleanupStage {
     #[default]
     Idle,
-    /// What is left to read.
+    /// Checks the evicted records: the remaining `hashes` of the current range, then the remaining `ranges`.
     Reading {
         ranges: Vec<RangeId>,
         hashes: Vec<KeyHash>,
@@ -48,6 +49,7 @@ impl BoundedShard {
         let Self { shard, cleanup, bound: Some(MemoryBound { store, .. }), .. } = self else {
             return Ok(CleanupProgress::Done);
         };
+
         match &mut cleanup.stage {
             CleanupStage::Idle if cleanup.erasure >= erasure => return Ok(CleanupProgress::Done),
             CleanupStage::Idle if !shard.has_switched_to(erasure) => return Ok(CleanupProgress::Waiting),
@@ -71,7 +73,8 @@ impl BoundedShard {
                 }
             },
             CleanupStage::Copying => {
-                if !store.copy_slice()? {
+                let has_more = store.copy_slice()?;
+                if !has_more {
                     cleanup.stage = CleanupStage::Idle;
                 }
             }

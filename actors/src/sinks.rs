@@ -1,4 +1,5 @@
-//! Sinks: which records leave the cluster, and how far each range has sent them (docs/internals/protocols.md, S).
+//! Sinks send records of features to external destinations. This module decides which records to send, and tracks how
+//! far each range has sent them (docs/internals/protocols.md, S).
 //!
 //! ```text
 //! frames --> feed --> cursors --> evaluator --> predictor --> outbox --> destination
@@ -8,7 +9,7 @@
 //!
 //! A record is evaluated after its event was applied, like a read at the time of the event. So there is one path,
 //! whether a trigger row has just arrived or is read from the log again, and shards never wait for a sink. Only
-//! `pacing` holds frames back, while a backlog would move the state out of a sink's reach.
+//! `pacing` delays frames, when a backlog would advance the state so far that pending events could not be evaluated.
 //!
 //! [`SinkEngine`] has a `runner` per sink, and returns each `command` for the caller to perform.
 

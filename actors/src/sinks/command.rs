@@ -1,4 +1,4 @@
-//! What the sink engine asks of shards, log, models and destinations. Each command gets exactly one reply.
+//! The commands that the sink engine sends to shards, the log, models and destinations. Each gets exactly one reply.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::{RangeEvaluation, RangeTask, SinkEvaluator};
 use crate::ports::{MonotonicTime, RequestId, StoreReply, StoreRequest};
 use crate::replicas::EffectRights;
 
-/// Never reused, so a reply to a command from before a restart of the sink is ignored.
+/// Matches a reply to its command. Tickets are never reused, so replies from before a restart of the sink are ignored.
 pub type SinkTicket = RequestId;
 
 #[derive(Clone, Debug)]
@@ -47,14 +47,14 @@ pub enum SinkCommand {
 #[derive(Debug)]
 pub enum SinkReply {
     Store(StoreReply),
-    /// Possibly no chunk; the error is the earliest offset that can still be read.
+    /// The decoded chunks, possibly none. If the records were deleted, the error has the earliest offset that remains.
     Fetched(SinkTicket, Result<Vec<DecodedChunk>, Offset>),
     /// Tasks without an evaluation are repeated.
     Evaluated(SinkTicket, Vec<RangeEvaluation>),
     Predicted(SinkTicket, Result<Vec<f64>, SinkError>),
     Opened(SinkTicket, Result<SinkPositions, String>),
-    /// One outcome per record. In a transaction, any failure means that it was aborted, and the error that its outcome
-    /// is unknown.
+    /// One outcome per record. In a transaction, any failed record means that the transaction was aborted, and `Err`
+    /// means that its outcome is unknown.
     Sent(SinkTicket, Result<Vec<DeliveryOutcome>, String>),
 }
 
@@ -64,7 +64,7 @@ pub type DeliveryOutcome = Result<(), SinkError>;
 pub enum SinkError {
     /// Another attempt may succeed.
     Unavailable(String),
-    /// A model has failed inside, which may be due to one of the records. Another attempt may succeed.
+    /// The model reported an internal error, which one of the records may have caused. Another attempt may succeed.
     Internal(String),
     /// The record becomes a dead letter.
     Permanent(SinkFailure, String),
@@ -95,14 +95,16 @@ pub struct SinkBatch {
 
 #[derive(Clone, Debug)]
 pub struct SinkTransaction {
-    /// Only the producer of this [`SinkCommand::Open`] may commit it. A later one has read positions that lack it.
+    /// The [`SinkCommand::Open`] whose producer may commit the transaction. A later producer must not, because it
+    /// started from positions that do not include the transaction.
     pub session: SinkTicket,
-    /// Committed together with the records.
+    /// The positions to commit together with the records.
     pub positions: SinkPositions,
 }
 
 impl SinkBatch {
-    /// Must be checked immediately before each request, and after the producer of a transaction was initialized.
+    /// Whether the node may still send for all ranges of the batch. Check this immediately before each request, and
+    /// after the producer of a transaction was initialized.
     #[must_use]
     pub fn is_allowed(&self, rights: &EffectRights, now: MonotonicTime) -> bool {
         self.grants.iter().all(|grant| rights.epoch(grant.range, now) == Some(grant.epoch))

@@ -16,7 +16,7 @@ use crate::ownership::control::ActivationHistory;
 use crate::ports::write::ConditionalWrite;
 use crate::ports::{MonotonicTime, ObjectKey, PutCondition, StoreReply};
 
-/// Bounds the number of objects while a model is down.
+/// The interval between writes, which bounds the number of objects while a model is down.
 const WRITE_EVERY: Span = Span::seconds(1);
 /// The size at which an object ends. With one more record it is still far below the limit of the codec.
 const OBJECT_BYTES: usize = 1 << 20;
@@ -34,7 +34,7 @@ pub(super) fn without_values(record: &SinkRecord, reason: SinkFailure, explanati
 #[must_use]
 pub fn is_erased_dead_letter(plan: &Plan, history: &ActivationHistory, sink: &str, dead: &SinkDeadLetter) -> bool {
     let DeadLetterContent::Record(record) = &dead.content else { return false };
-    let sink = history.plan(record.index).and_then(|then| then.sink(sink));
+    let sink = history.plan(record.index).and_then(|record_plan| record_plan.sink(sink));
     sink.is_some_and(|sink| plan.erases_sink_record(sink, record))
 }
 
@@ -52,23 +52,33 @@ pub(super) struct DeadLetterQueue {
     writing: Option<(ConditionalWrite, u64)>,
     last_write: Option<MonotonicTime>,
     pub(super) bytes: usize,
-    /// A position may be recorded when `stored` has reached what `added` was before it.
+    /// The number of dead letters ever added. A sink position may be recorded once `stored` has reached the value that
+    /// `added` had at that position.
     pub(super) added: u64,
     pub(super) stored: u64,
     pub(super) last_error: Option<String>,
 }
 
 impl DeadLetterQueue {
-    /// Skipped events share one dead letter per partition and object.
+    /// Queues a dead letter. Skipped events are merged into one dead letter per partition and object.
     pub(super) fn push(&mut self, new: SinkDeadLetter) {
         self.last_error = Some(new.explanation.clone());
-        let mut alike =
-            self.waiting.iter_mut().filter(|it| it.reason == new.reason && it.explanation == new.explanation);
-        if new.reason != SinkFailure::Skipped || !alike.any(|known| widen(&mut known.content, &new.content)) {
-            self.added += 1;
-            self.bytes += bytes(&new);
-            self.waiting.push_back(new);
+        if new.reason == SinkFailure::Skipped {
+            let alike = self
+                .waiting
+                .iter_mut()
+                .filter(|known| known.reason == new.reason && known.explanation == new.explanation);
+            for known in alike {
+                let is_merged = widen(&mut known.content, &new.content);
+                if is_merged {
+                    return;
+                }
+            }
         }
+
+        self.added += 1;
+        self.bytes += bytes(&new);
+        self.waiting.push_back(new);
     }
 
     pub(super) fn tick(&mut self, sink: &str, context: &mut TickContext<'_>) {
@@ -82,32 +92,37 @@ impl DeadLetterQueue {
                 self.bytes -= bytes(&next);
                 object.0.push(next);
             }
+
             let count = object.0.len() as u64;
             object.0.retain(|dead| !is_erased_dead_letter(&context.history.latest().plan, context.history, sink, dead));
             let Ok(body) = codec::encode(&object) else {
                 unreachable!("an encoding is smaller than the value in memory")
             };
+
             let id = context.tickets.next_id();
             let name = format!("{:020}-{:016x}-{}", context.wall.max(Timestamp(0)).0, id.engine_id, id.count);
             let key = ObjectKey::SinkDeadLetters(sink.to_owned(), name);
             self.writing = Some((ConditionalWrite::new(key, body.into(), PutCondition::Absent), count));
             self.last_write = Some(context.now);
         }
+
         if let Some((write, _)) = &mut self.writing {
             context.commands.extend(write.poll(context.now, context.tickets).map(SinkCommand::Store));
         }
     }
 
-    /// The name is unique, so any verdict means that the object was written.
+    /// Handles a store reply. The object's name is unique, so any verdict means that it was written.
     pub(super) fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {
-        if let Some((_, count)) =
-            self.writing.take_if(|(write, _)| write.accept(now, reply) && write.verdict().is_some())
-        {
-            self.stored += count;
+        let Some((write, count)) = &mut self.writing else { return };
+        let is_accepted = write.accept(now, reply);
+        if is_accepted && write.verdict().is_some() {
+            self.stored += *count;
+            self.writing = None;
         }
     }
 }
 
+/// Extends the offsets or times of `known` to cover `new`. Returns `false` if the two cannot be merged.
 fn widen(known: &mut DeadLetterContent, new: &DeadLetterContent) -> bool {
     fn union<T: Copy + Ord>(one: &Range<T>, other: &Range<T>) -> Range<T> {
         one.start.min(other.start)..one.end.max(other.end)

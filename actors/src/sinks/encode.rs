@@ -1,4 +1,5 @@
-//! A record as destinations get it: its id and headers, and its columns as `json`, `avro` or `protobuf`, or a `body`.
+//! Encodes sink records for their destinations. This file has the ids, keys and headers. The submodules encode the
+//! columns as `json`, `avro` or `protobuf`, or fill the template of an HTTP `body`.
 
 pub mod avro;
 pub mod body;
@@ -23,7 +24,7 @@ use smallvec::SmallVec;
 use super::SinkError;
 use crate::expression::{ExpressionCell, ExpressionInputs, ExpressionRow, of_result};
 
-/// `TOPIC-ID/PARTITION/OFFSET[/ROW]`, with the topic id as Kafka's tools print it.
+/// The id of an event's record: `TOPIC-ID/PARTITION/OFFSET[/ROW]`, with the topic id as Kafka's tools print it.
 #[must_use]
 pub fn event_id(topic: TopicId, partition: PartitionId, place: RowPlace) -> String {
     let mut id = String::with_capacity(48);
@@ -34,7 +35,8 @@ pub fn event_id(topic: TopicId, partition: PartitionId, place: RowPlace) -> Stri
     id
 }
 
-/// `KEY/END`. The key is percent-encoded, so that the id is unambiguous and fits an HTTP header.
+/// The id of an interval's record: `KEY/END`. The key is percent-encoded, so that the id is unambiguous and fits an
+/// HTTP header.
 #[must_use]
 pub fn interval_id(key: &[u8], end: Timestamp) -> String {
     let mut id = String::new();
@@ -48,18 +50,19 @@ pub fn interval_id(key: &[u8], end: Timestamp) -> String {
     id + &end.to_string()
 }
 
-/// `PARTITION/OFFSET` of the late event.
+/// The revision of a correction: `PARTITION/OFFSET` of the late event that caused it.
 #[must_use]
 pub fn revision(record: &SinkRecord) -> Option<String> {
     record.event.filter(|_| record.is_correction).map(|event| format!("{}/{}", event.partition.number(), event.offset))
 }
 
+/// The time in the record's last column.
 #[must_use]
 pub fn event_time(sink: &SinkPlan, record: &SinkRecord) -> Timestamp {
     if let Value::Int(micros) = record.values[sink.columns - 1] { Timestamp(micros as i64) } else { record.at }
 }
 
-/// Passes the slots that expressions were compiled to read.
+/// Calls `read` with the values of the record that the compiled expressions need.
 pub(super) fn with_row<T>(
     sink: &SinkPlan,
     record: &SinkRecord,
@@ -74,7 +77,7 @@ pub(super) fn with_row<T>(
     read(&ExpressionRow { cells: &cells, event_time: event_time(sink, record), tally: None })
 }
 
-/// The join key; several form a JSON array.
+/// The key of a message: the join key, or a JSON array if there are several.
 #[must_use]
 pub fn message_key(record: &SinkRecord) -> String {
     <[String; 1]>::try_from(key::parts(&record.key))
@@ -85,9 +88,12 @@ pub fn message_key(record: &SinkRecord) -> String {
 pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'static str, String)> {
     let source = plan.source(sink.source).map_or("", |source: &SourcePlan| &source.name);
     let mut offsets = format!("{{\"{source}\":{{");
-    for (at, (partition, next)) in record.offsets.0.iter().filter(|(it, _)| it.source() == sink.source).enumerate() {
+    for (at, (partition, next)) in
+        record.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source).enumerate()
+    {
         let _ = write!(offsets, "{}\"{}\":{next}", if at == 0 { "" } else { "," }, partition.number());
     }
+
     let mut headers = vec![
         ("featuregrid-id", [&sink.name, "/", &record.id].concat()),
         ("featuregrid-at", record.at.to_string()),
@@ -99,13 +105,15 @@ pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'stat
     if let Some(slot) = sink.tokens {
         headers.push((SinkPlan::TOKENS, to_text(&record.values[slot])));
         // Owners send a backlog at different speeds, so a source over this topic would find events late (trace J8).
-        headers.extend(sink.is_transactional().then(|| ("featuregrid-admit", "1".to_owned())));
+        if sink.is_transactional() {
+            headers.push(("featuregrid-admit", "1".to_owned()));
+        }
     }
     headers.extend(record.traceparent.clone().map(|header| ("traceparent", header)));
     headers
 }
 
-/// The nearest float; `None` for what is not a number.
+/// Converts a value to the nearest float. Returns `None` if it is not numeric.
 #[must_use]
 pub fn to_float(value: &Value) -> Option<f64> {
     match *value {
@@ -140,7 +148,7 @@ pub fn count_entries(counts: &ValueCounts) -> impl Iterator<Item = (String, u64)
     counts.values.iter().map(|(value, count)| (to_text(value), *count)).chain(other)
 }
 
-/// Roughly what a record takes in memory.
+/// The approximate size of a record in memory.
 #[must_use]
 pub fn memory_bytes(record: &SinkRecord) -> usize {
     fn bytes(value: &Value) -> usize {
@@ -153,6 +161,7 @@ pub fn memory_bytes(record: &SinkRecord) -> usize {
                 _ => 0,
             }
     }
+
     let values: usize = record.values.iter().map(bytes).sum();
     2 * size_of::<SinkRecord>() + record.id.len() + record.key.len() + 24 * record.offsets.0.len() + values
 }

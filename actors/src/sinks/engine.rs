@@ -1,4 +1,5 @@
-//! All sinks of a node. The caller ticks it after replies and about every 10 ms, and performs its commands.
+//! The sink engine drives all sinks of a node, with one runner per sink and one predictor per model. The engine does no
+//! I/O: the caller ticks it after replies and about every 10 ms, and performs the commands that it returns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::ownership::control::ActivationHistory;
 use crate::ports::{MonotonicTime, RequestIdAllocator};
 use crate::replicas::ReplicaView;
 
-/// The node as a tick sees it.
+/// The state of the node, as input to a tick.
 #[derive(Debug)]
 pub struct SinkEnvironment<'a> {
     pub now: MonotonicTime,
@@ -32,11 +33,11 @@ pub(super) struct TickContext<'a> {
     pub(super) me: NodeId,
     pub(super) now: MonotonicTime,
     pub(super) wall: Timestamp,
-    /// Since the last tick.
+    /// The time since the last tick.
     pub(super) elapsed: Span,
-    /// Whether ranges may still be taken over from the processes that ran before a start.
+    /// Whether the node has only just started, and may still take over ranges from earlier processes.
     pub(super) is_starting: bool,
-    /// Whether replicas have yet to apply the backlog of that start.
+    /// Whether replicas have yet to apply their backlog after a start.
     pub(super) is_recovering: bool,
     pub(super) is_stopping: bool,
     pub(super) buffer_bytes: usize,
@@ -55,7 +56,7 @@ pub struct SinkEngine {
     buffer_bytes: usize,
     history: Option<Arc<ActivationHistory>>,
     runners: BTreeMap<String, SinkRunner>,
-    /// By the sink that declares the model.
+    /// The predictors, by the name of the sink that declares the model.
     predictors: BTreeMap<String, ModelPredictor>,
     positions: PositionStore,
     tickets: RequestIdAllocator,
@@ -88,17 +89,21 @@ impl SinkEngine {
     pub fn tick(&mut self, environment: SinkEnvironment<'_>) -> Vec<SinkCommand> {
         let SinkEnvironment { now, wall, history, view, feed } = environment;
         let plan = &history.latest().plan;
-        if self.history.replace(Arc::clone(history)).is_none_or(|known| known.latest().index != plan.index) {
+        let previous_index = self.history.replace(Arc::clone(history)).map(|known| known.latest().index);
+        if previous_index != Some(plan.index) {
             self.redefine(plan);
         }
         self.started = self.started.or(view.has_started.then_some(now));
-        let sources = (0..plan.sources.len() as u16).map(SourceId);
-        sources.for_each(|source| _ = feed.sources.entry(source).or_default());
+        for source in (0..plan.sources.len() as u16).map(SourceId) {
+            feed.sources.entry(source).or_default();
+        }
+
+        let previous_tick = self.ticked.replace(now).unwrap_or(now);
         let mut context = TickContext {
             me: self.me,
             now,
             wall,
-            elapsed: now - self.ticked.replace(now).unwrap_or(now),
+            elapsed: now - previous_tick,
             is_starting: self.started.is_none_or(|started| now - started < PATIENCE),
             is_recovering: !view.has_started || !view.recovering.is_empty(),
             is_stopping: self.is_stopping,
@@ -111,12 +116,21 @@ impl SinkEngine {
             receipts: &mut self.receipts,
             commands: Vec::new(),
         };
-        self.predictors.values_mut().for_each(|predictor| predictor.tick(&mut context));
-        let pacing: Vec<_> = self.runners.values_mut().filter_map(|runner| runner.tick(&mut context)).collect();
+        for predictor in self.predictors.values_mut() {
+            predictor.tick(&mut context);
+        }
+        let mut pacing = Vec::new();
+        for runner in self.runners.values_mut() {
+            if let Some(evaluated) = runner.tick(&mut context) {
+                pacing.push(evaluated);
+            }
+        }
+
         let TickContext { mut commands, is_recovering, .. } = context;
         for (source, pace) in &mut feed.sources {
             pace.sinks = Some(pacing.iter().filter(|sink| sink.source == *source).cloned().collect());
         }
+
         if self.is_stopping || is_recovering {
             self.positions.hurry();
         }
@@ -129,6 +143,7 @@ impl SinkEngine {
         self.predictors.retain(|name, known| {
             plan.sink(name).is_some_and(|sink| sink.columns() == known.sink.columns() && sink.model == known.sink.model)
         });
+
         for sink in &plan.sinks {
             let evaluator = Arc::new(SinkEvaluator::new(Arc::clone(plan), Arc::clone(sink)));
             let runner = self.runners.entry(sink.name.clone());
@@ -148,11 +163,15 @@ impl SinkEngine {
         match reply {
             SinkReply::Store(reply) => {
                 self.positions.on_store(now, &reply);
-                runners.for_each(|runner| runner.outbox.dead_letters.on_store(now, &reply));
+                for runner in runners {
+                    runner.outbox.dead_letters.on_store(now, &reply);
+                }
             }
             SinkReply::Fetched(ticket, chunks) => {
                 if let Some(history) = &self.history {
-                    runners.for_each(|runner| runner.on_fetched(now, ticket, history, &chunks));
+                    for runner in runners {
+                        runner.on_fetched(now, ticket, history, &chunks);
+                    }
                 }
             }
             SinkReply::Evaluated(ticket, evaluations) => {
@@ -162,10 +181,14 @@ impl SinkEngine {
                 }
             }
             SinkReply::Predicted(ticket, reply) => {
-                self.predictors.values_mut().for_each(|it| it.on_reply(now, ticket, &reply))
+                for predictor in self.predictors.values_mut() {
+                    predictor.on_reply(now, ticket, &reply);
+                }
             }
             SinkReply::Opened(ticket, reply) => {
-                runners.for_each(|runner| runner.on_opened(now, ticket, &reply, &mut self.positions))
+                for runner in runners {
+                    runner.on_opened(now, ticket, &reply, &mut self.positions);
+                }
             }
             SinkReply::Sent(ticket, reply) => {
                 if let Some(runner) = runners.find(|runner| runner.outbox.awaits(ticket)) {
@@ -178,28 +201,33 @@ impl SinkEngine {
     /// Adds logged reads or replayed dead letters, which were made for `sink`. Returns whether there was room.
     pub fn submit(&mut self, now: MonotonicTime, sink: &SinkPlan, outcomes: Vec<TriggerOutcome>) -> bool {
         let runner = self.runners.get_mut(&sink.name);
-        let Some(runner) = runner.filter(|it| it.sink().slots == sink.slots && it.outbox.bytes() < self.buffer_bytes)
+        let Some(runner) =
+            runner.filter(|runner| runner.sink().slots == sink.slots && runner.outbox.bytes() < self.buffer_bytes)
         else {
             return false;
         };
+
         let mut model = model_of(&mut self.predictors, runner.sink());
-        outcomes.into_iter().for_each(|outcome| runner.outbox.push(now, outcome, None, model.as_deref_mut()));
+        for outcome in outcomes {
+            runner.outbox.push(now, outcome, None, model.as_deref_mut());
+        }
         true
     }
 
     /// Counts logged reads for which there was no room.
     pub fn count_dropped(&mut self, sink: &str, records: u64) {
-        self.runners.get_mut(sink).into_iter().for_each(|runner| runner.outbox.count_dropped(records));
+        if let Some(runner) = self.runners.get_mut(sink) {
+            runner.outbox.count_dropped(records);
+        }
     }
 
     /// [`Self::take_receipts`] returns the ticket when all that was submitted is delivered or stored as a dead letter,
     /// and never if the sink restarts before.
     pub fn request_receipt(&mut self, sink: &str) -> SinkTicket {
         let ticket = self.tickets.next_id();
-        self.runners
-            .get_mut(sink)
-            .into_iter()
-            .for_each(|runner| runner.outbox.push_checkpoint(Vec::new(), Some(ticket)));
+        if let Some(runner) = self.runners.get_mut(sink) {
+            runner.outbox.push_checkpoint(Vec::new(), Some(ticket));
+        }
         ticket
     }
 
@@ -209,11 +237,13 @@ impl SinkEngine {
 
     /// Sends a record for each entity of this node's ranges.
     pub fn resend(&mut self, sink: &str) {
-        self.runners.get_mut(sink).into_iter().for_each(SinkRunner::resend);
+        if let Some(runner) = self.runners.get_mut(sink) {
+            runner.resend();
+        }
     }
 
-    /// Starts a stored resend in those of the ranges `left` that this node sends for, unless it has done so. Returns the
-    /// ones whose records are all delivered.
+    /// Starts the stored resend `number` in each of its remaining ranges, `left`, that this node sends for, unless
+    /// already started. Returns the ranges whose records are all delivered.
     pub fn follow_resend(&mut self, sink: &str, number: u64, left: &RangeSet) -> RangeSet {
         let runner = self.runners.get_mut(sink);
         runner.map(|runner| runner.follow_resend(number, left, &mut self.positions)).unwrap_or_default()
@@ -226,7 +256,7 @@ impl SinkEngine {
             && self.runners.values().all(|runner| runner.outbox.bytes() == 0)
     }
 
-    /// The lag is left to the caller, who has the history of the log's ends.
+    /// The status of each sink. The caller must fill in the lag, because it has the history of the log's end offsets.
     pub fn statuses(&mut self, feed: &SinkFeed) -> Vec<SinkStatus> {
         let status = |runner: &mut SinkRunner| {
             let model = model_of(&mut self.predictors, runner.sink());

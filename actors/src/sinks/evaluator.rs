@@ -1,4 +1,5 @@
-//! Computes records from the state of a shard: `events` for trigger rows, `scan` for all entities of a range.
+//! Computes sink records from the state of a shard. `events` computes the record that an event triggers, `scan` those
+//! of all entities of a range, and `values` fills the slots of a record.
 
 mod events;
 mod scan;
@@ -36,7 +37,7 @@ pub struct SinkEvaluator {
 pub struct RangeTask {
     pub grant: RangeGrant,
     pub(super) sequence: u64,
-    /// The state must have reached its offsets.
+    /// The sink's position after this task. The range must have reached these offsets.
     pub(super) position: SinkPosition,
     pub(super) work: RangeWork,
 }
@@ -48,7 +49,7 @@ pub(super) enum RangeWork {
 }
 
 impl RangeTask {
-    /// Whether it takes a whole turn of its shard.
+    /// Whether the task scans entities, which takes a whole turn of its shard.
     #[must_use]
     pub fn is_scan(&self) -> bool {
         matches!(self.work, RangeWork::Scan(_))
@@ -97,9 +98,10 @@ struct RangeContext<'a> {
 }
 
 impl RangeContext<'_> {
-    /// After all events and closed intervals, so that it never goes back (trace S11).
+    /// An evaluation time after all events and closed intervals, which never decreases (trace S11).
     fn newest_time(&self) -> Timestamp {
-        let closed = self.task.position.interval.map(|it| it.closing.map_or(it.closed, |(end, _)| end));
+        let closed =
+            self.task.position.interval.map(|progress| progress.closing.map_or(progress.closed, |(end, _)| end));
         closed.unwrap_or(Timestamp::MIN).max(self.t_max + Span::TICK)
     }
 }
@@ -126,27 +128,31 @@ impl SinkEvaluator {
         }
     }
 
-    /// `None` if the range is absent, behind or under other definitions.
+    /// Runs a task. Returns `None` if the range is absent, is behind the task's position, or has different definitions.
     pub fn evaluate(&self, shard: &mut Shard, task: &RangeTask, entities: &[KeyHash]) -> Option<RangeEvaluation> {
         let range = task.grant.range;
         let positions = shard.positions(range).filter(|_| shard.index(range) == Some(self.plan.index))?;
         let mut offsets = offsets(positions);
         offsets.0.retain(|partition, _| partition.source() == self.sink.source);
+
         // A partition is missing from the state until its first frame.
-        if task
+        let is_behind = task
             .position
             .cursors
             .iter()
-            .any(|(id, cursor)| cursor.max > Timestamp::MIN && offsets.get(*id) < cursor.next)
-        {
+            .any(|(id, cursor)| cursor.max > Timestamp::MIN && offsets.get(*id) < cursor.next);
+        if is_behind {
             return None;
         }
+
         let mut context = RangeContext { t_max: t_max(positions, self.sink.source), shard, task, offsets };
         let mut evaluation =
             RangeEvaluation { range, position: task.position.clone(), outcomes: Vec::new(), expiring: Vec::new() };
         match &task.work {
             RangeWork::Events(triggers) => {
-                evaluation.outcomes.extend(triggers.iter().filter_map(|it| self.evaluate_event(&mut context, it)))
+                for trigger in triggers {
+                    evaluation.outcomes.extend(self.evaluate_event(&mut context, trigger));
+                }
             }
             RangeWork::Scan(scan) => self.scan(&mut context, scan, entities, &mut evaluation),
         }
@@ -173,7 +179,7 @@ impl SinkEvaluator {
         self.plan.erases_entity(&self.plan.views[self.sink.views[0].view], key, since)
     }
 
-    /// Adds the features of the sink's own views at `record.at`.
+    /// Adds the features of the views of the sink's entity, at `record.at` and just before it.
     fn complete(&self, context: &mut RangeContext<'_>, mut record: SinkRecord) -> TriggerOutcome {
         record.offsets.clone_from(&context.offsets);
         record.epoch = context.task.grant.epoch;
@@ -181,7 +187,10 @@ impl SinkEvaluator {
         if self.sink.is_cache() && !enabled(Mutation::S11CacheAtEventTime) {
             record.at = context.newest_time();
         }
+
         let before = record.at - Span::TICK;
+        // Fills the current or the previous values. Returns the earliest effective evaluation time, or `None` if out of
+        // range.
         let mut read = |record: &mut SinkRecord, at: Timestamp, is_previous: bool| {
             let mut earliest = at;
             for view in self.sink.own_views() {
@@ -201,9 +210,12 @@ impl SinkEvaluator {
             }
             Some(earliest)
         };
+
         let mut read_all = || {
             let at = record.at;
-            if read(&mut record, at, false)? < at {
+            let effective_time = read(&mut record, at, false)?;
+            if effective_time < at {
+                // The time was rounded down, so the values lack the triggering event.
                 record.at = read(&mut record, including_time(at), false)?;
             }
             read(&mut record, before, true)

@@ -1,4 +1,5 @@
-//! What the log readers of a node share with its sinks: recent trigger rows, and the offsets of each range.
+//! The state that the log readers of a node share with its sinks: the offsets of each range, and a buffer of recent
+//! trigger rows. A trigger row has the key and the fields of an event that a sink must evaluate.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,14 +16,14 @@ use featuregrid_protocol::time::Timestamp;
 use super::pacing::SourcePace;
 use crate::ownership::control::ActivationHistory;
 
-/// Enough for a takeover at 10,000 trigger rows per second. Older rows are read from the log.
+/// The size of the buffer, enough for a takeover at 10,000 trigger rows per second. Older rows are read from the log.
 const RECENT_BYTES_MAX: usize = 16 << 20;
-/// Includes the entries in the indexes.
+/// The fixed memory cost of a chunk, including its entries in the indexes.
 const CHUNK_BYTES: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct TriggerRow {
-    /// As it was defined when the event was decoded.
+    /// The sink as it was defined when the event was decoded.
     pub(super) sink: Arc<SinkPlan>,
     pub(super) partition: PartitionId,
     pub(super) head: RowHead,
@@ -38,7 +39,7 @@ pub struct TriggerChunk {
     partition: PartitionId,
     pub(super) from: Offset,
     pub(super) end: LogCursor,
-    /// `None` is all ranges.
+    /// The ranges whose rows the chunk contains, or `None` for all ranges.
     ranges: Option<Arc<RangeSet>>,
     pub(super) rows: Vec<Arc<TriggerRow>>,
 }
@@ -68,7 +69,7 @@ impl TriggerChunk {
         Self { partition, from: chunk.from, end, ranges, rows: rows.collect() }
     }
 
-    /// Stands for records that the log has deleted.
+    /// An empty chunk in place of records that the log has deleted.
     pub(super) fn gap(partition: PartitionId, from: Offset, end: LogCursor) -> Self {
         Self { partition, from, end, ranges: None, rows: Vec::new() }
     }
@@ -99,7 +100,7 @@ type ChunkKey = (PartitionId, Offset, u64);
 
 #[derive(Debug, Default)]
 pub struct SinkFeed {
-    /// The caller updates them before each tick.
+    /// The state of the log's partitions, which the caller updates before each tick.
     pub partitions: BTreeMap<PartitionId, SourcePartition>,
     pub(super) sources: BTreeMap<SourceId, SourcePace>,
     /// How far frames were handed to the shards. After a split, the entry of a parent counts until its child has one.
@@ -110,7 +111,7 @@ pub struct SinkFeed {
 }
 
 impl SinkFeed {
-    /// A reader begins to feed these ranges from `partition`.
+    /// Records that a log reader begins to feed these ranges from `partition`.
     pub fn attach(&mut self, partition: PartitionId, ranges: &RangePositions) {
         for (range, positions) in ranges {
             let at =
@@ -119,7 +120,7 @@ impl SinkFeed {
         }
     }
 
-    /// Call it after the frame was handed to the shards.
+    /// Buffers the trigger rows of a frame. Call it after the frame was handed to the shards.
     pub fn push(&mut self, chunk: TriggerChunk) {
         if chunk.from == chunk.end.next {
             return;
@@ -127,10 +128,13 @@ impl SinkFeed {
         for range in chunk.ranges.iter().flat_map(|ranges| ranges.iter()) {
             self.applied.insert((range, chunk.partition), chunk.end);
         }
-        let key = (chunk.partition, chunk.end.next, self.oldest_first.back().map_or(0, |last| last.2 + 1));
+
+        let serial = self.oldest_first.back().map_or(0, |(_, _, serial)| serial + 1);
+        let key = (chunk.partition, chunk.end.next, serial);
         self.bytes += chunk.bytes();
         self.oldest_first.push_back(key);
         self.recent.insert(key, chunk);
+
         while self.bytes > RECENT_BYTES_MAX
             && let Some(oldest) = self.oldest_first.pop_front().and_then(|key| self.recent.remove(&key))
         {
@@ -150,7 +154,7 @@ impl SinkFeed {
             .unwrap_or(LogCursor::start(0))
     }
 
-    /// T(v) of a range.
+    /// The maximum event time that a range has applied.
     pub(super) fn applied_time(&self, range: RangeId, source: SourceId) -> Timestamp {
         self.of_source(source).map(|(partition, _)| self.applied(range, partition).max).max().unwrap_or(Timestamp::MIN)
     }

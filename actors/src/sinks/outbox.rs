@@ -1,4 +1,5 @@
-//! The records of a sink from evaluation to acknowledgement, in order, with checkpoints between them.
+//! Buffers the records of a sink from evaluation to acknowledgement, in order. Among them are *checkpoints*: the
+//! positions that may be stored once all earlier records are delivered.
 //!
 //! An entry passes four queues: it waits for its prediction, for a batch (`batch`), for the destination, and, if it is
 //! a checkpoint, for the dead letters before it.
@@ -25,9 +26,9 @@ use crate::ports::MonotonicTime;
 
 #[derive(Debug)]
 enum Entry {
-    /// Logged reads and replayed dead letters belong to no range.
+    /// `grant` is `None` for logged reads and replayed dead letters, which belong to no range.
     Record { record: Arc<SinkRecord>, grant: Option<RangeGrant>, prediction: Option<PendingPrediction> },
-    /// With the receipt of a caller that waits for the records before it.
+    /// A checkpoint, with a receipt if a caller waits for the delivery of the records before it.
     Checkpoint(SinkCheckpoint, Option<SinkTicket>),
 }
 
@@ -44,6 +45,7 @@ impl Entry {
         match self {
             Self::Record { record, .. } => memory_bytes(record),
             Self::Checkpoint(checkpoint, _) => {
+                // An estimate, in which a position that adjacent ranges share is counted only one time.
                 let distinct = checkpoint.chunk_by(|one, other| Arc::ptr_eq(&one.1, &other.1));
                 size_of_val(&checkpoint[..]) + distinct.map(|run| 256 + 32 * run[0].1.cursors.len()).sum::<usize>()
             }
@@ -56,7 +58,7 @@ pub(super) struct SinkOutbox {
     scoring: VecDeque<Entry>,
     ready: VecDeque<Entry>,
     batch: Option<OpenBatch>,
-    /// Each with the number of dead letters that must be stored first.
+    /// Delivered checkpoints, each with the number of dead letters that must be stored before it is recorded.
     delivered: VecDeque<(Entry, u64)>,
     /// The time of the last batch, or up to which the rate limit is used.
     paced_until: Option<MonotonicTime>,
@@ -64,7 +66,7 @@ pub(super) struct SinkOutbox {
     counts: SinkCounts,
     pub(super) dead_letters: DeadLetterQueue,
     pub(super) retry: RetryState,
-    /// That of the transactional producer.
+    /// The ticket of the command that opened the transactional producer.
     pub(super) session: Option<SinkTicket>,
 }
 
@@ -121,11 +123,16 @@ impl SinkOutbox {
     }
 
     fn fail(&mut self, dead: SinkDeadLetter) {
-        *if dead.reason == SinkFailure::Skipped { &mut self.counts.skipped } else { &mut self.counts.dead } += 1;
+        if dead.reason == SinkFailure::Skipped {
+            self.counts.skipped += 1;
+        } else {
+            self.counts.dead += 1;
+        }
         self.dead_letters.push(dead);
     }
 
-    /// Drops what belongs to other grants. A batch in flight is left to finish; call this again after it has failed.
+    /// Drops the records and positions whose grants are no longer valid. A batch in flight is left to finish; call this
+    /// again after it has failed.
     pub(super) fn retain(&mut self, is_valid: impl Fn(&RangeGrant) -> bool) {
         let unsent = self.batch.as_mut().filter(|batch| batch.ticket.is_none()).map(|batch| &mut batch.entries);
         for queue in [&mut self.scoring, &mut self.ready].into_iter().chain(unsent) {
@@ -156,16 +163,19 @@ impl SinkOutbox {
         self.bytes = 0;
     }
 
-    /// Moves entries on that no longer wait for a model or for the store.
+    /// Advances the entries that no longer wait for a model or for the store.
     pub(super) fn advance(&mut self, evaluator: &SinkEvaluator, context: &mut TickContext<'_>) {
-        let waits = |entry: &Entry| matches!(entry, Entry::Record { prediction: Some(it), .. } if it.get().is_none());
+        let waits =
+            |entry: &Entry| matches!(entry, Entry::Record { prediction: Some(pending), .. } if pending.get().is_none());
         while let Some(mut entry) = self.scoring.pop_front_if(|entry| !waits(entry)) {
-            if self.apply_prediction(evaluator, &mut entry) {
+            let remains = self.apply_prediction(evaluator, &mut entry);
+            if remains {
                 self.ready.push_back(entry);
             } else {
                 self.bytes -= entry.bytes();
             }
         }
+
         self.dead_letters.tick(&evaluator.sink.name, context);
         while let Some((entry, _)) = self.delivered.pop_front_if(|(_, needed)| *needed <= self.dead_letters.stored) {
             self.bytes -= entry.bytes();
@@ -176,7 +186,7 @@ impl SinkOutbox {
         }
     }
 
-    /// Returns whether the entry remains.
+    /// Writes the model's answer into a record. Returns `false` if the record is filtered out or becomes a dead letter.
     fn apply_prediction(&mut self, evaluator: &SinkEvaluator, entry: &mut Entry) -> bool {
         let (Entry::Record { record, prediction: Some(prediction), .. }, Some(model)) = (entry, &evaluator.sink.model)
         else {
@@ -190,6 +200,7 @@ impl SinkOutbox {
             }
             _ => {}
         }
+
         let passes = evaluator.passes(record, ConditionStage::Prediction);
         self.counts.filtered += u64::from(!passes);
         passes

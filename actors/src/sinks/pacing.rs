@@ -1,5 +1,6 @@
-//! Paces a backlog. Values can be computed only within `slack` of the newest applied event, so a frame waits while it
-//! is more than half of that ahead of events that a sink has still to evaluate (trace S7).
+//! Slows the ingest of a backlog to the speed of the sinks. Values can be computed only within `slack` of the newest
+//! applied event, so a frame of rows is *held* while it is more than half of `slack` ahead of events that a sink has
+//! yet to evaluate (trace S7). A sink that is too slow uses up its *credit*, and frames then stop waiting for it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ pub(super) const PATIENCE: Span = Span::seconds(15);
 const SPEED_MIN: i64 = 10;
 /// An older sample of the log's ends may hide a backlog.
 const SAMPLE_AGE_MAX: Span = Span::seconds(2);
-/// With this many, a partition takes no more input.
+/// The number of held frames at which a partition stops accepting input.
 const HELD_FRAMES_MAX: usize = 256;
 
 /// What a sink has evaluated in all its ranges on this node; with transactions, what it has committed.
@@ -39,9 +40,9 @@ pub(super) struct EvaluatedUpTo {
 /// position must not wait for it, however old its next events in another partition are (trace S20).
 #[derive(Clone, Debug)]
 pub(super) struct UnreachedPosition {
-    /// The earliest one with such frames.
+    /// The earliest position that has held frames before it.
     pub(super) position: Arc<SinkPosition>,
-    /// Of the positions without such frames, which can advance.
+    /// The progress of the ranges that have no held frames before their positions, and so can advance.
     pub(super) others: EvaluatedUpTo,
 }
 
@@ -51,7 +52,7 @@ pub(super) struct SourcePace {
     pub(super) sinks: Option<Vec<EvaluatedUpTo>>,
     /// The least and the greatest maximum event time of the admitted frames.
     pub(super) admitted: Option<(Timestamp, Timestamp)>,
-    /// The end offset of those frames.
+    /// The end offset of the admitted frames in each partition.
     ends: BTreeMap<PartitionId, Offset>,
     /// The first offset and the maximum event time of the first frame that waits.
     pub(super) held: BTreeMap<PartitionId, (Offset, Timestamp)>,
@@ -74,18 +75,20 @@ impl SourcePace {
 }
 
 impl SinkFeed {
-    /// Whether the next frame of a partition may be applied now.
+    /// Decides whether the next frame of a partition may be applied now, and records it as admitted or as held.
     pub fn admit(&mut self, frame: &Frame, wall: Timestamp) -> bool {
         let Frame { partition, chunk, .. } = frame;
         let source = partition.source();
         // An event from the future is no backlog.
         let time = chunk.max_after.min(wall);
         self.sources.entry(source).or_default().held.insert(*partition, (chunk.from, time));
+
         let pace = &self.sources[&source];
         let is_within = |sinks: &Vec<EvaluatedUpTo>| sinks.iter().all(|sink| time <= self.time_limit(sink, wall));
         if !(pace.has_reached(time) || pace.sinks.as_ref().is_some_and(is_within) || enabled(Mutation::S7NoPacing)) {
             return false;
         }
+
         let pace = self.sources.entry(source).or_default();
         pace.held.remove(partition);
         pace.ends.entry(*partition).and_modify(|end| *end = chunk.to.max(*end)).or_insert(chunk.to);
@@ -102,7 +105,8 @@ impl SinkFeed {
         self.sources.values().any(|pace| !pace.held.is_empty())
     }
 
-    /// For a frame of other ranges than those that wait: it may do what these have done.
+    /// Whether a frame for other ranges may overtake the held frames: only up to the event time that is already
+    /// admitted.
     #[must_use]
     pub fn may_follow(&self, frame: &Frame) -> bool {
         let pace = self.sources.get(&frame.partition.source());
@@ -124,6 +128,7 @@ impl SinkFeed {
     /// The newest event time that leaves a sink's work within reach. The earliest waiting frame is always within it
     /// when all before it is evaluated, so pacing cannot deadlock.
     pub(super) fn time_limit(&self, sink: &EvaluatedUpTo, wall: Timestamp) -> Timestamp {
+        // The time of the next unevaluated events in each partition that has any.
         let pending = sink.cursors.iter().filter_map(|(id, cursor)| {
             let log = self.partitions.get(id).filter(|log| !log.is_halted)?;
             let admitted = self.sources.get(&sink.source).and_then(|pace| pace.ends.get(id)).copied().unwrap_or(0);
@@ -132,9 +137,11 @@ impl SinkFeed {
             let next = applied.map(|chunk| chunk.end.max).or_else(|| self.held_at(*id, cursor.next));
             next.or((!is_at_end).then_some(cursor.max))
         });
+
         let limit = pending.fold(sink.interval + chunk_span(sink.slack), Timestamp::min) + Span(sink.slack.0 / 2);
-        let needed =
-            |it: &UnreachedPosition| Some(self.held_before(&it.position)?.min(self.time_limit(&it.others, wall)));
+        let needed = |unreached: &UnreachedPosition| {
+            Some(self.held_before(&unreached.position)?.min(self.time_limit(&unreached.others, wall)))
+        };
         sink.unreached.as_deref().and_then(needed).map_or(limit, |needed| limit.max(needed))
     }
 }
@@ -143,6 +150,7 @@ impl SinkFeed {
 #[derive(Debug)]
 pub(super) struct PacingCredit {
     left: Span,
+    /// The sink's time limit at the last update.
     limit: Timestamp,
     /// For how long frames have been close to the limit without waiting.
     near_limit: Span,
@@ -152,11 +160,14 @@ impl PacingCredit {
     pub(super) const FULL: Self = Self { left: PATIENCE, limit: Timestamp::MAX, near_limit: Span(0) };
     pub(super) const NONE: Self = Self { left: Span(0), limit: Timestamp::MAX, near_limit: Span(0) };
 
-    /// Returns whether any is left. When it is used up, it returns only after the sink has caught up.
+    /// Earns credit as the sink's `limit` advances, and spends it while frames wait. Returns whether any is left.
+    /// Exhausted credit is restored only after the sink has caught up.
     pub(super) fn update(&mut self, elapsed: Span, limit: Timestamp, pace: &SourcePace, slack: Span) -> bool {
-        let earned = (limit - std::mem::replace(&mut self.limit, limit)).0.max(0) / SPEED_MIN;
+        let previous_limit = std::mem::replace(&mut self.limit, limit);
+        let earned = (limit - previous_limit).0.max(0) / SPEED_MIN;
         let is_approaching = pace.held.is_empty() && pace.is_near(limit, slack);
         self.near_limit = if is_approaching { self.near_limit + elapsed } else { Span(0) };
+
         if pace.held.is_empty() && !is_approaching {
             self.left = PATIENCE;
         } else if self.near_limit >= Span(slack.0 / 16) {
@@ -202,7 +213,8 @@ impl HeldFrames {
 
     /// The next frame to apply. One for ranges that are catching up overtakes those of other ranges.
     pub fn pop(&mut self, feed: &mut SinkFeed, wall: Timestamp) -> Option<(Frame, Arc<RangeSet>)> {
-        if feed.admit(&self.0.front()?.0, wall) {
+        let is_admitted = feed.admit(&self.0.front()?.0, wall);
+        if is_admitted {
             return self.0.pop_front();
         }
         self.pop_following(feed)
@@ -217,7 +229,7 @@ impl HeldFrames {
         self.0.remove(at)
     }
 
-    /// These ranges get no more frames from before this call.
+    /// Removes these ranges from all held frames.
     pub fn detach(&mut self, detached: &RangeSet) {
         for (_, ranges) in &mut self.0 {
             *ranges = Arc::new(ranges.difference(detached));

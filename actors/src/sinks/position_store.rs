@@ -1,4 +1,5 @@
-//! The positions of sinks in the object store. Each node writes one object, and reads all before it starts a range.
+//! Stores the positions of sinks, which tell how far each range has delivered its records. Each node writes one object
+//! to the object store, and reads the objects of all nodes before it starts to send for a range.
 
 use std::sync::Arc;
 
@@ -17,12 +18,12 @@ use crate::ports::{
     MonotonicTime, ObjectKey, ObjectPrefix, PutCondition, RequestIdAllocator, StoreReply, StoreRequest, StoredObject,
 };
 
-/// About this much is sent again after a crash.
+/// The usual interval between writes. After a crash, the records of about this much time are sent again.
 const WRITE_EVERY: Span = Span::seconds(1);
 /// The least time between two reads, or two writes.
 const REQUEST_SPACING: Span = Span::millis(100);
 
-/// The positions that ranges have reached when all before it is delivered.
+/// The positions that ranges have reached once all records before the checkpoint are delivered.
 pub(super) type SinkCheckpoint = Vec<(RangeGrant, Arc<SinkPosition>)>;
 
 #[derive(Debug)]
@@ -32,10 +33,13 @@ pub(super) struct PositionStore {
     /// When the last complete read of all objects began.
     pub(super) loaded_from: Option<MonotonicTime>,
     pub(super) needs_load: bool,
+    /// The running read of all objects, and when it began.
     loading: Option<(BatchGet, MonotonicTime)>,
-    /// Counts own changes, and those of them that are in the store.
+    /// The number of changes that this node has made.
     pub(super) changes: u64,
+    /// The number of these changes that are in the store.
     pub(super) stored: u64,
+    /// The running write, and the value of `changes` that it stores.
     writing: Option<(ConditionalWrite, u64)>,
     condition: PutCondition,
     last_write: MonotonicTime,
@@ -77,7 +81,9 @@ impl PositionStore {
         checkpoints: impl Iterator<Item = &'c SinkCheckpoint>,
     ) -> SinkPositions {
         let mut table = self.table(sink).clone();
-        checkpoints.for_each(|checkpoint| advance(self.me, &mut table, checkpoint));
+        for checkpoint in checkpoints {
+            advance(self.me, &mut table, checkpoint);
+        }
         SinkPositions([((sink.name.clone(), sink.since), table)].into())
     }
 
@@ -87,16 +93,13 @@ impl PositionStore {
     }
 
     pub(super) fn poll(&mut self, now: MonotonicTime, plan: &Plan, ids: &mut RequestIdAllocator) -> Vec<StoreRequest> {
-        if std::mem::take(&mut self.needs_load)
-            && self.retry.is_due(now)
-            && self.loaded_from.is_none_or(|last| now - last >= REQUEST_SPACING)
-        {
+        let needs_load = std::mem::take(&mut self.needs_load);
+        if needs_load && self.retry.is_due(now) && self.loaded_from.is_none_or(|last| now - last >= REQUEST_SPACING) {
             self.loading.get_or_insert_with(|| (BatchGet::prefix(ObjectPrefix::SinkPositions), now));
         }
-        if self.writing.is_none()
-            && self.stored < self.changes
-            && now - self.last_write >= if self.is_urgent { REQUEST_SPACING } else { WRITE_EVERY }
-        {
+
+        let write_interval = if self.is_urgent { REQUEST_SPACING } else { WRITE_EVERY };
+        if self.writing.is_none() && self.stored < self.changes && now - self.last_write >= write_interval {
             self.last_write = now;
             self.is_urgent = false;
             self.known.retain_sinks_of(plan);
@@ -109,25 +112,42 @@ impl PositionStore {
                 Err(_) => self.retry.fail(now, "the positions of all sinks exceed 4 MiB; remove some sinks".to_owned()),
             }
         }
+
         let mut requests = self.loading.as_mut().map(|(load, _)| load.poll(now, ids)).unwrap_or_default();
         requests.extend(self.writing.as_mut().and_then(|(write, _)| write.poll(now, ids)));
         requests
     }
 
     pub(super) fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {
-        if let Some((load, began)) = self.loading.take_if(|(load, _)| load.accept(now, reply) && load.done().is_some())
-        {
-            let mut objects = load.done().into_iter().flatten();
-            if objects.all(|(key, object)| object.as_ref().is_none_or(|object| self.merge(now, key, object))) {
-                self.loaded_from = Some(began);
-                self.retry.succeed();
-            }
-        }
-        let Some((write, changes)) =
-            self.writing.take_if(|(write, _)| write.accept(now, reply) && write.verdict().is_some())
-        else {
+        self.on_load_reply(now, reply);
+        self.on_write_reply(now, reply);
+    }
+
+    fn on_load_reply(&mut self, now: MonotonicTime, reply: &StoreReply) {
+        let Some((load, _)) = &mut self.loading else { return };
+        let is_accepted = load.accept(now, reply);
+        let Some((load, began)) = self.loading.take_if(|(load, _)| is_accepted && load.done().is_some()) else {
             return;
         };
+
+        for (key, object) in load.done().into_iter().flatten() {
+            let Some(object) = object else { continue };
+            let is_merged = self.merge(now, key, object);
+            if !is_merged {
+                return;
+            }
+        }
+        self.loaded_from = Some(began);
+        self.retry.succeed();
+    }
+
+    fn on_write_reply(&mut self, now: MonotonicTime, reply: &StoreReply) {
+        let Some((write, _)) = &mut self.writing else { return };
+        let is_accepted = write.accept(now, reply);
+        let Some((write, changes)) = self.writing.take_if(|(write, _)| is_accepted && write.verdict().is_some()) else {
+            return;
+        };
+
         match write.verdict() {
             Some(WriteVerdict::Done { etag, .. }) => {
                 self.condition = PutCondition::Matches(etag.clone());
@@ -144,17 +164,28 @@ impl PositionStore {
         }
     }
 
+    /// Merges a stored object into the known positions. Returns `false` and records the error if it is damaged.
     fn merge(&mut self, now: MonotonicTime, key: &ObjectKey, object: &StoredObject) -> bool {
-        let merged = codec::decode(&object.bytes).map(|positions| self.known.merge(positions));
-        let advice = "delete this object to continue from older positions";
-        merged.map_err(|error| self.retry.fail(now, format!("{key}: {error}; {advice}"))).is_ok()
+        match codec::decode(&object.bytes) {
+            Ok(positions) => {
+                self.known.merge(positions);
+                true
+            }
+            Err(error) => {
+                let advice = "delete this object to continue from older positions";
+                self.retry.fail(now, format!("{key}: {error}; {advice}"));
+                false
+            }
+        }
     }
 }
 
+/// Applies a checkpoint to `table`, except to ranges that have a position from a later epoch.
 fn advance(writer: NodeId, table: &mut PositionTable, checkpoint: &SinkCheckpoint) {
     for (RangeGrant { range, epoch, .. }, position) in checkpoint {
         let before = table.0.get(range).map(|(version, _)| *version);
-        let version = PositionVersion { epoch: *epoch, sequence: before.map_or(0, |it| it.sequence + 1), writer };
+        let version =
+            PositionVersion { epoch: *epoch, sequence: before.map_or(0, |previous| previous.sequence + 1), writer };
         if before < Some(version) {
             table.0.insert(*range, (version, Arc::clone(position)));
         }

@@ -1,4 +1,7 @@
 //! Asks a model for predictions, in batches and in any order. Sinks that share the model share its answers.
+//!
+//! A failed batch is retried for `retry_for`. If the model refuses the batch, or still reports an internal error after
+//! that time, the batch is bisected to find the record that causes the failure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -13,14 +16,14 @@ use super::retry::RetryState;
 use super::{RangeGrant, SinkBatch, SinkCommand, SinkError, SinkTicket};
 use crate::ports::MonotonicTime;
 
-/// A sink that is further behind the other asks again.
+/// The number of answers that are cached for sharing. A sink that lags further behind another asks the model again.
 const SHARED_MAX: usize = 1 << 15;
-/// The least time after `retry_for` in which the record that makes a model fail is sought.
+/// The minimum time after `retry_for` that is allowed for bisecting a batch.
 const SEARCH_TIME_MIN: Span = Span::seconds(10);
 
 /// Set when the model has answered, or with the last error when `retry_for` has passed.
 pub(super) type PendingPrediction = Arc<OnceLock<Result<f64, String>>>;
-/// Id and revision.
+/// The id of a record and the position of its event, which distinguishes its revisions.
 type RecordIdentity = (String, Option<Position>);
 
 #[derive(Debug)]
@@ -28,7 +31,8 @@ struct Question {
     record: Arc<SinkRecord>,
     grant: Option<RangeGrant>,
     deadline: MonotonicTime,
-    /// How long it stays open after its deadline. It is zero unless the model has failed inside on its batch.
+    /// How long the question stays open after its deadline. Zero unless its batch caused an internal error of the
+    /// model.
     search_time: Span,
     answer: PendingPrediction,
 }
@@ -38,7 +42,7 @@ pub(super) struct ModelPredictor {
     pub(super) sink: Arc<SinkPlan>,
     model: ModelPlan,
     waiting: VecDeque<Question>,
-    /// Whole batches, so that a retry has the same idempotency key.
+    /// The batches to retry, each as a whole, so that a retry has the same idempotency key.
     failed: VecDeque<Vec<Question>>,
     in_flight: BTreeMap<SinkTicket, Vec<Question>>,
     shared: BTreeMap<RecordIdentity, PendingPrediction>,
@@ -70,6 +74,7 @@ impl ModelPredictor {
         if let Some(known) = self.shared.get(&identity).filter(|known| known.get().is_none_or(Result::is_ok)) {
             return Arc::clone(known);
         }
+
         if self.oldest_first.len() == SHARED_MAX
             && let Some(oldest) = self.oldest_first.pop_front()
         {
@@ -78,6 +83,7 @@ impl ModelPredictor {
         let answer = PendingPrediction::default();
         self.oldest_first.push_back(identity.clone());
         self.shared.insert(identity, Arc::clone(&answer));
+
         let deadline = now + self.model.retry_for;
         self.waiting.push_back(Question {
             record: Arc::clone(record),
@@ -93,23 +99,31 @@ impl ModelPredictor {
         let now = context.now;
         let rights = &context.view.rights;
         let error = self.retry.error.as_deref().unwrap_or("the model is too slow; raise `batch` or `in_flight`");
-        let is_open = |question: &Question| {
+        // Fails a question that has timed out or whose range was lost, and returns whether it is still unanswered.
+        let check_open = |question: &Question| {
             let is_owned = question.grant.is_none_or(|grant| rights.epoch_if_leased(grant.range) == Some(grant.epoch));
             if !is_owned || question.deadline + question.search_time <= now {
                 question.answer.get_or_init(|| Err(error.to_owned()));
             }
             question.answer.get().is_none()
         };
-        self.failed.iter_mut().for_each(|batch| batch.retain(is_open));
+        for batch in &mut self.failed {
+            batch.retain(check_open);
+        }
         self.failed.retain(|batch| !batch.is_empty());
-        while self.waiting.pop_front_if(|question| !is_open(question)).is_some() {}
+        while self.waiting.pop_front_if(|question| !check_open(question)).is_some() {}
+
         while self.in_flight.len() < self.model.in_flight && self.retry.is_due(now) {
-            let next =
-                || std::iter::from_fn(|| self.waiting.pop_front()).filter(is_open).take(self.model.batch).collect();
-            let questions: Vec<Question> = self.failed.pop_front().unwrap_or_else(next);
+            let questions: Vec<Question> = match self.failed.pop_front() {
+                Some(questions) => questions,
+                None => {
+                    std::iter::from_fn(|| self.waiting.pop_front()).filter(check_open).take(self.model.batch).collect()
+                }
+            };
             if questions.is_empty() {
                 return;
             }
+
             let batch = SinkBatch {
                 sink: Arc::clone(&self.sink),
                 records: questions.iter().map(|question| Arc::clone(&question.record)).collect(),
@@ -128,13 +142,18 @@ impl ModelPredictor {
         let is_searching = is_internal && questions.iter().any(|question| question.deadline <= now);
         if !matches!(reply, Err(SinkError::Permanent(..))) {
             let search_time = if is_internal { self.model.retry_for.max(SEARCH_TIME_MIN) } else { Span(0) };
-            questions.iter_mut().for_each(|question| question.search_time = search_time);
+            for question in &mut questions {
+                question.search_time = search_time;
+            }
         }
+
         match reply {
             Ok(predictions) => {
                 debug_assert_eq!(predictions.len(), questions.len());
                 self.retry.succeed();
-                questions.iter().zip(predictions).for_each(|(question, value)| _ = question.answer.set(Ok(*value)));
+                for (question, value) in questions.iter().zip(predictions) {
+                    let _ = question.answer.set(Ok(*value));
+                }
             }
             Err(SinkError::Unavailable(why) | SinkError::Internal(why)) if !is_searching => {
                 self.retry.fail(now, why.clone());
@@ -143,7 +162,7 @@ impl ModelPredictor {
             Err(SinkError::Permanent(_, why) | SinkError::Internal(why)) if questions.len() == 1 => {
                 _ = questions[0].answer.set(Err(why.clone()))
             }
-            // One bad record must not take the others with it.
+            // Retry the halves separately, so that one bad record does not fail the others.
             Err(_) => self.failed.extend([questions.split_off(questions.len() / 2), questions]),
         }
     }

@@ -1,18 +1,18 @@
-//! When a failing destination or model is tried again.
+//! Exponential backoff for a destination or a model that fails.
 
 use featuregrid_protocol::time::Span;
 
 use crate::ports::MonotonicTime;
 
 const DELAY_MIN: Span = Span::millis(50);
-/// Short, because waiting events move out of the slack.
+/// The longest delay is short, because events that wait longer than the source's `slack` can no longer be evaluated.
 const DELAY_MAX: Span = Span::seconds(1);
 
 #[derive(Debug, Default)]
 pub(super) struct RetryState {
     delay: Span,
     due: Option<MonotonicTime>,
-    /// That of the last attempt.
+    /// The error of the last attempt, if it failed.
     pub(super) error: Option<String>,
     pub(super) failures: u64,
 }

@@ -1,4 +1,5 @@
-//! One sink on one node: a cursor per owned range, and one evaluation in flight for all of them.
+//! Runs one sink on one node, with a cursor per owned range and one evaluation in flight for all of them. A *grant* is
+//! an uninterrupted period in which the node may send the records of a range.
 //!
 //! `start` begins ranges at their positions, `events` and `intervals` plan the next tasks, and `progress` reports how
 //! far they are.
@@ -33,19 +34,20 @@ use super::{
 };
 use crate::ports::MonotonicTime;
 
-/// Collects the events of a quiet stream, so that shards are not woken for each.
+/// The interval between evaluations. Batching the events of a quiet stream avoids waking the shards for each one.
 const EVALUATE_EVERY: Span = Span::millis(10);
 
 #[derive(Debug)]
 struct RangeCursor {
     grant: RangeGrant,
-    /// How far it is evaluated. The stored position follows when the records are delivered.
+    /// How far the range is evaluated. The stored position follows when the records are delivered.
     position: Arc<SinkPosition>,
     wants_resend: bool,
     /// The number of the stored resend that this cursor has begun. A new cursor begins it again.
     begun_resend: Option<u64>,
-    /// The entities that get their last record in the next interval, and in the one after it.
+    /// The entities that get their last record in the next interval.
     expired: Arc<BTreeSet<(KeyHash, Vec<u8>)>>,
+    /// The entities that get their last record in the interval after the next.
     expiring: BTreeSet<(KeyHash, Vec<u8>)>,
     /// The intervals up to here were closed before this grant.
     inherited: Timestamp,
@@ -64,22 +66,23 @@ struct PendingEvaluation {
 pub(super) struct SinkRunner {
     evaluator: Arc<SinkEvaluator>,
     grants: BTreeMap<RangeId, RangeGrant>,
-    /// Those of the granted ranges whose position is known.
+    /// The cursors of the granted ranges whose position has been loaded.
     cursors: BTreeMap<RangeId, RangeCursor>,
     session: ProducerSession,
     fetches: BTreeMap<PartitionId, LogFetch>,
     evaluation: Option<PendingEvaluation>,
     next_evaluation: MonotonicTime,
-    /// Events and scans take turns.
+    /// Whether the next evaluation prefers entity scans to events. The two take turns.
     scans_next: bool,
     pub(super) outbox: SinkOutbox,
-    /// For the granted ranges, and for all replicas while the node recovers.
+    /// How long the sink may still delay ingest for this node's own granted ranges.
     own_credit: PacingCredit,
+    /// How long the sink may still delay ingest for all replicas, while the node recovers.
     replica_credit: PacingCredit,
     holds_ingest: bool,
 }
 
-/// The position of a range after some work.
+/// A range, its position after the step, and the work that its shard must do for the step, if any.
 type PlannedStep = (RangeGrant, SinkPosition, Option<RangeWork>);
 
 impl SinkRunner {
@@ -104,7 +107,8 @@ impl SinkRunner {
         &self.evaluator.sink
     }
 
-    /// Waiting records go to the new destination if they have the right slots. Otherwise they are evaluated again.
+    /// Switches to new definitions. Waiting records go to the new destination if they have the right slots. Otherwise
+    /// they are evaluated again.
     pub(super) fn redefine(&mut self, evaluator: Arc<SinkEvaluator>) {
         let shape =
             |sink: &SinkPlan| (sink.slots.clone(), sink.model.clone(), sink.is_transactional(), sink.is_cache());
@@ -113,6 +117,7 @@ impl SinkRunner {
             self.restart();
             self.outbox.count_dropped(lost);
         }
+
         let since = self.evaluator.plan.index;
         for cursor in self.cursors.values_mut().filter(|_| evaluator.plan.erasures.last_index() > since) {
             for entities in [Arc::make_mut(&mut cursor.expired), &mut cursor.expiring] {
@@ -123,28 +128,36 @@ impl SinkRunner {
     }
 
     pub(super) fn resend(&mut self) {
-        self.cursors.values_mut().for_each(|cursor| cursor.wants_resend = true);
+        for cursor in self.cursors.values_mut() {
+            cursor.wants_resend = true;
+        }
     }
 
+    /// Starts the stored resend `number` in its remaining ranges, `left`. Returns the ranges that have completed it.
     pub(super) fn follow_resend(&mut self, number: u64, left: &RangeSet, store: &mut PositionStore) -> RangeSet {
         for cursor in self.cursors.values_mut().filter(|cursor| left.contains(cursor.grant.range)) {
-            cursor.wants_resend |= cursor.begun_resend.replace(number) != Some(number);
+            if cursor.begun_resend != Some(number) {
+                cursor.begun_resend = Some(number);
+                cursor.wants_resend = true;
+            }
         }
         let resending =
             if enabled(Mutation::S19ResendEndsEarly) { RangeSet::default() } else { self.resending_ranges(store) };
         self.cursors.keys().copied().filter(|range| left.contains(*range) && !resending.contains(*range)).collect()
     }
 
-    /// Returns how far it has evaluated, if frames must wait for it.
+    /// Sends and evaluates what is due. Returns how far the sink has evaluated, if frames must wait for it.
     pub(super) fn tick(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
         if !self.sink().follows_log() {
             self.outbox.advance(&self.evaluator, context);
             self.outbox.send(&self.evaluator, context);
             return None;
         }
+
         self.follow_rights(context);
         self.outbox.advance(&self.evaluator, context);
-        if context.view.rights.is_leased(context.now) && self.start_ranges(context) {
+        let may_send = context.view.rights.is_leased(context.now) && self.start_ranges(context);
+        if may_send {
             self.outbox.send(&self.evaluator, context);
             let has_room = self.outbox.bytes() < context.buffer_bytes && !context.is_stopping;
             // The frames of a backlog wait for the evaluation, so a pause would collect no more events.
@@ -159,8 +172,11 @@ impl SinkRunner {
     fn evaluate(&mut self, context: &mut TickContext<'_>) {
         // The first interval is fixed before any event is evaluated. Until then an older event would correct nothing,
         // and frames would not wait for that interval.
-        self.scans_next |=
-            self.sink().interval.is_some() && self.cursors.values().any(|it| it.position.interval.is_none());
+        if self.sink().interval.is_some() && self.cursors.values().any(|cursor| cursor.position.interval.is_none()) {
+            self.scans_next = true;
+        }
+
+        // Plan the kind of work whose turn it is, or the other kind if there is none.
         let mut steps = Vec::new();
         for _ in 0..2 {
             if steps.is_empty() {
@@ -168,6 +184,7 @@ impl SinkRunner {
                 self.scans_next = !self.scans_next;
             }
         }
+
         let mut tasks = Vec::new();
         let mut unchanged = Vec::new();
         for (grant, position, work) in steps {
@@ -181,6 +198,7 @@ impl SinkRunner {
                 }),
             }
         }
+
         let ticket = context.tickets.next_id();
         self.evaluation =
             Some(PendingEvaluation { ticket, began: context.now, index: self.evaluator.plan.index, unchanged });
@@ -204,21 +222,30 @@ impl SinkRunner {
         let Some(PendingEvaluation { began, index, unchanged, .. }) = self.evaluation.take() else { return };
         let has_scanned = !self.scans_next && !evaluations.is_empty();
         self.next_evaluation = if has_scanned { now } else { began + EVALUATE_EVERY };
+
         let mut checkpoint = SinkCheckpoint::new();
         for RangeEvaluation { range, position, outcomes, expiring } in evaluations.into_iter().chain(unchanged) {
             let Some(cursor) = self.cursors.get_mut(&range).filter(|cursor| cursor.grant.since <= began) else {
                 continue;
             };
             for outcome in outcomes {
-                let is_dropped = matches!(&outcome, TriggerOutcome::Record(it) if !self.evaluator.passes(it, ConditionStage::Features));
+                let is_dropped = match &outcome {
+                    TriggerOutcome::Record(record) => !self.evaluator.passes(record, ConditionStage::Features),
+                    _ => false,
+                };
                 let outcome = if is_dropped { TriggerOutcome::Filtered } else { outcome };
                 self.outbox.push(now, outcome, Some(cursor.grant), model.as_deref_mut());
             }
+
             let expiring = expiring.into_iter().filter(|key| !self.evaluator.is_entity_erased(key, index));
             cursor.expiring.extend(expiring.map(|key| (KeyHash::of(&key), key)));
-            if position.interval.map(|it| it.closed) != cursor.position.interval.map(|it| it.closed) {
+            if position.interval.map(|progress| progress.closed)
+                != cursor.position.interval.map(|progress| progress.closed)
+            {
                 cursor.expired = Arc::new(std::mem::take(&mut cursor.expiring));
             }
+
+            // Adjacent ranges with equal positions share one allocation.
             let shared = checkpoint.last().map(|(_, last)| last).filter(|last| ***last == position).cloned();
             cursor.position = shared.unwrap_or_else(|| Arc::new(position));
             checkpoint.push((cursor.grant, Arc::clone(&cursor.position)));
@@ -230,7 +257,8 @@ impl SinkRunner {
 
     pub(super) fn on_sent(&mut self, now: MonotonicTime, reply: Result<Vec<DeliveryOutcome>, String>) {
         let is_undecided = reply.is_err() && self.sink().is_transactional();
-        if self.outbox.on_sent(now, &self.evaluator.sink, reply) {
+        let has_remainder = self.outbox.on_sent(now, &self.evaluator.sink, reply);
+        if has_remainder {
             self.outbox.retain(|grant| self.grants.get(&grant.range) == Some(grant));
         }
         if is_undecided {
@@ -240,6 +268,6 @@ impl SinkRunner {
 }
 
 fn cursor_in(position: &SinkPosition, partition: PartitionId, feed: &SinkFeed) -> LogCursor {
-    let start = || LogCursor { next: feed.partitions.get(&partition).map_or(0, |it| it.start), max: Timestamp::MIN };
+    let start = || LogCursor { next: feed.partitions.get(&partition).map_or(0, |log| log.start), max: Timestamp::MIN };
     position.cursors.get(&partition).copied().unwrap_or_else(start)
 }

@@ -1,4 +1,4 @@
-//! What a node reports about a sink. Counts begin with its process.
+//! The status that a node reports for a sink. The counts start at zero with each process.
 
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::position::OffsetVector;
@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkCounts {
-    /// Without waiting records that were dropped, to be triggered again from the position.
+    /// The records triggered, except waiting ones that were dropped and will be triggered again from the stored
+    /// position.
     pub triggered: u64,
     pub sent: u64,
     pub filtered: u64,
@@ -17,7 +18,7 @@ pub struct SinkCounts {
 }
 
 impl SinkCounts {
-    /// Law 6, the equation of a sink.
+    /// Whether every triggered record is accounted for (law 6).
     #[must_use]
     pub fn is_balanced(&self) -> bool {
         self.triggered == self.sent + self.filtered + self.dead + self.skipped + self.waiting
@@ -35,11 +36,11 @@ pub struct SinkStatus {
     pub buffer_bytes: u64,
     /// For how long the log has held events that are not delivered.
     pub lag: Span,
-    /// The lowest position of those ranges.
+    /// The lowest delivered position among the node's ranges.
     pub offsets: OffsetVector,
-    /// Whether frames wait for it.
+    /// Whether ingest is waiting for the sink.
     pub holds_ingest: bool,
-    /// Why it makes no progress.
+    /// Why the sink makes no progress.
     pub obstacle: Option<InputQuotation>,
     /// The latest obstacle or reason for a dead letter.
     pub last_error: Option<InputQuotation>,

@@ -22,6 +22,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
             json!({ "type": "bytes", "logicalType": "decimal", "precision": 38, "scale": scale })
         }
     };
+
     let fields = sink.columns().iter().map(|column| {
         let of = match column.of {
             ResultType::Scalar(of) => scalar(of),
@@ -41,6 +42,7 @@ pub fn write_record(columns: &[SinkSlot], values: &[Value], out: &mut Vec<u8>) -
 }
 
 fn write_optional(of: ResultType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
+    // The branch of the union with null.
     write_long((*value != Value::Null).into(), out);
     write_value(of, value, out)
 }
@@ -61,14 +63,20 @@ fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) -> Result<(), S
         Value::List(items) => {
             write_long(items.len() as i64, out);
             let write = if of.is_native_list() { write_optional } else { write_value };
-            items.iter().try_for_each(|item| write(of, item, out))?;
-            out.extend((!items.is_empty()).then_some(0));
+            for item in items.iter() {
+                write(of, item, out)?;
+            }
+            // An array ends with an empty block. For an empty list, the length above is that block.
+            if !items.is_empty() {
+                out.push(0);
+            }
         }
         Value::Vector(numbers) => {
             write_long(numbers.len() as i64, out);
             out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()).chain([0]));
         }
         Value::Counts(counts) => {
+            // Each entry is a block of its own.
             for (name, count) in count_entries(counts) {
                 write_long(1, out);
                 write_bytes(name.as_bytes(), out);

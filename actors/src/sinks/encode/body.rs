@@ -27,7 +27,9 @@ impl BodyEncoder {
         let template = body.map(&mut |value| {
             BodyTemplate::Value(match value {
                 BodyValue::Slot(slot) => CompiledValue::Slot(*slot),
-                BodyValue::Computed(it) => CompiledValue::Computed(CompiledExpression::new(it, &mut inputs), it.of),
+                BodyValue::Computed(expression) => {
+                    CompiledValue::Computed(CompiledExpression::new(expression, &mut inputs), expression.of)
+                }
             })
         });
         Self { template, inputs }
@@ -52,7 +54,9 @@ fn write(part: &BodyTemplate<CompiledValue>, out: &mut Vec<u8>, leaf: &impl Fn(&
         BodyTemplate::List(items) => {
             out.push(b'[');
             for (at, item) in items.iter().enumerate() {
-                out.extend((at > 0).then_some(b','));
+                if at > 0 {
+                    out.push(b',');
+                }
                 write(item, out, leaf);
             }
             out.push(b']');
@@ -60,7 +64,9 @@ fn write(part: &BodyTemplate<CompiledValue>, out: &mut Vec<u8>, leaf: &impl Fn(&
         BodyTemplate::Map(members) => {
             out.push(b'{');
             for (at, (name, member)) in members.iter().enumerate() {
-                out.extend((at > 0).then_some(b','));
+                if at > 0 {
+                    out.push(b',');
+                }
                 let _ = serde_json::to_writer(&mut *out, name);
                 out.push(b':');
                 write(member, out, leaf);
@@ -70,7 +76,7 @@ fn write(part: &BodyTemplate<CompiledValue>, out: &mut Vec<u8>, leaf: &impl Fn(&
     }
 }
 
-/// Decimals and timestamps are integers, as in slots.
+/// Evaluates an expression. Decimals and timestamps are returned as integers, as the slots of a record store them.
 fn run(code: &CompiledExpression, row: &ExpressionRow<'_>) -> Value {
     code.run(row, |cell| match cell {
         ExpressionCell::Null | ExpressionCell::Bad | ExpressionCell::Collection(_) => Value::Null,

@@ -26,7 +26,7 @@ pub fn write_record(columns: &[SinkSlot], values: &[Value], out: &mut Vec<u8>) {
     out.push(b'}');
 }
 
-/// Writing to a vector cannot fail.
+/// Appends a value. Write errors are ignored, because writing to a vector cannot fail.
 pub fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) {
     match (value, of) {
         (Value::Int(unscaled) | Value::Decimal { unscaled, .. }, ResultType::Scalar(ValueType::Decimal(scale))) => {
@@ -43,7 +43,9 @@ pub fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) {
         (Value::List(items), ResultType::List(of)) => {
             out.push(b'[');
             for (at, item) in items.iter().enumerate() {
-                out.extend((at > 0).then_some(b','));
+                if at > 0 {
+                    out.push(b',');
+                }
                 write_value(ResultType::Scalar(of.item), item, out);
             }
             out.push(b']');
@@ -53,9 +55,13 @@ pub fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) {
 }
 
 pub(super) fn write_decimal(unscaled: i128, scale: u8, out: &mut Vec<u8>) {
-    out.extend((unscaled < 0).then_some(b'-'));
+    if unscaled < 0 {
+        out.push(b'-');
+    }
     let start = out.len();
     let _ = serde_json::to_writer(&mut *out, &unscaled.unsigned_abs());
+
+    // Pad with zeros, so that at least one digit precedes the decimal point.
     while out.len() - start <= scale.into() {
         out.insert(start, b'0');
     }

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{count_entries, to_i64};
 use crate::sinks::SinkError;
 
-/// Above the reserved numbers, with tags of at most four bytes.
+/// The field numbers in use: above Protobuf's reserved numbers, and with tags of at most four bytes.
 const NUMBERS: std::ops::Range<u64> = 20_000..1 << 25;
 
 #[must_use]
@@ -35,6 +35,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
         ValueType::Text | ValueType::Decimal(_) => "string",
         ValueType::Timestamp => "google.protobuf.Timestamp",
     };
+
     let fields =
         sink.columns().iter().zip(field_numbers(sink.columns())).map(|(SinkSlot { name, of }, number)| match *of {
             ResultType::Scalar(of) => format!("  optional {} {name} = {number};\n", scalar(of)),
@@ -47,6 +48,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
             ResultType::Vector(_) => format!("  repeated float {name} = {number};\n"),
             ResultType::Counts(_) => format!("  map<string, int64> {name} = {number};\n"),
         });
+
     let head = format!("syntax = \"proto3\";\npackage {project};\n\nimport \"google/protobuf/timestamp.proto\";\n");
     format!("{head}\nmessage {} {{\n{}}}\n", sink.name, fields.collect::<String>())
 }
@@ -57,16 +59,20 @@ pub fn write_record(
     values: &[Value],
     out: &mut Vec<u8>,
 ) -> Result<(), SinkError> {
-    columns.iter().zip(numbers).zip(values).try_for_each(|((column, number), value)| {
+    for ((column, number), value) in columns.iter().zip(numbers).zip(values) {
         let of = column.of.item();
-        let (Value::List(items), true) = (value, column.of.is_native_list()) else {
-            return write_field(*number, of, value, out);
-        };
-        items.iter().try_for_each(|item| {
-            let mut message = Vec::new();
-            write_field(1, of, item, &mut message).map(|()| write_bytes(*number, &message, out))
-        })
-    })
+        match value {
+            Value::List(items) if column.of.is_native_list() => {
+                for item in items.iter() {
+                    let mut message = Vec::new();
+                    write_field(1, of, item, &mut message)?;
+                    write_bytes(*number, &message, out);
+                }
+            }
+            _ => write_field(*number, of, value, out)?,
+        }
+    }
+    Ok(())
 }
 
 fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
@@ -90,7 +96,7 @@ fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> 
         Value::Text(text) => write_bytes(number, text.as_bytes(), out),
         Value::List(items) => items.iter().try_for_each(|item| write_field(number, of, item, out))?,
         Value::Vector(numbers) => {
-            write_bytes(number, &numbers.iter().flat_map(|it| it.to_le_bytes()).collect::<Vec<_>>(), out)
+            write_bytes(number, &numbers.iter().flat_map(|float| float.to_le_bytes()).collect::<Vec<_>>(), out)
         }
         Value::Counts(counts) => {
             for (name, count) in count_entries(counts) {
@@ -109,10 +115,11 @@ fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> 
 pub fn timestamp(micros: i64) -> Vec<u8> {
     let mut message = Vec::new();
     let fields = [(1, micros.div_euclid(1_000_000)), (2, micros.rem_euclid(1_000_000) * 1000)];
-    fields
-        .into_iter()
-        .filter(|(_, value)| *value != 0)
-        .for_each(|(number, value)| write_int(number, value, &mut message));
+    for (number, value) in fields {
+        if value != 0 {
+            write_int(number, value, &mut message);
+        }
+    }
     message
 }
 

@@ -1,4 +1,5 @@
-//! The record of one event, or the correction of the interval that contains it.
+//! Computes the sink record that one event triggers. A late event may also trigger a *correction*: a new record for an
+//! interval that was already sent.
 
 use std::sync::Arc;
 
@@ -19,12 +20,12 @@ use crate::sinks::feed::TriggerRow;
 pub(in crate::sinks) struct EventTrigger {
     pub(in crate::sinks) row: Arc<TriggerRow>,
     pub(in crate::sinks) topic: TopicId,
-    /// The end of an interval that was sent before the event.
+    /// For a correction, the end of the interval that was sent before the event arrived.
     pub(in crate::sinks) corrects: Option<Timestamp>,
 }
 
 impl SinkEvaluator {
-    /// `None` for a duplicate.
+    /// Returns `None` if the event is a duplicate, which triggers nothing.
     pub(super) fn evaluate_event(
         &self,
         context: &mut RangeContext<'_>,
@@ -36,6 +37,7 @@ impl SinkEvaluator {
         {
             return None;
         }
+
         let mut record = match trigger.corrects {
             Some(end) => SinkRecord { is_correction: true, ..self.new_record(interval_id(key, end), key.clone(), end) },
             None => {
@@ -44,6 +46,7 @@ impl SinkEvaluator {
             }
         };
         record.event = Some(Position { partition: *partition, offset: head.place.offset() });
+
         let filled = if record.is_correction { Ok(()) } else { self.fill_inputs(&trigger.row, &mut record) };
         if self.is_erased(&record) {
             return Some(TriggerOutcome::Filtered);
@@ -51,6 +54,7 @@ impl SinkEvaluator {
         if let Err((reason, why)) = filled {
             return Some(TriggerOutcome::Failed(without_values(&record, reason, &why)));
         }
+
         Some(if self.passes(&record, ConditionStage::Event) {
             self.complete(context, record)
         } else {
@@ -58,7 +62,8 @@ impl SinkEvaluator {
         })
     }
 
-    /// Inputs are matched by name, because the row may be of earlier definitions (trace S9).
+    /// Writes the event's fields into the record. Fields are matched by name, because the row may have been decoded
+    /// under earlier definitions (trace S9).
     fn fill_inputs(&self, row: &TriggerRow, record: &mut SinkRecord) -> Result<(), (SinkFailure, String)> {
         if row.head.bad != 0 {
             return Err((
@@ -66,8 +71,10 @@ impl SinkEvaluator {
                 "a field is longer than 1 KiB, or the fields of one log record than 256 KiB".to_owned(),
             ));
         }
+
         let mut texts = PackedTexts::of(&row.texts);
         record.traceparent = texts.next().filter(|text| !text.is_empty()).map(str::to_owned);
+
         let is_same = |one: &SinkSlot, other: &SinkSlot| {
             one.of == other.of && one.name.trim_start_matches("event.") == other.name.trim_start_matches("event.")
         };

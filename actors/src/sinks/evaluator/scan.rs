@@ -1,4 +1,6 @@
-//! The records of a slice of a range's entities, in order of key hash: for an interval, or for `sinks resend`.
+//! Computes a sink record for each entity of a range, at the end of an interval or for `sinks resend`. A scan proceeds
+//! in slices, in order of key hash. An interval includes the entities with an event in their windows, and one last time
+//! those whose windows have just become empty.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -13,7 +15,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::{BEHIND_SLACK, RangeContext, RangeEvaluation, SinkEvaluator, TriggerOutcome};
 use crate::sinks::encode::interval_id;
 
-/// About a millisecond of the shard's time.
+/// The number of entities per slice, which takes about a millisecond of the shard's time.
 pub(super) const SLICE_ENTITIES: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -34,18 +36,23 @@ impl SinkEvaluator {
         out: &mut RangeEvaluation,
     ) {
         let expired = scan.expired.range((scan.from, Vec::new())..).take(SLICE_ENTITIES + 1);
-        let ends = hashes.get(SLICE_ENTITIES).into_iter().chain(expired.clone().nth(SLICE_ENTITIES).map(|it| &it.0));
-        let next = ends.min().copied();
+        // The hash at which the next slice starts, or `None` if this is the last one.
+        let next_expired = expired.clone().nth(SLICE_ENTITIES).map(|(hash, _)| hash);
+        let next = hashes.get(SLICE_ENTITIES).into_iter().chain(next_expired).min().copied();
         let mut keys: BTreeSet<_> = expired.cloned().collect();
         for (hash, view) in hashes.iter().flat_map(|hash| self.sink.own_views().map(move |view| (*hash, view))) {
             keys.extend(context.shard.keys_of(view.view, hash).into_iter().map(|key| (hash, key)));
         }
         keys.retain(|(hash, _)| next.is_none_or(|next| *hash < next));
+
         let Some((Range { start, end }, interval)) = scan.interval.clone().zip(self.sink.interval) else {
             out.position.resend = next;
             let at = context.newest_time();
-            return out.outcomes.extend(keys.into_iter().map(|(_, key)| self.entity_record(context, key, at)));
+            out.outcomes.extend(keys.into_iter().map(|(_, key)| self.entity_record(context, key, at)));
+            return;
         };
+
+        // Intervals that ended more than `slack` ago can no longer be evaluated, and are skipped.
         let oldest = context.t_max - self.sink.slack;
         if end <= oldest && !self.sink.is_cache() {
             let closed = oldest.floor(interval.every).max(end);
@@ -53,17 +60,21 @@ impl SinkEvaluator {
             let content = DeadLetterContent::Intervals(start..closed);
             let skipped =
                 SinkDeadLetter { reason: SinkFailure::Skipped, explanation: BEHIND_SLACK.to_owned(), content };
-            return out.outcomes.push(TriggerOutcome::Failed(skipped));
+            out.outcomes.push(TriggerOutcome::Failed(skipped));
+            return;
         }
+
         let closing = next.map(|next| (end, next));
         out.position.interval = Some(IntervalProgress { closed: if next.is_some() { start } else { end }, closing });
+
         let windows = |at, until| {
             self.sink.own_views().map(|view| (view.view, self.window_start(view, at)..until)).collect::<Vec<_>>()
         };
-        // A cache has also got the values of events since the last interval.
+        // A cache destination has also received the values of events since the last interval.
         let before = windows(start, if self.sink.is_cache() { Timestamp::MAX } else { start });
         let current = windows(end, end);
         let later = windows(end + interval.every, Timestamp::MAX);
+
         for entity in keys {
             let mut has_event = |windows: &[(usize, Range<Timestamp>)]| {
                 windows.iter().any(|(view, times)| context.shard.has_event_in(*view, &entity.1, times))
@@ -98,6 +109,7 @@ impl SinkEvaluator {
     }
 }
 
+/// The start of a result's window at `at`. For a derived result, the earliest start among its inputs.
 fn start_of(view: &ViewPlan, result: usize, at: Timestamp) -> Timestamp {
     let Some(feature) = view.features.get(result) else {
         let inputs = view.derived[result - view.features.len()].formula.inputs().into_iter();
@@ -107,6 +119,7 @@ fn start_of(view: &ViewPlan, result: usize, at: Timestamp) -> Timestamp {
         };
         return inputs.map(start).fold(at, Timestamp::min);
     };
+
     let tail = feature.window.tail();
     tail.map_or(Timestamp::MIN, |tail| (at - feature.shift.reach(tail.span).max(Span::TICK)).floor(tail.hop))
 }

@@ -1,4 +1,5 @@
-//! Fills the slots of a record, and checks the conditions on them.
+//! Fills the slots of a sink record, and checks the sink's conditions on them. The first slots are the columns that are
+//! sent, ending with the time. A `read` is a read index: the number of a view or of a joined view.
 
 use std::collections::BTreeMap;
 
@@ -32,13 +33,15 @@ impl SinkEvaluator {
         SinkRecord { id, key, values, at: time, index: self.plan.index, ..SinkRecord::default() }
     }
 
-    /// The offsets at which a read index includes the triggering events before `ends`. A parent and its derived sources
-    /// have the same events; other sources are left out.
+    /// The offsets that the view `read` must have reached to include the triggering events before `ends`. A parent and
+    /// its derived sources have the same events; other sources are left out.
     #[must_use]
     pub fn offsets_of_events(&self, read: usize, ends: &OffsetVector) -> OffsetVector {
-        let sources = self.plan.stored_views(read).map(|view| view.source).filter(|it| self.shares_events(*it));
+        let sources = self.plan.stored_views(read).map(|view| view.source).filter(|source| self.shares_events(*source));
         OffsetVector(
-            sources.flat_map(|source| ends.0.iter().map(move |(it, end)| (it.in_source(source), *end))).collect(),
+            sources
+                .flat_map(|source| ends.0.iter().map(move |(partition, end)| (partition.in_source(source), *end)))
+                .collect(),
         )
     }
 
@@ -48,16 +51,16 @@ impl SinkEvaluator {
         self.plan.root_source(source) == self.plan.root_source(self.sink.source)
     }
 
-    /// Whether it reads a view of a source that is derived from its own. The lookups of that wait for the frames that
-    /// pacing would hold.
+    /// Whether the sink reads a view of a source that is derived from the sink's source. Such a sink must not delay
+    /// frames, because the lookups of the derived source wait for them.
     #[must_use]
     pub fn reads_derived_copy(&self) -> bool {
-        let mut views = self.sink.views.iter().flat_map(|it| self.plan.stored_views(it.view));
+        let mut views = self.sink.views.iter().flat_map(|view| self.plan.stored_views(view.view));
         views.any(|view| self.plan.derived(view.source).is_some_and(|derived| derived.parent == self.sink.source))
     }
 
-    /// When a view of another entity is read. The sink's own views may have moved the record to a later time, which
-    /// would show rows of a table that came after the event.
+    /// The time at which a view of another entity is read. Rounding in the sink's own views may have moved the record
+    /// to a later time, at which a table would show rows that arrived after the event.
     #[must_use]
     pub fn lookup_time(&self, view: &SinkView, record: &SinkRecord) -> Timestamp {
         let has_table = || self.plan.stored_views(view.view).any(|view| self.plan.is_table(view.source));
@@ -72,10 +75,12 @@ impl SinkEvaluator {
     }
 
     pub fn fill_keys(values: &mut [Value], view: &SinkView, key: &[u8]) {
-        view.keys.iter().zip(key::parts(key)).for_each(|(slot, part)| values[*slot] = Value::Text(part.into()));
+        for (slot, part) in view.keys.iter().zip(key::parts(key)) {
+            values[*slot] = Value::Text(part.into());
+        }
     }
 
-    /// `None` if the evaluation time is out of range.
+    /// Writes a reading into the `wanted` slots. Returns `None` if the evaluation time is out of range.
     pub fn fill(&self, record: &mut SinkRecord, wanted: &ResultSlots, reading: ViewReading) -> Option<()> {
         for (slot, feature) in wanted.slots.iter().zip(reading.readings) {
             if feature.status == ValueStatus::OutOfRange {
@@ -93,22 +98,23 @@ impl SinkEvaluator {
         record.values[slot] = Self::slot_value(reading.value);
     }
 
-    /// A result in the form that slots have.
+    /// Converts a result for a slot, which stores a timestamp as an integer.
     fn slot_value(result: Value) -> Value {
         if let Value::Timestamp(at) = result { Value::Int(at.0.into()) } else { result }
     }
 
-    /// Notes in the slot `tokens`, if the sink has it, when and at which offsets a read index was read.
+    /// Records the time and the offsets at which the view `read` was read, if the sink has a `tokens` slot.
     pub fn add_token(&self, record: &mut SinkRecord, read: usize, as_of: Timestamp, token: &OffsetVector) {
         let Some(slot) = self.sink.tokens else { return };
         let offsets: BTreeMap<&str, BTreeMap<u32, Offset>> = match self.plan.readable(read) {
             ReadableView::Stored(view) => {
-                let own = token.0.iter().filter(|(partition, _)| partition.source() == view.source);
-                [(&*self.plan.source_of(view).name, own.map(|(partition, next)| (partition.number(), *next)).collect())]
-                    .into()
+                let of_source = token.0.iter().filter(|(partition, _)| partition.source() == view.source);
+                let by_partition = of_source.map(|(partition, next)| (partition.number(), *next)).collect();
+                BTreeMap::from([(&*self.plan.source_of(view).name, by_partition)])
             }
             ReadableView::Joined(_) => BTreeMap::new(),
         };
+
         let known = if let Value::Text(json) = &record.values[slot] { serde_json::from_str(json).ok() } else { None };
         let mut tokens: serde_json::Map<_, _> = known.unwrap_or_default();
         tokens.entry(self.plan.read_name(read)).or_insert(json!({ "as_of": as_of.to_string(), "offsets": offsets }));
@@ -118,16 +124,18 @@ impl SinkEvaluator {
     /// The key of the record's entity in a view; `None` if a part is null.
     #[must_use]
     pub fn key_in(&self, view: &ViewPlan, record: &SinkRecord) -> Option<Vec<u8>> {
-        let part =
-            |(name, _): &(String, _)| match &record.values[self.sink.slots.iter().position(|it| it.name == *name)?] {
+        let part = |(name, _): &(String, _)| {
+            let slot = self.sink.slots.iter().position(|slot| slot.name == *name)?;
+            match &record.values[slot] {
                 Value::Text(text) => Some(&**text),
                 _ => None,
-            };
+            }
+        };
         let parts = view.keys.iter().map(part).collect::<Option<Vec<_>>>()?;
         Some(self.plan.encode_read_key(view, parts.into_iter()))
     }
 
-    /// One row per record. A field that does not fit the declared type is null.
+    /// The request values for reading `view`, one row per record. A field that does not fit the declared type is null.
     #[must_use]
     pub fn request_values(&self, view: &SinkView, records: &[&SinkRecord]) -> TypedRequestColumns {
         self.request_values_of(view, view.view, records)
@@ -144,10 +152,11 @@ impl SinkEvaluator {
             (Value::Text(text), _) => RawRequestValue::Text(text.to_string().into()),
             (value, _) => RawRequestValue::Text(value.to_string().into()),
         };
+
         let columns = self.plan.readable(read).request().iter().map(|declared| {
-            let is_namesake = |other: &RequestValue| other.name == declared.name;
+            let has_same_name = |other: &RequestValue| other.name == declared.name;
             let slot =
-                &self.plan.readable(view.view).request().iter().position(is_namesake).and_then(|at| view.request[at]);
+                &self.plan.readable(view.view).request().iter().position(has_same_name).and_then(|at| view.request[at]);
             let typed =
                 |record: &SinkRecord| TypedRequestValue::read(&raw((*slot)?, &record.values[(*slot)?]), declared.kind);
             records.iter().map(|record| typed(record).unwrap_or_default()).collect()
@@ -157,14 +166,16 @@ impl SinkEvaluator {
 
     #[must_use]
     pub fn passes(&self, record: &SinkRecord, stage: ConditionStage) -> bool {
-        let mut conditions = self.sink.conditions.iter().zip(&self.conditions).filter(|(it, _)| it.stage == stage);
+        let mut conditions =
+            self.sink.conditions.iter().zip(&self.conditions).filter(|(condition, _)| condition.stage == stage);
         let holds = conditions.all(|(condition, (filter, inputs))| {
             with_row(&self.sink, record, inputs, |row| filter.holds(row)) == condition.must_hold
         });
         holds && (stage != ConditionStage::Features || !self.is_unchanged(record))
     }
 
-    /// A cache is written at every event: one that changes nothing at its own time may still change the newest values.
+    /// Whether a sink that triggers on changes should drop the record, because its event changed no listed feature. A
+    /// cache is written at every event: one that changes nothing at its own time may still change the newest values.
     fn is_unchanged(&self, record: &SinkRecord) -> bool {
         let compares = self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache();
         let pairs = self.sink.views.iter().flat_map(|view| view.current.slots.iter().zip(&view.previous.slots));

@@ -1,4 +1,5 @@
-//! One batch of a sink is in flight at a time. That keeps the records of a key in order, also across retries.
+//! Forms the batches of a sink's outbox and handles their outcomes. Only one batch is in flight at a time, which keeps
+//! the records of a key in order, also across retries.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::sinks::dead_letters::of_record;
 use crate::sinks::engine::TickContext;
 use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkEvaluator, SinkTicket, SinkTransaction};
 
-/// Few enough to be acknowledged well within the lease.
+/// The maximum size of a Kafka or Redis batch, small enough to be acknowledged well within the lease.
 const BATCH_RECORDS: usize = 4096;
 const TRANSACTION_EVERY: Span = Span::millis(100);
 /// Requests of a batch per parallel HTTP request, so that one slow answer does not idle the others.
@@ -24,15 +25,16 @@ const BURST: Span = Span::millis(100);
 #[derive(Debug)]
 pub(super) struct OpenBatch {
     pub(super) entries: VecDeque<Entry>,
-    /// Set while it is in flight.
+    /// The ticket of the send command, while the batch is in flight.
     pub(super) ticket: Option<SinkTicket>,
-    /// How many dead letters must be stored before its checkpoints count.
+    /// How many dead letters must be stored before the batch's checkpoints are recorded.
     dead_letters: u64,
-    /// It has no record that this erasure or an earlier one concerns.
+    /// The latest erasure whose records have been removed from the batch.
     last_erasure: ControlIndex,
 }
 
 impl SinkOutbox {
+    /// Forms a batch if there is none, and sends it unless it must wait for a retry, the rate limit or the store.
     pub(in crate::sinks) fn send(&mut self, evaluator: &SinkEvaluator, context: &mut TickContext<'_>) {
         let sink = &evaluator.sink;
         if self.batch.is_none() {
@@ -45,6 +47,7 @@ impl SinkOutbox {
             });
         }
         let Some(open) = self.batch.as_mut().filter(|open| open.ticket.is_none()) else { return };
+
         if open.last_erasure < evaluator.plan.erasures.last_index() {
             open.last_erasure = evaluator.plan.erasures.last_index();
             open.entries.retain(|entry| {
@@ -52,12 +55,13 @@ impl SinkOutbox {
                 if is_erased {
                     self.bytes -= entry.bytes();
                     self.counts.filtered += 1;
-                    // It may have been all that failed, and then no reply would end the obstacle.
+                    // This record may have been the only one that failed, and then no reply would ever clear the error.
                     self.retry.succeed();
                 }
                 !is_erased
             });
         }
+
         let records: Vec<_> = open.entries.iter().filter_map(Entry::record).cloned().collect();
         if records.is_empty() && !sink.is_transactional() {
             return self.finish_batch();
@@ -66,6 +70,7 @@ impl SinkOutbox {
         if awaits_store || !self.retry.is_due(context.now) || self.paced_until > Some(context.now) {
             return;
         }
+
         let mut grants = BTreeSet::new();
         for entry in &open.entries {
             match entry {
@@ -80,6 +85,7 @@ impl SinkOutbox {
             session,
             positions: context.positions.preview(sink, open.entries.iter().filter_map(Entry::checkpoint)),
         });
+
         self.paced_until = Some(match &sink.destination {
             SinkDestination::Http(http) if let Some(spacing) = spacing(http, context) => {
                 let unused = self.paced_until.map_or(Span(0), |until| (context.now - until).min(BURST));
@@ -87,7 +93,8 @@ impl SinkOutbox {
             }
             _ => context.now,
         });
-        let ticket = *open.ticket.insert(context.tickets.next_id());
+        let ticket = context.tickets.next_id();
+        open.ticket = Some(ticket);
         context
             .commands
             .push(SinkCommand::Send(ticket, SinkBatch { sink: Arc::clone(sink), records, grants, transaction }));
@@ -97,7 +104,7 @@ impl SinkOutbox {
     fn batch_length(&self, sink: &SinkPlan, context: &TickContext<'_>) -> usize {
         let idle = self.paced_until.map_or(Span(i64::MAX), |until| context.now - until);
         let is_urgent = context.is_stopping || context.is_recovering || self.bytes >= context.buffer_bytes / 2;
-        let most = match &sink.destination {
+        let records_max = match &sink.destination {
             _ if idle < Span(0) => 0,
             SinkDestination::Parquet { every, .. } if idle >= *every || is_urgent => usize::MAX,
             SinkDestination::Parquet { .. } => 0,
@@ -108,11 +115,13 @@ impl SinkOutbox {
             _ if sink.is_transactional() && idle < TRANSACTION_EVERY && self.ready.len() < BATCH_RECORDS => return 0,
             SinkDestination::Kafka(_) | SinkDestination::Redis(_) => BATCH_RECORDS,
         };
+
         let mut records = self.ready.iter().enumerate().filter(|(_, entry)| entry.record().is_some());
-        let length = records.nth(most).map_or(self.ready.len(), |(at, _)| at);
+        let length = records.nth(records_max).map_or(self.ready.len(), |(at, _)| at);
         if !sink.is_transactional() {
             return length;
         }
+
         // A transaction ends at a checkpoint, so that its positions cover exactly its records.
         let is_checkpoint = |entry: &Entry| entry.checkpoint().is_some();
         let end =
@@ -124,7 +133,8 @@ impl SinkOutbox {
         self.batch.as_ref().is_some_and(|batch| batch.ticket == Some(ticket))
     }
 
-    /// Returns whether a part of the batch remains.
+    /// Removes the records that were delivered or have failed permanently. Returns whether the batch must be sent
+    /// again.
     pub(in crate::sinks) fn on_sent(
         &mut self,
         now: MonotonicTime,
@@ -136,6 +146,7 @@ impl SinkOutbox {
         let outcomes = reply.unwrap_or_default();
         let is_aborted = sink.is_transactional() && outcomes.iter().any(Result::is_err);
         let mut outcomes = outcomes.into_iter();
+
         // Later records of a failed key are sent again too, so that the newest arrives last.
         let mut failed_keys = BTreeSet::new();
         batch.entries.retain(|entry| {
@@ -156,6 +167,7 @@ impl SinkOutbox {
             self.bytes -= entry.bytes();
             false
         });
+
         self.batch = Some(OpenBatch { ticket: None, ..batch });
         match error {
             Some(why) => self.retry.fail(now, why),
@@ -176,7 +188,7 @@ impl SinkOutbox {
     }
 }
 
-/// A node's share of the rate limit is its share of the ranges.
+/// The minimum time between this node's HTTP requests. A node's share of the rate limit is its share of the ranges.
 fn spacing(http: &HttpDestination, context: &TickContext<'_>) -> Option<Span> {
     let spacing = http.spacing?.0 * context.view.states().len() as i64 / context.view.owned.len().max(1) as i64;
     Some(Span(spacing.max(1)))

@@ -1,4 +1,5 @@
-//! Finds the trigger rows between the cursors and the state: in recent frames, or else in the log.
+//! Plans the evaluation of events. Finds the trigger rows between each range's sink cursor and the offsets that the
+//! range has applied: in the buffer of recent frames, or else by fetching them from the log again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::sinks::{SinkCommand, SinkFeed, SinkTicket, TriggerChunk, TriggerOutco
 
 /// An evaluation takes chunks until it has this many rows, but one of each partition at least.
 const EVALUATION_ROWS: usize = 2048;
-/// Each has a consumer of its own.
+/// The limit on concurrent log fetches, each of which needs its own consumer.
 const FETCHES_MAX: usize = 4;
 
 #[derive(Debug)]
@@ -30,6 +31,7 @@ pub(super) enum LogFetch {
     Done(Vec<TriggerChunk>),
 }
 
+/// For each range, its new position and the triggers up to that position.
 type RangeSteps = BTreeMap<RangeId, (SinkPosition, Vec<EventTrigger>)>;
 
 impl SinkRunner {
@@ -40,17 +42,22 @@ impl SinkRunner {
         let rows = EVALUATION_ROWS / feed.of_source(self.sink().source).count().max(1);
         for (partition, _) in feed.of_source(self.sink().source) {
             if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) {
-                let mut cursors =
-                    self.cursors.iter().map(|(range, it)| (*range, cursor_in(&it.position, partition, feed).next));
-                if !cursors.any(|(range, next)| {
-                    chunks.iter().any(|it| it.covers(range, next) && it.end.next <= feed.applied(range, partition).next)
-                }) {
+                let is_needed = self.cursors.iter().any(|(range, cursor)| {
+                    let next = cursor_in(&cursor.position, partition, feed).next;
+                    chunks.iter().any(|chunk| {
+                        chunk.covers(*range, next) && chunk.end.next <= feed.applied(*range, partition).next
+                    })
+                });
+                if !is_needed {
                     self.fetches.remove(&partition);
                 }
             }
-            missing
-                .extend(self.collect(partition, rows, feed, &mut steps).map(|(from, until)| (partition, from, until)));
+            if let Some((from, until)) = self.collect(partition, rows, feed, &mut steps) {
+                missing.push((partition, from, until));
+            }
         }
+
+        // Fetch the gaps with the oldest events first.
         missing.sort_by_key(|(_, from, _)| from.max);
         for (partition, from, until) in missing {
             if self.fetches.len() < FETCHES_MAX && !self.fetches.contains_key(&partition) {
@@ -59,13 +66,15 @@ impl SinkRunner {
                 context.commands.push(SinkCommand::Fetch { ticket, partition, from, until: until.next });
             }
         }
+
         let step = |(range, (position, triggers)): (RangeId, (_, Vec<_>))| {
             (self.cursors[&range].grant, position, (!triggers.is_empty()).then_some(RangeWork::Events(triggers)))
         };
         steps.into_iter().map(step).collect()
     }
 
-    /// Advances the ranges through one partition. Returns the first offsets that no chunk covers.
+    /// Adds the triggers of one partition to `steps`. Returns the start and the end of the first gap that no chunk
+    /// covers.
     fn collect(
         &self,
         partition: PartitionId,
@@ -73,12 +82,13 @@ impl SinkRunner {
         feed: &SinkFeed,
         steps: &mut RangeSteps,
     ) -> Option<(LogCursor, LogCursor)> {
-        // Ranges at one cursor advance together, each up to its state.
+        // Ranges at the same cursor advance together, each at most to the offset that it has applied.
         let mut groups: BTreeMap<LogCursor, Vec<(RangeId, LogCursor)>> = BTreeMap::new();
         for (range, cursor) in &self.cursors {
             let member = (*range, feed.applied(*range, partition));
             groups.entry(cursor_in(&cursor.position, partition, feed)).or_default().push(member);
         }
+
         let fetched = if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) { &chunks[..] } else { &[] };
         let mut missing = None;
         let mut rows = 0;
@@ -91,11 +101,13 @@ impl SinkRunner {
                 chunk.covers(*range, at.next) && chunk.end.next <= applied.next
             };
             let mut chunks = fetched.iter().chain(feed.chunks_after(partition, at.next));
-            let Some(chunk) = chunks.find(|chunk| chunk.from <= at.next && group.iter().any(|it| serves(chunk, it)))
+            let Some(chunk) =
+                chunks.find(|chunk| chunk.from <= at.next && group.iter().any(|member| serves(chunk, member)))
             else {
                 missing.get_or_insert((at, until));
                 continue;
             };
+
             let (mut served, rest): (Vec<_>, Vec<_>) = group.into_iter().partition(|member| serves(chunk, member));
             served.sort_unstable();
             for (range, _) in &served {
@@ -104,6 +116,7 @@ impl SinkRunner {
                     .or_insert_with(|| (SinkPosition::clone(&self.cursors[range].position), Vec::new()));
                 step.0.cursors.insert(partition, chunk.end);
             }
+
             rows += 1;
             for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= at.next && self.is_triggered_by(row)) {
                 let range = RangeId::of(row.head.hash, served[0].0.bits);
@@ -119,6 +132,7 @@ impl SinkRunner {
                     rows += 1;
                 }
             }
+
             groups.insert(at, rest);
             groups.entry(chunk.end).or_default().extend(served);
         }
@@ -131,7 +145,8 @@ impl SinkRunner {
             || row.sink.name == sink.name && row.sink.since == sink.since && !enabled(Mutation::S9OlderRowsIgnored)
     }
 
-    /// `None` for the record of the event, and the end of its interval if that was sent before it (trace S10).
+    /// One item for each record that a row triggers: `None` for the record of the event itself, and `Some(end)` for a
+    /// correction of the event's interval, if that interval was already sent (trace S10).
     fn records_of(&self, range: RangeId, row: &TriggerRow) -> impl Iterator<Item = Option<Timestamp>> {
         let sink = self.sink();
         let cursor = &self.cursors[&range];
@@ -141,8 +156,9 @@ impl SinkRunner {
                 end <= progress.closed || progress.closing.is_some_and(|(at, next)| end <= at && row.head.hash < next);
             (is_sent && !(enabled(Mutation::S10NoCorrection) && end <= cursor.inherited)).then_some(Some(end))
         });
-        let own = (sink.trigger != SinkTrigger::Interval).then_some(None);
-        own.into_iter().chain(corrected).take(if sink.is_cache() { 1 } else { 2 })
+
+        let of_event = (sink.trigger != SinkTrigger::Interval).then_some(None);
+        of_event.into_iter().chain(corrected).take(if sink.is_cache() { 1 } else { 2 })
     }
 
     pub(in crate::sinks) fn on_fetched(
@@ -160,7 +176,8 @@ impl SinkRunner {
             *fetch = LogFetch::Done(match reply {
                 Ok(chunks) => chunks.iter().map(|chunk| TriggerChunk::new(history, partition, chunk, None)).collect(),
                 Err(earliest) => {
-                    // Lateness after the gap depends on the records in it, so decoding resumes at the state (trace S13).
+                    // Lateness after the gap depends on the records in it, so decoding resumes at the state (trace
+                    // S13).
                     let explanation =
                         format!("the topic no longer has the offsets before {earliest}; raise its retention");
                     let content = DeadLetterContent::Events(partition, from.next..until.next);

@@ -1,4 +1,5 @@
-//! Decides when an interval closes, and which ranges are scanned next. There are no timers, so nothing is restored.
+//! Decides when an interval of a sink closes, and which ranges are scanned next for its records or for a resend. The
+//! decisions follow from positions and event times, so there are no timers to restore.
 
 use std::sync::Arc;
 
@@ -13,13 +14,13 @@ use crate::sinks::SinkFeed;
 use crate::sinks::engine::TickContext;
 use crate::sinks::evaluator::{EntityScan, RangeWork};
 
-/// Slices per evaluation.
+/// The maximum number of scan slices per evaluation.
 const SCANS_MAX: usize = 16;
 
 impl SinkRunner {
     pub(super) fn plan_scans(&mut self, context: &TickContext<'_>) -> Vec<PlannedStep> {
         let mut steps = Vec::new();
-        // A step of its own, so that the request is soon part of the stored position.
+        // Starting a resend is a step of its own, so that the request soon becomes part of the stored position.
         for cursor in self.cursors.values_mut().filter(|cursor| cursor.wants_resend) {
             cursor.wants_resend = false;
             steps.push((
@@ -28,22 +29,31 @@ impl SinkRunner {
                 None,
             ));
         }
+
         if steps.is_empty() {
             let has_caught_up = |cursor: &&RangeCursor| {
                 let mut cursors = cursor.position.cursors.iter().filter(|(_, at)| at.max > Timestamp::MIN);
                 cursors.all(|(partition, at)| at.next <= context.feed.applied(cursor.grant.range, *partition).next)
             };
-            let cursors =
-                self.cursors.values().filter(|it| self.sink().interval.is_some() || it.position.resend.is_some());
+            let cursors = self
+                .cursors
+                .values()
+                .filter(|cursor| self.sink().interval.is_some() || cursor.position.resend.is_some());
             steps.extend(
-                cursors.filter(has_caught_up).filter_map(|it| self.close(it, context.feed).or_else(|| resend(it))),
+                cursors
+                    .filter(has_caught_up)
+                    .filter_map(|cursor| self.close(cursor, context.feed).or_else(|| resend(cursor))),
             );
-            steps.sort_by_key(|(_, position, work)| (work.is_some(), position.interval.map(|it| it.closed)));
+
+            // Take all steps that need no scan, and the scans of the oldest intervals.
+            steps
+                .sort_by_key(|(_, position, work)| (work.is_some(), position.interval.map(|progress| progress.closed)));
             steps.truncate(steps.partition_point(|(_, _, work)| work.is_none()) + SCANS_MAX);
         }
         steps
     }
 
+    /// The next step in closing a range's interval, or `None` if no interval is due.
     fn close(&self, cursor: &RangeCursor, feed: &SinkFeed) -> Option<PlannedStep> {
         let sink = self.sink();
         let SinkInterval { every, wait } = sink.interval?;
@@ -51,18 +61,26 @@ impl SinkRunner {
             let interval = Some(IntervalProgress { closed, closing });
             Some((cursor.grant, SinkPosition { interval, ..SinkPosition::clone(&cursor.position) }, work))
         };
+
         let newest = feed.applied_time(cursor.grant.range, sink.source);
         let Some(IntervalProgress { closed, closing }) = cursor.position.interval else {
             return step(self.first_time(newest, feed)?.floor(every), None, None);
         };
+
         let (end, from) = match closing {
             Some(closing) => closing,
             None => {
                 let next = closed.floor(every) + every;
-                let last = Some(self.passed(cursor, feed)? - wait).filter(|passed| *passed >= next)?.floor(every);
+                let passed = self.passed(cursor, feed)? - wait;
+                if passed < next {
+                    return None;
+                }
+                let last = passed.floor(every);
+                // If all windows are empty, no entity has a record, and all due intervals close without a scan.
                 if sink.own_views().all(|view| newest < self.evaluator.window_start(view, closed)) {
                     return step(last, None, None);
                 }
+                // A cache needs only the newest values, so it skips to the last due interval.
                 (if sink.is_cache() { last } else { next }, KeyHash(0))
             }
         };

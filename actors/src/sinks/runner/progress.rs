@@ -1,4 +1,7 @@
-//! How far a sink has evaluated, for pacing, and how far it has delivered, for its status.
+//! Reports the progress of a sink: how far it has evaluated, for pacing, and how far it has delivered, for its status.
+//!
+//! Pacing delays ingest so that unevaluated events stay *within reach*: no more than the source's `slack` behind the
+//! newest applied event. A sink may delay ingest only while it has credit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +24,8 @@ use crate::sinks::{SinkFeed, SinkStatus};
 const RELOAD_EVERY: Span = Span::seconds(2);
 
 impl SinkRunner {
+    /// Returns how far the sink has evaluated, if frames must wait for it.
+    ///
     /// A node that recovers may come to own any of its replicas, so it keeps all of them within reach of their stored
     /// positions. The nodes of a cluster thus pass through a backlog together. With `behind: pause` that always holds.
     pub(super) fn pace(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
@@ -32,25 +37,35 @@ impl SinkRunner {
         let pace = context.feed.sources.get(&self.sink().source).filter(|_| !self.sink().is_cache())?;
         let elapsed = if context.is_starting { Span(0) } else { context.elapsed };
         let loaded_from = context.positions.loaded_from;
+
         if context.is_recovering || self.sink().pauses_ingest {
             let replicas = context.view.ranges_where(|state| state > ReplicaState::Absent);
             let positions = self.positions(replicas.iter(), context.positions);
             if loaded_from.is_some()
-                && replicas.iter().zip(&positions).any(|(range, it)| self.is_overtaken(range, it, context.feed))
+                && replicas
+                    .iter()
+                    .zip(&positions)
+                    .any(|(range, position)| self.is_overtaken(range, position, context.feed))
             {
                 self.replica_credit = PacingCredit::NONE;
             }
+
             let evaluated = self.evaluated(positions, context.feed);
             let limit = context.feed.time_limit(&evaluated, context.wall);
-            if self.replica_credit.update(elapsed, limit, pace, evaluated.slack) || self.sink().pauses_ingest {
+            let has_credit = self.replica_credit.update(elapsed, limit, pace, evaluated.slack);
+            if has_credit || self.sink().pauses_ingest {
                 self.holds_ingest = pace.waits_for(limit);
-                // Early enough that no frame waits for the store, and rarely while nothing moves.
+                // Reload the stored positions early enough that no frame waits for the store, but rarely while nothing
+                // moves.
                 let is_stale = loaded_from.is_none_or(|last| context.now - last >= RELOAD_EVERY);
-                context.positions.needs_load |= self.holds_ingest && self.replica_credit.is_left()
-                    || is_stale && pace.is_near(limit, evaluated.slack);
+                let is_blocking = self.holds_ingest && self.replica_credit.is_left();
+                if is_blocking || (is_stale && pace.is_near(limit, evaluated.slack)) {
+                    context.positions.needs_load = true;
+                }
                 return Some(evaluated);
             }
         }
+
         // Until the store is read again, the known position of a new range is outdated.
         let known = self.grants.values().filter(|grant| loaded_from > Some(grant.since)).map(|grant| grant.range);
         let evaluated = self.evaluated(self.positions(known, context.positions), context.feed);
@@ -68,6 +83,7 @@ impl SinkRunner {
         ranges.map(|range| evaluated(range).unwrap_or_else(|| position_of(self.sink(), table, range))).collect()
     }
 
+    /// Combines positions for pacing. Positions that have held frames before them are also reported separately.
     fn evaluated(&self, mut positions: Vec<Arc<SinkPosition>>, feed: &SinkFeed) -> EvaluatedUpTo {
         positions.dedup_by(|one, other| Arc::ptr_eq(one, other));
         let all = self.least_of(&positions, feed);
@@ -92,27 +108,30 @@ impl SinkRunner {
         }
     }
 
-    /// If the state has left a position behind already, its destination is too slow to wait for.
+    /// Whether the range's state is already more than `slack` ahead of `position`. The destination is then too slow to
+    /// wait for.
     pub(super) fn is_overtaken(&self, range: RangeId, position: &SinkPosition, feed: &SinkFeed) -> bool {
         let sink = self.sink();
         let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map(|(oldest, _)| oldest);
         let reached = position.cursors.values().map(|at| at.max).max().filter(|max| *max > Timestamp::MIN).or(oldest);
+
         // The first frames after a pause of the topic are far ahead of the position, and have overtaken nothing.
         let pending = position
             .cursors
             .iter()
-            .filter_map(|(id, at)| feed.chunks_after(*id, at.next).next().filter(|it| it.from <= at.next));
+            .filter_map(|(id, at)| feed.chunks_after(*id, at.next).next().filter(|chunk| chunk.from <= at.next));
         let reached = reached.max(pending.map(|chunk| chunk.end.max).min());
         reached.is_some_and(|reached| feed.applied_time(range, sink.source) - reached > sink.slack)
     }
 
     fn lowest(&self, positions: &[Arc<SinkPosition>], feed: &SinkFeed) -> BTreeMap<PartitionId, LogCursor> {
-        let lowest =
-            |(partition, _)| Some((partition, positions.iter().map(|it| cursor_in(it, partition, feed)).min()?));
+        let lowest = |(partition, _)| {
+            Some((partition, positions.iter().map(|position| cursor_in(position, partition, feed)).min()?))
+        };
         feed.of_source(self.sink().source).filter_map(lowest).collect()
     }
 
-    /// Those with a resend whose records are not all delivered.
+    /// The ranges with a resend whose records are not all delivered.
     pub(super) fn resending_ranges(&self, store: &mut PositionStore) -> RangeSet {
         let table = store.table(self.sink());
         let waiting = self.outbox.resending_ranges();
@@ -131,11 +150,13 @@ impl SinkRunner {
         let table = store.table(self.sink());
         let delivered: Vec<_> = self.cursors.keys().map(|range| position_of(self.sink(), table, *range)).collect();
         let resending = self.resending_ranges(store);
+
         let retries = [&store.retry, &self.outbox.retry].into_iter().chain(model.map(|model| &model.retry));
         let obstacle = retries.clone().find_map(|retry| retry.error.clone());
         if obstacle.is_some() {
             self.outbox.dead_letters.last_error.clone_from(&obstacle);
         }
+
         SinkStatus {
             name: self.sink().name.clone(),
             ranges: self.cursors.len() as u32,

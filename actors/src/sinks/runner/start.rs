@@ -1,4 +1,5 @@
-//! Starts ranges at their positions: after a claim, a transfer, a restart of the shard or an undecided transaction.
+//! Starts a sink's ranges at their stored positions: after a claim, a transfer, a restart of the shard, or a
+//! transaction with an unknown outcome. A *grant* is an uninterrupted period in which the node may send for a range.
 //!
 //! With transactions, the previous writer of a range is fenced first (PROTOCOLS S5). A node records itself as the
 //! writer before it sends, so its successor finds it.
@@ -26,13 +27,13 @@ const HANDOVER_WAIT: Span = Span::millis(500);
 pub(super) enum ProducerSession {
     Closed,
     Opening(SinkTicket, Vec<RangeGrant>),
-    /// Until this many changes of the positions are stored.
+    /// Waits until this many changes of the positions are stored, which registers this node as the writer.
     Registering(u64, Vec<RangeGrant>),
     Open(MonotonicTime),
 }
 
 impl SinkRunner {
-    /// Forgets all that the positions do not cover.
+    /// Discards all progress beyond the recorded positions, so that it is evaluated again.
     pub(super) fn restart(&mut self) {
         self.cursors.clear();
         self.evaluation = None;
@@ -40,6 +41,7 @@ impl SinkRunner {
         self.session = ProducerSession::Closed;
     }
 
+    /// Updates the grants to the ranges that the node may send for, and drops the work of ended grants.
     pub(super) fn follow_rights(&mut self, context: &mut TickContext<'_>) {
         let rights = &context.view.rights;
         let before = self.grants.len();
@@ -49,6 +51,7 @@ impl SinkRunner {
             self.outbox.retain(|grant| self.grants.contains_key(&grant.range));
             context.positions.hurry();
         }
+
         for range in context.view.owned.iter() {
             if let Some(epoch) = rights.epoch_if_leased(range) {
                 self.grants.entry(range).or_insert(RangeGrant { range, epoch, since: context.now });
@@ -57,18 +60,22 @@ impl SinkRunner {
         context.positions.needs_load |= context.positions.loaded_from.is_none();
     }
 
-    /// Returns whether records may be sent.
+    /// Starts the granted ranges whose positions were loaded after the handover wait. Returns whether records may be
+    /// sent.
     pub(super) fn start_ranges(&mut self, context: &mut TickContext<'_>) -> bool {
         let loaded_from = context.positions.loaded_from;
         let is_loaded = |grant: &RangeGrant| loaded_from >= Some(grant.since + HANDOVER_WAIT);
         let waiting = self.grants.values().filter(|grant| !self.cursors.contains_key(&grant.range));
         let (loaded, others): (Vec<RangeGrant>, Vec<_>) = waiting.copied().partition(is_loaded);
         context.positions.needs_load |= others.iter().any(|grant| grant.since + HANDOVER_WAIT <= context.now);
+
         if !self.sink().is_transactional() {
             self.begin(&loaded, context);
             return true;
         }
+
         match &mut self.session {
+            // New ranges need a new session, which fences their previous writers.
             ProducerSession::Open(since) if !loaded.is_empty() && context.now - *since >= HANDOVER_WAIT => {
                 self.restart()
             }
@@ -104,6 +111,7 @@ impl SinkRunner {
             ProducerSession::Opening(awaited, grants) if *awaited == ticket => std::mem::take(grants),
             _ => return,
         };
+
         self.session = match reply {
             Ok(committed) => {
                 positions.known.merge(committed.clone());
@@ -150,19 +158,22 @@ impl SinkRunner {
     ) -> Arc<SinkPosition> {
         let table = context.positions.table(self.sink());
         let mut position = position_of(self.sink(), table, range);
-        if enabled(Mutation::S1StartsAtState) && table.0.get(&range).is_some_and(|(it, _)| it.epoch < epoch) {
-            Arc::make_mut(&mut position).cursors.iter_mut().for_each(|(id, it)| *it = context.feed.applied(range, *id));
+        if enabled(Mutation::S1StartsAtState) && table.0.get(&range).is_some_and(|(version, _)| version.epoch < epoch) {
+            for (id, cursor) in &mut Arc::make_mut(&mut position).cursors {
+                *cursor = context.feed.applied(range, *id);
+            }
         } else if enabled(Mutation::S4PositionOfOtherRange) {
             position = table.0.values().map(|(_, other)| Arc::clone(other)).fold(position, Ord::max);
         } else if enabled(Mutation::S6StartsAtSnapshot) {
-            let rewind = |(id, it): (&_, &mut LogCursor)| *it = context.feed.applied(range, *id).min(*it);
-            Arc::make_mut(&mut position).cursors.iter_mut().for_each(rewind);
+            for (id, cursor) in &mut Arc::make_mut(&mut position).cursors {
+                *cursor = context.feed.applied(range, *id).min(*cursor);
+            }
         }
         position
     }
 }
 
-/// A range without a position starts where the sink was added.
+/// The stored position of a range. A range without one starts where the sink was added.
 pub(super) fn position_of(sink: &SinkPlan, table: &PositionTable, range: RangeId) -> Arc<SinkPosition> {
     table.get(range).map(|(_, position)| Arc::clone(position)).unwrap_or_else(|| {
         let offsets = sink.start.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source);

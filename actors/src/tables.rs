@@ -1,15 +1,19 @@
-//! The loader of a table, which copies a topic or files to the table log (PROTOCOLS T).
+//! The loader of a table, which copies a topic or files to the table log: a chain of segments in the object store that
+//! all nodes read (PROTOCOLS T). [`TableLoader`] makes the decisions, and does its I/O through [`LoaderPorts`].
 //!
-//! [`TableLoader`] has the decisions, and works through [`LoaderPorts`]. `topic` follows a topic, and dates its records by the `version_clock`.
-//! `files` takes files:
-//! `survey` reads them, `verdict` refuses some, and `ties` decides between their rows. `compare`
-//! finds the differences between a source and an undated table, and `dated` those of a dated one. `writer` appends
-//! segments, also for the `staging` of a change. [`SourceCheck`] applies the same rules to the files of a training set.
-//! For a source with `row_key`, `time_order` merges the partitions, and the `linker` finds what each record replaces.
-//! [`CurrentRows`] does that for files.
-//! `erasure` prepares the log for one. Afterwards `survey` and the `topic_decoder` leave out the records of its keys.
-//! The `topic_eraser` removes them from the embedded log, and the `topic_compactor` removes replaced rows.
-//! `rejected_rows` finds the rows that a new table would lack after that.
+//! A *dated* table takes the time of each row from a column, while an *undated* one mirrors the current content of its
+//! source. Each segment stores the loader's position in the source and its *ledger*, which records the loaded files.
+//!
+//! - Topics: `topic` follows a topic, and `version_clock` assigns times to its records.
+//! - Files: `files` loads them, `survey` reads them, `verdict` refuses bad ones, and `ties` chooses among duplicate
+//!   rows. [`SourceCheck`] applies the same rules to the files of a training set.
+//! - Differences between source and table: `compare` for an undated table, and `dated` for a dated one.
+//! - Output: `writer` appends segments. `staging` loads a table under definitions that are not served yet.
+//! - Sources with `row_key`: `time_order` merges the partitions, and `linker` finds the version that each record
+//!   replaces. [`CurrentRows`] does the latter for files.
+//! - Erasure: `erasure` prepares the log. Afterwards, `survey` and `topic_decoder` skip the records of erased keys.
+//! - The embedded log: `topic_eraser` removes erased records, and `topic_compactor` replaced ones. `rejected_rows`
+//!   finds the rows that a new table would lack after a compaction.
 
 mod check;
 mod compare;
@@ -53,10 +57,10 @@ pub use self::topic_compactor::TopicCompactor;
 pub use self::topic_eraser::{TopicEraser, TopicSurvey};
 pub use self::verdict::UNCLEAR_BACKSLASHES;
 
-/// Why a loader looks at its source.
+/// Why a load runs, which determines how thorough it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LoadMode {
-    /// A source that was refused is read again only if it has changed.
+    /// A routine poll. A source that was refused is read again only if it has changed.
     Periodic,
     Requested,
     /// Compare the whole source with the table.
@@ -81,9 +85,9 @@ pub struct TableLoader {
     source: SourceId,
     ranges: u32,
     staging: Option<TableStaging>,
-    /// That of the last segment, with the position that has been reached since.
+    /// The head of the last segment, updated with the source position that has been reached since.
     head: SegmentHead,
-    /// How far the topic was followed before the comparison that is due, unless records may have been missed.
+    /// Where to resume following the topic after the pending comparison. `Unknown` if records may have been missed.
     followed: SourcePosition,
     /// Whether this loader has been at the end of the source.
     is_running: bool,
@@ -104,9 +108,12 @@ impl TableLoader {
         let source = plan.source_of(table);
         let rules = if source.level >= FormatLevel::FOUR { source.loading_rules() } else { source.origin() };
         let rules = xxh3_64_with_seed(rules.as_bytes(), table.measures[0].id.0);
+
         let cursor = &mut head.cursor;
         let mut followed = SourcePosition::Unknown;
-        if std::mem::replace(&mut cursor.rules, rules) != rules || !staging::continues(&cursor.ledger, &plan, staging) {
+        let previous_rules = std::mem::replace(&mut cursor.rules, rules);
+        if previous_rules != rules || !staging::continues(&cursor.ledger, &plan, staging) {
+            // Resetting the position makes the next load compare the whole source with the table.
             followed = std::mem::take(&mut cursor.position);
             cursor.expired_until = None;
         }
@@ -115,6 +122,7 @@ impl TableLoader {
             cursor.first_load = None;
         }
         staging::enter(&mut cursor.ledger, &plan, staging);
+
         let mut loader =
             Self { source: table.source, plan, ranges, staging, head, followed, is_running: false, refusal: None };
         loader.note_erasures();
@@ -144,7 +152,7 @@ impl TableLoader {
         &self.plan.sources[usize::from(self.source.0)]
     }
 
-    /// Whether the table log may have what only format level 4 knows: ledgers, names of files, withdrawals and stages.
+    /// Whether the table log may use the features of format level 4: ledgers, file names, withdrawals and staged loads.
     fn has_ledger(&self) -> bool {
         self.source_plan().level >= FormatLevel::FOUR
     }
@@ -154,7 +162,7 @@ impl TableLoader {
         self.head.cursor.ledger.stage.is_some_and(|stage| stage.end.is_none())
     }
 
-    /// Whether the rows of the table are those of another source, so that none of them is worth keeping.
+    /// Whether the table's rows came from a different source, so that none of them should be retained.
     fn starts_over(&self) -> bool {
         self.is_awaited() && self.staging.is_some_and(|staging| staging.has_new_source)
     }
@@ -166,6 +174,7 @@ impl TableLoader {
         if mode == LoadMode::Accept || self.starts_over() || allowed.allows(missing, rows) {
             return Ok(());
         }
+
         if source.row_key().is_some() {
             let advice = format!(
                 "wait for its snapshot, or delete them with `featuregrid tables sync {} --accept`",
@@ -182,7 +191,7 @@ impl TableLoader {
         ).into()))
     }
 
-    /// Runs `load`, unless it has refused the source in the same `state`.
+    /// Runs `load` and remembers a refusal. A periodic load is skipped if the source was refused in the same `state`.
     fn unless_refused(
         &mut self,
         state: u64,
@@ -193,6 +202,7 @@ impl TableLoader {
         {
             return Err(LoadError::Refused(why.clone()));
         }
+
         let loaded = load(self);
         self.refusal = if let Err(LoadError::Refused(why)) = &loaded { Some((state, why.clone())) } else { None };
         loaded

@@ -1,4 +1,5 @@
-//! Applies the rules of a load to files that a training set reads, so that it has the rows of a new cluster.
+//! Applies the rules of a table load to files that a training set reads directly, so that the training set sees the
+//! same rows as a new cluster would.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use super::table_of;
 use super::ties::{self, TieBreaker};
 use super::verdict::{self, FileAcceptance, FileJudge};
 
-/// For a reader that takes the files in their order, and lets the later of two rows count.
+/// Checks files on behalf of a reader that reads them in order and lets the last of several tied rows win.
 pub struct SourceCheck<'p, S> {
     source: &'p SourcePlan,
     survey: FileSurvey<S>,
@@ -23,7 +24,7 @@ pub struct SourceCheck<'p, S> {
 
 pub struct CheckedSource<S> {
     pub warnings: Vec<String>,
-    /// The payloads of the rows that count although a later one ties with them. The reader must take them again.
+    /// The payloads of rows that win a tie against a later row. The reader must apply them again at the end.
     pub earlier_winners: S,
 }
 
@@ -34,10 +35,10 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         Self { source: &plan.sources[usize::from(table.0)], survey }
     }
 
-    /// Takes the rows that `read` passes on as the next file.
+    /// Adds the next file, whose rows `read` passes to its callback.
     ///
     /// # Errors
-    /// That of `read`.
+    /// The error of `read`.
     pub fn read<E>(
         &mut self,
         name: String,
@@ -53,13 +54,15 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         let Self { source, survey: FileSurvey { mut files, rows, .. } } = self;
         FileJudge { source, origin: "", acceptance: FileAcceptance::Impossible }.judge(&mut files);
         verdict::outcome(&files).map_err(|error| match error {
-            // The files are those of the caller.
+            // The caller supplied these files, so the message may quote their content.
             LoadError::Refused(why) => LoadError::Refused(why.text_for(QuotationPolicy::Show).into()),
             other => other,
         })?;
+
         let rows = if table_of(source).dated.is_some() { sort_by_key(rows, sort()?)? } else { rows };
         let mut search = WinnerSearch { ties: TieBreaker::new(source), earlier_winners: sort()? };
         search.visit(rows)?;
+
         let name = |place: &u32| files[*place as usize].name.as_str();
         let found = search.ties.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
         let tied = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser)));
@@ -78,6 +81,7 @@ struct WinnerSearch<S> {
 #[derive(Default)]
 struct TiedRows {
     best: Option<SpooledRecord>,
+    /// Whether `best` is also the last row, in which case the reader needs no correction.
     is_last: bool,
 }
 
@@ -96,6 +100,9 @@ impl<S: RecordSort> KeyVisitor for WinnerSearch<S> {
 
     fn end(&mut self, _: &[u8], TiedRows { best, is_last }: TiedRows) -> Result<(), LoadError> {
         let payload = best.filter(|_| !is_last).and_then(|best| best.record.payload);
-        payload.map_or(Ok(()), |payload| self.earlier_winners.push(0, &payload))
+        match payload {
+            Some(payload) => self.earlier_winners.push(0, &payload),
+            None => Ok(()),
+        }
     }
 }

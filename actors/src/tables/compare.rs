@@ -1,4 +1,5 @@
-//! Compares a whole source with the rows of its undated table, and appends what differs (PROTOCOLS T, comparison).
+//! Compares a whole source with the rows of its undated table, and appends the differences to the table log (PROTOCOLS
+//! T, comparison). Both sides are sorted by key hash and merged, and rows are compared by checksum.
 
 use std::collections::VecDeque;
 
@@ -18,7 +19,7 @@ use super::{LoadMode, TableLoader};
 use crate::decode::RecordHeaders;
 use crate::shard::StoredKey;
 
-/// The order of the changes. Deletions of missing rows come last, so that they can be left out.
+/// The sort keys that order the changes. Deletions of missing rows come last, so that they can be left out.
 const RECORDS: u64 = 0;
 const DELETIONS: u64 = 1;
 const MISSING: u64 = 2;
@@ -29,22 +30,22 @@ const EPOCH: &str = "1970-01-01T00:00:00Z";
 /// The differences between a source and its table.
 pub(super) struct SourceComparison<S> {
     changes: S,
-    /// By the last record of each key, and without the missing rows.
+    /// The row counts, judged by the last record of each key. Missing rows are not included.
     pub(super) report: LoadReport,
-    /// Those of the table.
+    /// The number of rows in the table.
     rows: u64,
-    /// The rows for which the source has no record. They stay if this is set to 0.
+    /// The number of rows for which the source has no record. Setting it to 0 prevents their deletion.
     pub(super) missing: u64,
     /// The rows that stay because the source has only rejected records for them.
     last_good: u64,
-    /// The time from which the changes count, if it is not that of the load.
+    /// The time from which the changes are valid, if it differs from the load time.
     pub(super) since: Option<Timestamp>,
 }
 
-/// The records of one key that count.
+/// The source records of one key that can determine its row.
 #[derive(Default)]
 struct KeyRecords {
-    /// The last usable one of each partition, or the best one of all files.
+    /// The last usable record of each partition, or the best record of all files.
     usable: Vec<SpooledRecord>,
     /// The last dead letter, unless a usable record follows it.
     dead: Option<SpooledRecord>,
@@ -56,16 +57,18 @@ struct Merge<'a, P: LoaderPorts> {
     ties: Option<&'a mut TieBreaker>,
     end: Offset,
     ranges: VecDeque<RangeId>,
-    /// The rest of the current range.
+    /// The table's rows in the current range that the merge has not reached yet.
     stored: VecDeque<StoredKey>,
     is_erased: &'a dyn Fn(&[u8]) -> bool,
+    /// Whether new rows are dated back, which a first load does so that they also answer reads of the past.
     dates_back: bool,
     prunes: bool,
     found: SourceComparison<P::Sort>,
 }
 
 impl TableLoader {
-    /// `source` is sorted by key. Files have `ties`. If it `prunes`, a rejected record does not keep its row.
+    /// Finds the differences. `source` must be sorted by key, and `ties` is set for files. With `prunes`, a row is
+    /// deleted if the source has only rejected records for it.
     pub(super) fn compare<P: LoaderPorts>(
         &self,
         ports: &P,
@@ -87,12 +90,13 @@ impl TableLoader {
             prunes,
             found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, last_good: 0, since: None },
         };
+
         merge.visit(source)?;
         merge.find(None)?;
         Ok(merge.found)
     }
 
-    /// The caller sets the position after the source, and finishes the writer.
+    /// Appends the differences. The caller must then set the source position, and finish the writer.
     pub(super) fn write_comparison<'a, P: LoaderPorts>(
         &'a mut self,
         ports: &'a P,
@@ -101,19 +105,25 @@ impl TableLoader {
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
         let mut writer = SegmentWriter::new(ports, self);
-        // A comparison has one change of each row.
-        writer.linker.take_if(|_| rows == 0);
+        // A comparison changes each row at most once, so an empty table has no earlier versions to link to.
+        if rows == 0 {
+            writer.linker = None;
+        }
         writer.cursor.position = SourcePosition::Unknown;
         writer.cursor.ledger.versions.newest = since;
+
         changes.finish(|order, item| {
             if order == MISSING && missing == 0 {
                 return Ok(());
             }
             writer.cursor.has_deletion |= order != RECORDS;
             let mut record = TableRecord::take(&mut ByteReader(item))?;
-            since.inspect(|time| record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string()));
+            if let Some(time) = since {
+                record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
+            }
             writer.push(record)
         })?;
+
         writer.cursor.ledger.report = Some(LoadReport { deleted: report.deleted + missing, ..report });
         writer.cursor.ledger.stale_rows = last_good;
         Ok(writer)
@@ -131,28 +141,41 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             known.dead = Some(next);
             return Ok(());
         }
+
         let dead = known.dead.take();
         if let Some(ties) = &mut self.ties {
             let mut best = known.usable.pop();
             ties.challenge(&mut best, next);
             known.usable.extend(best);
-            // Unlike an old record of a topic, it is still part of the source.
-            return dead.map_or(Ok(()), |dead| self.reject(&dead.record));
+            // A rejected row of a file is reported even if a usable one follows. Unlike an old record of a topic, it is
+            // still part of the source.
+            if let Some(dead) = dead {
+                self.reject(&dead.record)?;
+            }
+            return Ok(());
         }
+
         let old = known.usable.extract_if(.., |old| old.origin == next.origin).next();
         known.usable.push(next);
-        old.filter(|_| enabled(Mutation::T8CopiesOldRecords)).map_or(Ok(()), |old| self.push(RECORDS, &old.record))
+        if let Some(old) = old
+            && enabled(Mutation::T8CopiesOldRecords)
+        {
+            self.push(RECORDS, &old.record)?;
+        }
+        Ok(())
     }
 
     fn end(&mut self, key: &[u8], KeyRecords { usable, dead }: KeyRecords) -> Result<(), LoadError> {
         if key.is_empty() {
             return Ok(());
         }
+
         let stored = self.find(Some(key))?;
         self.found.report.loaded += u64::from(dead.is_none() && usable.iter().all(|row| row.effect != RowEffect::Void));
         if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
             return Ok(());
         }
+
         match usable.into_iter().max_by_key(|last| (last.time, last.origin)) {
             Some(last) if last.effect == RowEffect::Void => self.reject(&last.record)?,
             Some(last) if last.effect.checksum() == stored => {}
@@ -161,7 +184,10 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             None if stored.is_some() && self.prunes => self.delete(&deletion(key))?,
             None => self.found.last_good += u64::from(stored.is_some()),
         }
-        dead.map_or(Ok(()), |dead| self.reject(&dead.record))
+        if let Some(dead) = dead {
+            self.reject(&dead.record)?;
+        }
+        Ok(())
     }
 }
 
@@ -192,7 +218,8 @@ impl<P: LoaderPorts> Merge<'_, P> {
         self.found.changes.push(order, &record_bytes(record))
     }
 
-    /// The checksum of the row of a key. The rows before it are missing in the source; without a key, all are.
+    /// Advances through the table to `key`, and returns the checksum of its row. The rows that are passed on the way
+    /// are recorded as missing from the source. Without a key, all remaining rows are.
     fn find(&mut self, key: Option<&[u8]>) -> Result<Option<u64>, LoadError> {
         let wanted = key.map(|key| (KeyHash::of(key), key));
         loop {
@@ -205,6 +232,7 @@ impl<P: LoaderPorts> Merge<'_, P> {
                 self.found.missing += 1;
                 self.push(MISSING, &deletion(&row.key))?;
             }
+
             let is_reached = |range: &mut RangeId| wanted.is_none_or(|(hash, _)| range.prefix <= hash.0);
             let Some(range) = self.ranges.pop_front_if(is_reached) else { return Ok(None) };
             self.stored = self.ports.stored_keys(range, self.end)?.into();

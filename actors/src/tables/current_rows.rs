@@ -1,4 +1,6 @@
-//! Finds the retractions for the changes in files (PROTOCOLS U R7).
+//! Computes retractions when the changes of a source with `row_key` come from files (PROTOCOLS U R7). A change must
+//! subtract what the previous version of its row added to the aggregates, so the current version of each row is held in
+//! memory.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +14,23 @@ use crate::decode::ChangedRow;
 #[derive(Debug, Default)]
 pub struct CurrentRows {
     rows: BTreeMap<Vec<u8>, TimedRows>,
-    /// The changes that were dated before the previous one of their row.
+    /// The number of changes that were dated before the previous change of their row.
     reordered: u64,
-    /// Those that have replaced a row, and had no time.
+    /// The number of changes that replaced a row and had no time.
     undated: u64,
 }
 
 #[derive(Debug)]
 pub struct TimedRows {
-    /// The time of their change, raised to that of the previous one.
+    /// The time of the change, raised to the time of the row's previous change.
     pub since: Timestamp,
     pub rows: RowBatch,
 }
 
 impl CurrentRows {
-    /// Takes the decoded `rows` of the record at `offset`, and returns its additions after its retractions. Those of a
-    /// linked record are replaced, because a copy of the history may lack the records that they refer to.
+    /// Applies the decoded `rows` of the record at `offset`. Returns the retractions of the previous version, followed
+    /// by the new additions. Retractions that are already in `rows` are ignored, because a copy of the history may lack
+    /// the records that they refer to.
     pub fn replace(&mut self, changed: &ChangedRow, offset: Offset, rows: &RowBatch) -> TimedRows {
         let absent = || TimedRows { since: Timestamp::MIN, rows: RowBatch::default() };
         let current = self.rows.entry(changed.key.clone()).or_insert_with(absent);
@@ -36,9 +39,13 @@ impl CurrentRows {
             since => self.reordered += u64::from(since < current.since),
         }
         current.since = changed.since.max(current.since);
+
         let mut change = TimedRows { since: current.since, rows: RowBatch::default() };
         let place = RowPlace::of_row(offset, RowPlace::RETRACTION);
-        current.rows.iter().for_each(|row| change.rows.copy(&Row { head: &RowHead { place, ..*row.head }, ..row }));
+        for row in current.rows.iter() {
+            change.rows.copy(&Row { head: &RowHead { place, ..*row.head }, ..row });
+        }
+
         current.rows.clear();
         for row in rows.iter().filter(|row| !row.head.place.is_retraction()) {
             current.rows.copy(&row);
@@ -47,7 +54,7 @@ impl CurrentRows {
         change
     }
 
-    /// About the changes that may count at another time than they were made.
+    /// Warnings about changes that may take effect at a different time than they were made.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let Self { reordered, undated, .. } = *self;
         let reordered = (reordered > 0).then(|| format!(

@@ -1,7 +1,8 @@
-//! Loads a dated table, whose versions must be those of its files, however these have arrived (PROTOCOLS T R10).
+//! Loads a dated table, in which each row of a file is the *version* of its key from a given time on. The table must
+//! end up with exactly the versions of its files, in whatever order these arrived (PROTOCOLS T R10).
 //!
-//! Pages forget old versions, so the files are compared with the table log. `scope` finds the times for which that is
-//! needed, and `merge` compares.
+//! The shards drop old versions, so the files are compared with the table log instead. `scope` finds the times that
+//! need comparing, and `merge` compares them. The loader's *ledger* records what was loaded from each file.
 
 mod merge;
 mod scope;
@@ -36,6 +37,7 @@ impl TableLoader {
         if needs_all || survey.files.iter().all(|file| file.obstacle.is_some()) {
             outcome.clone()?;
         }
+
         let mut ledger = self.head.cursor.ledger.clone();
         let scope = LoadScope::new(self, &mut ledger, &survey.files, dated, mode);
         if !scope.has_news {
@@ -48,8 +50,9 @@ impl TableLoader {
         let mut merge = VersionMerge::new(self, &scope, &files, &mut ledger, ports.now(), ports.sort()?);
         merge.visit(rows)?;
         let mut found = merge.found;
-        // Erased rows must not count for `max_missing`.
-        if found.missing > 0 && !scope.is_whole && self.head.cursor.ledger.files.values().any(|it| it.needs_recount) {
+        // Erased rows must not count for `max_missing`. If the ledger's counts still include them, compare everything.
+        if found.missing > 0 && !scope.is_whole && self.head.cursor.ledger.files.values().any(|file| file.needs_recount)
+        {
             return self.load_dated(ports, listed, dated, LoadMode::Compare);
         }
         let rows_before = if scope.is_whole { found.stored } else { versions(&self.head.cursor.ledger) };
@@ -93,6 +96,7 @@ impl TableLoader {
                 }
             }
         }
+
         let since = scope.logged_since(&ledger.versions, ports.now());
         let offsets = scope::first_offset(&ledger.versions, since)..self.head.end;
         if !scope.times.is_empty()
@@ -103,29 +107,36 @@ impl TableLoader {
         Ok(())
     }
 
-    /// Also forgets the files that are gone, if they have no rows or are too many.
+    /// Counts the stale rows, which the table retains although no file has them. Also drops removed files from the
+    /// ledger if they have no rows or are too many.
     fn count_stale_rows(&self, ledger: &mut TableLedger, scope: &LoadScope, unwithdrawn: u64) {
         let TableLedger { files, versions, warnings, .. } = ledger;
-        // Otherwise the table may have more of their rows than this load has seen.
+        // In a staged load, or with a gap in the log, the table may have more rows of a file than this load has seen.
         if self.staging.is_none() && versions.gap.is_none() {
             files.retain(|_, file| !file.is_gone || file.versions > 0);
             versions.are_all_listed |= scope.is_whole && versions.unlisted == 0;
         }
-        let mut gone: Vec<_> = files.iter().filter(|(_, it)| it.is_gone).map(|(id, it)| (it.since, *id)).collect();
+
+        let mut gone: Vec<_> =
+            files.iter().filter(|(_, file)| file.is_gone).map(|(id, file)| (file.since, *id)).collect();
         gone.sort_unstable();
         for (_, id) in gone.iter().rev().skip(TABLE_FILES_MAX) {
             versions.unlisted += files.remove(id).map_or(0, |file| file.versions);
             versions.are_all_listed = false;
         }
+
         let table = &self.source_plan().name;
-        warnings.extend(versions.gap.iter().map(|gap| {
-            format!(
+        if let Some(gap) = &versions.gap {
+            warnings.push(format!(
                 "some rows cannot be withdrawn: {gap}; restore it, then run `featuregrid tables sync {table} --compare`"
-            )
-        }));
-        warnings.extend((unwithdrawn > 0).then(|| {
-            format!("{unwithdrawn} rows stay that no file has; `featuregrid upgrade` and `featuregrid tables sync {table} --prune` withdraw them")
-        }));
+            ));
+        }
+        if unwithdrawn > 0 {
+            warnings.push(format!(
+                "{unwithdrawn} rows stay that no file has; `featuregrid upgrade` and `featuregrid tables sync {table} --prune` withdraw them"
+            ));
+        }
+
         let stale = |file: &LoadedFile| if file.is_gone { file.versions } else { file.last_good };
         let listed: u64 = files.values().map(stale).sum();
         ledger.stale_rows = if self.has_ledger() { listed + versions.unlisted } else { unwithdrawn };

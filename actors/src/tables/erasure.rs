@@ -1,4 +1,7 @@
 //! Prepares a table log for an erasure, and brings the loader up to date after one (PROTOCOLS X R4 and R7).
+//!
+//! Before an erasure is activated, the loader is *held* (paused), so that the erasure takes effect at a known end of
+//! the log. A source with `row_key` first deletes the affected rows, and restores them if the erasure does not happen.
 
 use std::sync::Arc;
 
@@ -20,7 +23,8 @@ use super::{LoadMode, TableLoader};
 const RESTORE_AFTER: Span = Span::seconds(30);
 
 impl TableLoader {
-    /// With `row_key`, it deletes the rows of the keys. The caller must not load again before the decision.
+    /// Returns the ends of the table log and of the topic. With `row_key`, first deletes the rows of the requested
+    /// keys. The caller must not load again until the erasure is activated or aborted.
     ///
     /// # Errors
     /// As [`Self::load`], but never because of the source.
@@ -36,11 +40,14 @@ impl TableLoader {
             writer.cursor.has_deletion = true;
             writer.cursor.ledger.versions.newest = None;
             writer.cursor.ledger.prepared_erasures.push(prepared);
-            rows.iter().try_for_each(|key| writer.push(deletion(key)))?;
+            for key in &rows {
+                writer.push(deletion(key))?;
+            }
             writer.flush()?;
         }
+
         let topic = self.source_plan().files().is_none().then(|| ports.topic().ok()).flatten();
-        Ok(HeldTable { log_end: self.head.end, topic: topic.map(|it| HeldTopic { id: it.id, ends: it.ends }) })
+        Ok(HeldTable { log_end: self.head.end, topic: topic.map(|state| HeldTopic { id: state.id, ends: state.ends }) })
     }
 
     /// The canonical row keys of the stored records that belong to a key of the request.
@@ -53,28 +60,34 @@ impl TableLoader {
                 for row in ports.stored_records(&hashes, self.head.end)? {
                     let record = RecordVersion::decode(&row.version)?.record;
                     decoder.load_schemas(ports, &record)?;
-                    found.extend(decoder.erasure_of(&record).map(|_| row.key));
+                    if decoder.erasure_of(&record).is_some() {
+                        found.push(row.key);
+                    }
                 }
             }
         }
         Ok(found)
     }
 
-    /// Marks what the erasures since the last segment have made out of date.
+    /// Invalidates the parts of the loader's ledger that erasures since the last segment have outdated.
     pub(super) fn note_erasures(&mut self) {
         let plan = Arc::clone(&self.plan);
         let known = std::mem::replace(&mut self.head.cursor.ledger.last_erasure, plan.erasures.last_index());
         for erasure in plan.erasures.all().iter().filter(|erasure| erasure.index > known) {
             let Some(held) = erasure.request.tables.get(&self.source) else { continue };
             let ledger = &mut self.head.cursor.ledger;
-            ledger.prepared_erasures.retain(|it| it.time != erasure.request.time || it.first >= held.log_end);
+            ledger
+                .prepared_erasures
+                .retain(|prepared| prepared.time != erasure.request.time || prepared.first >= held.log_end);
             for file in ledger.files.values_mut() {
                 file.needs_recount = file.versions > 0;
-                // Their keys may have been erased again.
+                // The file has brought back rows of erased keys, which may now be erased again, so it must be read
+                // again.
                 if file.facts.returned_rows > 0 {
                     file.version = None;
                 }
             }
+
             // The successor of the held loader has written without knowledge of the erasure.
             if self.head.end > held.log_end {
                 self.require_comparison();
@@ -98,8 +111,8 @@ impl TableLoader {
         }
     }
 
-    /// Tells the keys that were erased at the very end of the table log. A replica may have reached that end, and
-    /// still have their rows.
+    /// Returns a test for the keys that were erased at the very end of the table log. A replica may have reached that
+    /// end and still have their rows.
     pub(super) fn just_erased(&self) -> impl Fn(&[u8]) -> bool {
         let partition = PartitionId::of_table(self.source);
         let passed = self.plan.erasures.all().iter().rfind(|erasure| erasure.at.get(partition) < self.head.end);

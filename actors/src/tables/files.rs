@@ -1,4 +1,5 @@
-//! Loads the files of a table: reads those that have changed, and notes them in the ledger.
+//! Loads the files of a table: reads those that have changed, and records them in the *ledger*, the loader's stored
+//! list of files with their versions, row counts and warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +18,14 @@ use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
 use crate::listing::{SourceFile, path_below};
 
-/// A file has stopped changing when it has been the same for so long. Writers flush more often, and `sync` waits for it.
+/// How long a file must be unchanged before it is loaded. Writers flush more often than this, and a longer time would
+/// delay `sync`.
 const QUIET: Span = Span::seconds(2);
-/// More would hide the other warnings.
+/// The limit on warnings about ties, which would otherwise hide the other warnings.
 pub(super) const TIE_WARNINGS_MAX: usize = 3;
 
 impl SourceFile {
-    /// Stored in the table log.
+    /// A hash that changes when the file does. The table log stores this hash, so its computation must stay the same.
     fn version(&self) -> u64 {
         xxh3_64(format!("{} {} {} {}", self.bytes, self.modified.0, self.etag, self.name).as_bytes())
     }
@@ -44,12 +46,10 @@ impl TableLoader {
             return Err(error);
         }
         let listed = versions(&files);
+
+        let is_current = |file: &LoadedFile| if file.is_gone { !file.needs_recount } else { file.version.is_some() };
         let is_loaded = matches!(&cursor.position, SourcePosition::Files(loaded) if *loaded == listed)
-            && cursor
-                .ledger
-                .files
-                .values()
-                .all(|file| if file.is_gone { !file.needs_recount } else { file.version.is_some() });
+            && cursor.ledger.files.values().all(is_current);
         if is_loaded && mode < LoadMode::Compare {
             SegmentWriter::new(ports, self).finish_unless_empty()?;
         } else {
@@ -59,7 +59,11 @@ impl TableLoader {
                 None => this.load_undated(ports, &files, mode),
             })?;
         }
-        no_files.filter(|_| mode != LoadMode::Prune).map_or(Ok(()), Err)
+
+        match no_files {
+            Some(error) if mode != LoadMode::Prune => Err(error),
+            _ => Ok(()),
+        }
     }
 
     fn list(&self, ports: &impl LoaderPorts) -> Result<Vec<SourceFile>, LoadError> {
@@ -78,13 +82,14 @@ impl TableLoader {
         }
     }
 
-    /// Whether the ledger cannot tell what differs between the files and the table.
+    /// Whether all files must be compared with the table: on request, or because the ledger cannot tell what differs.
     pub(super) fn compares_all(&self, mode: LoadMode) -> bool {
         let cursor = &self.head.cursor;
         mode >= LoadMode::Compare || cursor.position == SourcePosition::Unknown || cursor.ledger.report.is_none()
     }
 
-    /// Reads the files that the ledger does not have as they are listed, or else all. Then it judges all of them.
+    /// Reads the files whose version differs from the ledger, or all files with `reads_all`. Then checks every file,
+    /// and sets the obstacle of those that must not be loaded.
     pub(super) fn survey<P: LoaderPorts>(
         &self,
         ports: &P,
@@ -116,6 +121,7 @@ impl TableLoader {
                 }
             }
         }
+
         let source = self.source_plan();
         let origin = &source.origin();
         // A file that is still being written may look damaged, or complete (trace T9).
@@ -130,6 +136,7 @@ impl TableLoader {
                 return Err(LoadError::Waiting(format!("{origin} is still being written")));
             }
         }
+
         let acceptance = match mode {
             LoadMode::Accept => FileAcceptance::Given,
             _ if self.staging.is_some() => FileAcceptance::Impossible,
@@ -153,11 +160,13 @@ impl TableLoader {
         if !is_changed && !self.compares_all(mode) {
             return self.note_versions(ports, &files);
         }
+
         let source = self.source_plan().clone();
         let mut ties = TieBreaker::new(&source);
         let mut comparison =
             self.compare(ports, rows, Some(&mut ties), mode == LoadMode::Prune || self.starts_over())?;
         count_rows(&mut comparison.report, files.iter());
+
         let mut writer = self.write_comparison(ports, comparison, mode)?;
         writer.cursor.position = position(&files);
         let ledger = &mut writer.cursor.ledger;
@@ -166,7 +175,7 @@ impl TableLoader {
         writer.finish()
     }
 
-    /// Ends a load that has found the same rows, which is not worth a segment.
+    /// Ends a load that found no changed rows. Only the file versions are updated, which needs no segment.
     pub(super) fn note_versions(&mut self, ports: &impl LoaderPorts, files: &[SurveyedFile]) -> Result<(), LoadError> {
         let mut writer = SegmentWriter::new(ports, self);
         writer.cursor.position = position(files);
@@ -182,12 +191,16 @@ pub(super) fn position(files: &[SurveyedFile]) -> SourcePosition {
     SourcePosition::Files(files.iter().filter(|file| file.obstacle.is_none()).map(|file| file.version).collect())
 }
 
-/// What the ledger has of a file that is compared with the table, when the table log ends at `end`.
+/// The ledger entry for a file that is being compared with the table, when the table log ends at `end`.
 pub(super) fn entry(file: &SurveyedFile, end: Offset) -> LoadedFile {
     LoadedFile {
         folder: file.folder(),
         version: Some(file.version),
-        since: file.before.as_ref().filter(|it| !it.is_gone && !file.has_new_rows()).map_or(end, |before| before.since),
+        since: file
+            .before
+            .as_ref()
+            .filter(|known| !known.is_gone && !file.has_new_rows())
+            .map_or(end, |before| before.since),
         facts: file.facts.clone(),
         versions: file.before.as_ref().map_or(0, |before| before.versions),
         needs_recount: file.before.as_ref().is_some_and(|before| before.needs_recount),
@@ -201,7 +214,7 @@ pub(super) fn count_rows<'f>(report: &mut LoadReport, read: impl Iterator<Item =
     report.incomplete = read.filter_map(|file| file.shape.as_ref()).map(|shape| shape.incomplete_rows).sum();
 }
 
-/// Notes the ties of a load, and the warnings about all files. Those stay as long as their cause does.
+/// Records the ties of a load, and rebuilds the warnings for all files, so that each lasts as long as its cause.
 pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files: &[SurveyedFile], ties: &TieBreaker) {
     for (place, file) in (0..).zip(files) {
         let Some(entry) = ledger.files.get_mut(&file.id()) else { continue };
@@ -211,19 +224,22 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
         entry.hides_rows |= ties.hiding.contains(&place);
         entry.ties_with = ties.by_order.get(&place).map(|loser| files[*loser as usize].id()).or(entry.ties_with);
     }
+
     let origin = &source.origin();
     let names: BTreeMap<PathHash, &str> = files.iter().map(|file| (file.id(), file.name.as_str())).collect();
     let loaded = files.iter().rev().filter_map(|file| Some((&file.name, ledger.files.get(&file.id())?)));
     let rows: u64 = loaded.clone().map(|(_, entry)| entry.facts.rows).sum();
     let rejected: u64 = loaded.clone().map(|(_, entry)| entry.facts.rejected).sum();
+
     let empty =
         (rows == 0 && !files.iter().any(|file| file.obstacle.is_some())).then(|| format!("{origin} has no rows"));
     let rejections = loaded.clone().find(|(_, entry)| entry.facts.rejected > 0).map(|(name, _)| {
         let file = path_below(origin, name);
         format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
     });
-    let doubts = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
+    let csv_warnings = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
     let tied =
         loaded.filter_map(|(name, entry)| Some(ties::warning(source, origin, name, names.get(&entry.ties_with?)?)));
-    ledger.warnings = empty.into_iter().chain(rejections).chain(doubts).chain(tied.take(TIE_WARNINGS_MAX)).collect();
+    ledger.warnings =
+        empty.into_iter().chain(rejections).chain(csv_warnings).chain(tied.take(TIE_WARNINGS_MAX)).collect();
 }

@@ -1,4 +1,5 @@
-//! Links each record of a source with `row_key` to the version that it replaces (PROTOCOLS U R2).
+//! Links each record of a source with `row_key` to the version that it replaces, by copying that version into a header.
+//! The shards can then subtract the old version from their aggregates (PROTOCOLS U R2).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,17 +11,17 @@ use featuregrid_protocol::table_log::{RecordVersion, SegmentHead, TableRecord};
 use super::ports::{LoadError, LoaderPorts};
 use crate::decode::{RawRecord, RecordHeaders};
 
-/// The replicas may lack so many segments of a backlog before the loader waits for them.
+/// The number of segments by which the loader may be ahead of the replicas before it waits for them.
 const SEGMENTS_AHEAD: usize = 2;
 
-/// By canonical key; `None` for a deletion.
+/// The last version of each row by canonical key, or `None` if the row was deleted.
 type LastVersions = BTreeMap<Vec<u8>, Option<RecordVersion>>;
 
-/// For one load. It knows the rows of its newest segments, and asks the replicas for all others.
+/// The linker of one load, which remembers the rows of its newest segments and asks the replicas for all others.
 pub(super) struct RowLinker {
-    /// Those of the segment that is being filled.
+    /// The rows of the segment that is being filled.
     open: LastVersions,
-    /// Newest first.
+    /// The recently written segments, newest first.
     written: VecDeque<WrittenSegment>,
     /// Where the oldest of all these segments begins.
     known_from: Offset,
@@ -31,21 +32,21 @@ struct WrittenSegment {
     versions: LastVersions,
 }
 
-/// `None` for a dead letter that changes no row.
+/// The row key of a record, or `None` for a dead letter that changes no row.
 fn row_key(record: &TableRecord) -> Option<&[u8]> {
     RecordHeaders::new(&record.headers).last(RecordHeaders::ROW_KEY).filter(|key| !key.is_empty())
 }
 
 impl RowLinker {
-    /// The stored records of so many rows fit into a message between nodes.
+    /// The number of rows per request, such that their stored records fit into a message between nodes.
     pub(super) const BATCH_RECORDS: usize = 512;
 
-    /// `end` is that of the table log.
+    /// `end` is the end offset of the table log.
     pub(super) fn new(end: Offset) -> Self {
         Self { open: LastVersions::new(), written: VecDeque::new(), known_from: end }
     }
 
-    /// For the next records of the open segment. It leaves out the deletions of absent rows.
+    /// Links the next records of the open segment. Deletions of rows that do not exist are dropped.
     pub(super) fn link(
         &mut self,
         ports: &impl LoaderPorts,
@@ -55,6 +56,7 @@ impl RowLinker {
         let hashes = Vec::from_iter(BTreeSet::from_iter(unknown.map(KeyHash::of)));
         let stored = if hashes.is_empty() { Vec::new() } else { ports.stored_records(&hashes, self.known_from)? };
         let stored = BTreeMap::from_iter(stored.into_iter().map(|row| (row.key, row.version)));
+
         let mut linked = Vec::with_capacity(records.len());
         for record in records {
             let Some(key) = row_key(&record).map(<[u8]>::to_vec) else {
@@ -89,7 +91,9 @@ impl RowLinker {
     /// Notes that the open segment was appended.
     pub(super) fn close(&mut self, head: &SegmentHead) {
         let mut versions = std::mem::take(&mut self.open);
-        versions.values_mut().flatten().for_each(|version| version.load_time = Some(head.load_time));
+        for version in versions.values_mut().flatten() {
+            version.load_time = Some(head.load_time);
+        }
         self.written.push_front(WrittenSegment { end: head.end, versions });
         if let Some(oldest) = self.written.remove(SEGMENTS_AHEAD) {
             self.known_from = oldest.end;

@@ -1,4 +1,4 @@
-//! What a loader needs from outside. All calls block.
+//! The I/O interface of a table loader: its source, the table log, the replicas and an external sort. All calls block.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,9 +20,9 @@ use crate::listing::{FolderListing, SourceFile};
 use crate::schemas::NeededSchema;
 use crate::shard::{StoredKey, StoredRow};
 
-/// By the number of a partition.
+/// Offsets by partition number.
 pub type TopicOffsets = BTreeMap<u32, Offset>;
-/// The last record before each of these offsets, where it is known.
+/// By partition number, a fingerprint of the last record that was read, where it is known.
 pub type TopicFingerprints = BTreeMap<u32, RecordFingerprint>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub enum LoadError {
     /// The source is there, but must not be loaded as it is.
     #[error("{0}")]
     Refused(QuotingMessage),
-    /// The topic no longer has the records after these offsets, or has others.
+    /// The records at the loader's position were deleted from the topic, or replaced by others.
     #[error("the topic has lost records")]
     RecordsLost,
     /// The loader was stopped, or is not the only one, or its source changed while it was read.
@@ -51,31 +51,31 @@ pub struct TopicState {
     pub has_retention: bool,
 }
 
-/// What the reader of a file has seen beside its rows.
+/// The properties of a file that its reader found, apart from the rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileShape {
     /// The declared columns that no row has, as indexes into `SourcePlan::columns`.
     pub lacking: Vec<u16>,
     /// The rows that lack any declared column.
     pub incomplete_rows: u64,
-    /// Its columns, for a message. Without a header, they are the cells of its first row.
+    /// The file's columns, for error messages. Without a header, these are the cells of its first row.
     pub found: InputQuotation,
-    /// Whether it lists its columns, unlike JSON.
+    /// Whether the file lists its columns, unlike JSON.
     pub has_schema: bool,
-    /// Whether its last line has an end; `None` if it has no lines.
+    /// Whether the last line has a line terminator; `None` if the file has no lines.
     pub has_line_end: Option<bool>,
-    /// Whether it is CSV of Spark with backslashes that may or may not be escapes.
+    /// Whether the file is CSV written by Spark, with backslashes that may or may not be escapes.
     pub has_unclear_backslashes: bool,
 }
 
-/// A stable sort by a number, which need not fit into memory.
+/// A stable sort by a numeric key, for items that need not fit into memory.
 pub trait RecordSort {
     /// # Errors
     /// [`LoadError::Waiting`] for disk space.
     fn push(&mut self, order: u64, item: &[u8]) -> Result<(), LoadError>;
 
     /// # Errors
-    /// The first of `take`.
+    /// The first error that `take` returns.
     fn finish(self, take: impl FnMut(u64, &[u8]) -> Result<(), LoadError>) -> Result<(), LoadError>;
 }
 
@@ -101,7 +101,8 @@ pub trait LoaderPorts {
 
     fn sort(&self) -> Result<Self::Sort, LoadError>;
 
-    /// Creates a segment, unless its name is taken. In that case it returns the end of the other one.
+    /// Creates a segment and returns `None`. If one with its name exists, returns the end offset of that segment
+    /// instead.
     fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError>;
 
     /// The rows of a range in ascending order, from a replica that has reached `end`.
@@ -110,8 +111,8 @@ pub trait LoaderPorts {
     /// For a source with `row_key`, the rows with these hashes, from replicas that have reached `end`.
     fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError>;
 
-    /// Passes on the records of the table log that were accepted when they were written, and are not erased. If some
-    /// of them are lost, it returns a description of that.
+    /// Calls `take` with the records of the table log that were accepted when they were written, and are not erased.
+    /// Returns a description of the gap if some records are lost.
     fn read_log(
         &self,
         offsets: Range<Offset>,
@@ -122,10 +123,11 @@ pub trait LoaderPorts {
 
     fn topic(&self) -> Result<TopicState, LoadError>;
 
-    /// The next call of [`Self::topic`] has the current settings. Otherwise they may be minutes old.
+    /// The first offset of each partition. Also makes the next call of [`Self::topic`] return current settings, which
+    /// may otherwise be minutes old.
     fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError>;
 
-    /// Passes on the records between the offsets, each with the number of its partition. It fails with
+    /// Calls `take` with each record between the offsets, and the number of its partition. Fails with
     /// [`LoadError::RecordsLost`] if another record has replaced the `last` one before `from`.
     fn read_topic(
         &self,
@@ -137,7 +139,7 @@ pub trait LoaderPorts {
 
     fn files(&self) -> Result<FolderListing, LoadError>;
 
-    /// Passes on each row, as a record whose payload is a JSON object.
+    /// Calls `take` with each row, as a record whose payload is a JSON object.
     fn read_file(
         &self,
         file: &SourceFile,

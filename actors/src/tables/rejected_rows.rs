@@ -22,7 +22,7 @@ pub struct NewlyRejectedRows {
     previous: Option<VersionDecoder>,
     now: Timestamp,
     new: VersionDecoder,
-    /// The key is empty if the new table cannot read it.
+    /// The partition and the key of each affected row. The key is empty if the new table cannot read it.
     rows: BTreeSet<(PartitionId, Vec<u8>)>,
 }
 
@@ -44,7 +44,7 @@ impl NewlyRejectedRows {
         self.previous = Some(VersionDecoder::new(served, table, self.now));
     }
 
-    /// Takes all records of the topic, in the order of each partition.
+    /// Adds a record. Call it for all records of the topic, in the order of each partition.
     pub fn add<E>(
         &mut self,
         partition: PartitionId,
@@ -54,6 +54,7 @@ impl NewlyRejectedRows {
         if record.is_erased() {
             return Ok(());
         }
+
         let row = self.new.decode_local(record, &mut get_schema)?;
         if row.effect != RowEffect::Nothing {
             self.rows.remove(&(partition, row.key));

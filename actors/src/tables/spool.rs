@@ -1,4 +1,4 @@
-//! The form in which a loader sorts records, and the walk through them key by key.
+//! The encoding of records in a table loader's external sort, and a visitor that reads them back key by key.
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::table_log::TableRecord;
@@ -8,22 +8,22 @@ use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 use super::ports::{LoadError, RecordSort};
 use crate::decode::RecordHeaders;
 
-/// Above what a record takes in a sort beside its own bytes and its key.
+/// An upper bound on the size of an encoded record, apart from its content and its key.
 const OVERHEAD_BYTES: usize = 64;
 
 /// What a record does to its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RowEffect {
     Put {
-        /// That of the record.
+        /// The checksum of the record.
         checksum: u64,
         /// A hash of the results alone, which is the same in all formats of files.
         values: u64,
     },
     Delete,
-    /// It is a dead letter.
+    /// The record is a dead letter, and leaves the row unchanged.
     Nothing,
-    /// It is a dead letter, and yet replaces its row in a source with `row_key`.
+    /// The record is a dead letter, but still replaces its row, in a source with `row_key`.
     Void,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct SpooledRecord {
     /// Canonical key bytes. Only those of a dead letter may be empty.
     pub(super) key: Vec<u8>,
     pub(super) effect: RowEffect,
-    /// The number of its partition, the place of its file in their order, or one of the constants.
+    /// Where the record comes from: a partition number, a file index, `OF_LOG` or `FOLLOWED_NEXT`.
     pub(super) origin: u32,
     /// When a dated row comes into force, or the timestamp in a topic. Otherwise it is [`Timestamp::MIN`].
     pub(super) time: Timestamp,
@@ -72,7 +72,8 @@ impl SpooledRecord {
     /// The origin of a record that the table log has already.
     pub(super) const OF_LOG: u32 = u32::MAX;
 
-    /// That of a record of a topic which the loader follows after the comparison.
+    /// The origin of a topic record that a comparison skips, because the loader reads it afterwards when it follows the
+    /// topic.
     pub(super) const FOLLOWED_NEXT: u32 = u32::MAX - 1;
 
     pub(super) fn key_order(&self) -> u64 {
@@ -129,37 +130,46 @@ fn take_key<'b>(input: &mut ByteReader<'b>) -> Result<&'b [u8], CorruptState> {
     input.take(length)
 }
 
-/// Sorts by key what is sorted by time. The sort is stable, so no key needs all its versions in memory.
+/// Re-sorts records from time order into key order. The sort is stable, so the versions of each key stay in time order,
+/// and need not fit into memory.
 pub(super) fn sort_by_key<S: RecordSort>(by_time: S, mut by_key: S) -> Result<S, LoadError> {
     by_time.finish(|_, item| by_key.push(KeyHash::of(take_key(&mut ByteReader(item))?).0, item))?;
     Ok(by_key)
 }
 
-/// Takes sorted records, key by key.
+/// Visits sorted records, key by key.
 pub(super) trait KeyVisitor {
-    /// What it remembers of one key.
+    /// The visitor's state for one key.
     type State: Default;
 
     fn record(&mut self, state: &mut Self::State, record: SpooledRecord) -> Result<(), LoadError>;
 
-    /// Keys end in the order of their hashes, and then of their bytes.
+    /// Called after the last record of a key. Keys end in the order of their hashes, and then of their bytes.
     fn end(&mut self, key: &[u8], state: Self::State) -> Result<(), LoadError>;
 
     fn visit(&mut self, by_key: impl RecordSort) -> Result<(), LoadError> {
-        // Several keys only if their hashes collide.
+        // The keys with the current hash. There are several only if hashes collide.
         let mut open: Vec<(Vec<u8>, Self::State)> = Vec::new();
         let mut current = 0;
         by_key.finish(|hash, item| {
-            if std::mem::replace(&mut current, hash) != hash {
-                open.drain(..).try_for_each(|(key, state)| self.end(&key, state))?;
+            if hash != current {
+                current = hash;
+                for (key, state) in open.drain(..) {
+                    self.end(&key, state)?;
+                }
             }
+
             let record = SpooledRecord::from_bytes(item)?;
-            let at = open.binary_search_by(|(key, _)| key.cmp(&record.key)).unwrap_or_else(|at| {
-                open.insert(at, (record.key.clone(), Self::State::default()));
-                at
-            });
+            let at = match open.binary_search_by(|(key, _)| key.cmp(&record.key)) {
+                Ok(at) => at,
+                Err(at) => {
+                    open.insert(at, (record.key.clone(), Self::State::default()));
+                    at
+                }
+            };
             self.record(&mut open[at].1, record)
         })?;
+
         open.into_iter().try_for_each(|(key, state)| self.end(&key, state))
     }
 }

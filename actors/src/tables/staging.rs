@@ -1,4 +1,6 @@
-//! Loads a table under definitions that a backfill prepares, before they are served (PROTOCOLS T R11).
+//! Staged loads: a new or changed table is loaded into a hidden *prepared view* during a backfill, and served only when
+//! the backfill switches to the new definitions (PROTOCOLS T R11). The loader's stored ledger records the current
+//! stage.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
@@ -7,22 +9,23 @@ use featuregrid_protocol::table_log::{StagedLoad, TableLedger};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableStaging {
-    /// The entry that began the backfill.
+    /// The control entry that began the backfill.
     pub index: ControlIndex,
     /// The prepared view.
     pub rows: ViewId,
-    /// Whether the table is changed, and not added.
+    /// Whether the table is already served and is being changed, rather than added.
     pub is_served: bool,
-    /// Whether it is added, or gets another topic or path.
+    /// Whether the table is added, or gets another topic or path.
     pub has_new_source: bool,
 }
 
 impl TableStaging {
-    /// `None` unless the running backfill of `served` loads this table before its switch.
+    /// The staging of `table`, or `None` unless the running backfill of `served` loads that table before its switch.
     #[must_use]
     pub fn of(served: &Plan, table: &str) -> Option<Self> {
         let backfill = served.backfill()?;
         let prepared = backfill.views.iter().find(|view| view.table.is_some() && view.name == table)?;
+
         let before = served.source_of(prepared);
         let after = backfill.target.source_of(prepared);
         let is_served = served.view(table).is_some();
@@ -31,8 +34,8 @@ impl TableStaging {
         (!is_served || Self::is_possible(before, after)).then_some(staging)
     }
 
-    /// Whether a table that is served can be loaded for a change. Records are decoded with the format and the schemas
-    /// that were in force when they were written (trace G10).
+    /// Whether a change of a served table can be staged. Format and schemas must stay the same, because records are
+    /// decoded with those that were active when they were written (trace G10).
     #[must_use]
     pub fn is_possible(before: &SourcePlan, after: &SourcePlan) -> bool {
         let has_same_schemas = before.topic == after.topic || !matches!(after.format, RecordFormat::Binary(_));
@@ -40,7 +43,7 @@ impl TableStaging {
     }
 }
 
-/// Whether the position that was stored with `ledger` holds for a loader with this plan and staging.
+/// Whether a loader with this plan and staging can continue from the source position that was stored with `ledger`.
 pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<TableStaging>) -> bool {
     match (ledger.stage, staging) {
         (stage, Some(staging)) => stage.is_some_and(|stage| stage.index == staging.index),
@@ -52,8 +55,8 @@ pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<Table
     }
 }
 
-/// Ends the stage of the ledger, unless it is that of `staging`, and begins the next one. A stage that has not switched
-/// leaves no trace in the files.
+/// Ends the ledger's stage unless it belongs to `staging`, and begins the new one. If the ended stage was cancelled,
+/// the ledger's list of files is rolled back.
 pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<TableStaging>) {
     let index = staging.map(|staging| staging.index);
     if let Some(ended) = ledger.stage.take_if(|stage| Some(stage.index) != index) {
@@ -62,6 +65,7 @@ pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<Table
             ledger.files = served;
         }
     }
+
     if let Some(index) = index.filter(|_| ledger.stage.is_none()) {
         ledger.stage = Some(StagedLoad { index, end: None });
         ledger.served_files = ledger.files.clone();

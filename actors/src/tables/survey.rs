@@ -1,4 +1,4 @@
-//! Reads the files of a table: sorts their rows, and collects the facts by which they are judged.
+//! Reads the files of a table: sorts their rows, and collects the statistics that decide whether a file is refused.
 
 use std::sync::Arc;
 
@@ -14,9 +14,9 @@ use super::spool::{RowEffect, SpooledRecord};
 use super::trial::{VersionDecoder, skips_erased};
 
 pub(super) struct FileSurvey<S> {
-    /// In their order.
+    /// The files, in listing order.
     pub(super) files: Vec<SurveyedFile>,
-    /// By time for a dated table, and else by key. It may have rows of files that are refused.
+    /// The rows, sorted by time for a dated table and otherwise by key. Rows of refused files may be included.
     pub(super) rows: S,
     is_dated: bool,
     decoder: VersionDecoder,
@@ -26,19 +26,19 @@ pub(super) struct FileSurvey<S> {
 pub(super) struct SurveyedFile {
     pub(super) name: String,
     pub(super) version: u64,
-    /// `None` if erasures do not apply to it.
+    /// The modification time, or `None` if erasures do not apply to the file.
     pub(super) modified: Option<Timestamp>,
-    /// What the ledger has under its name.
+    /// What the loader recorded about a file of this name in earlier loads.
     pub(super) before: Option<LoadedFile>,
-    /// Those of `before`, unless it was read.
+    /// The file's statistics, copied from `before` unless the file was read.
     pub(super) facts: FileFacts,
-    /// Set if it was read to its end.
+    /// Set if the file was read to its end.
     pub(super) shape: Option<FileShape>,
-    /// Why its first rejected row is rejected.
+    /// The reason for the first rejected row.
     pub(super) first_problem: Option<InputQuotation>,
-    /// If the timestamp of its first row looks like a number in another unit, the field that would read it.
+    /// If the timestamp of the first row looks like a number in another unit, the field definition that would read it.
     pub(super) plausible_time_field: Option<String>,
-    /// Why it is not loaded.
+    /// Why the file is not loaded.
     pub(super) obstacle: Option<LoadError>,
 }
 
@@ -51,19 +51,19 @@ impl SurveyedFile {
         self.name.rsplit_once('/').map(|(folder, _)| PathHash::of(folder))
     }
 
-    /// Whether its rows are others than those that were loaded under its name.
+    /// Whether the file's rows differ from those that were last loaded under its name.
     pub(super) fn has_new_rows(&self) -> bool {
         self.before.as_ref().is_none_or(|before| before.facts.content != self.facts.content)
     }
 
-    /// Whether the table may differ from it.
+    /// Whether the table may differ from the file.
     pub(super) fn is_changed(&self) -> bool {
         let differs =
             |before: &LoadedFile| before.version.is_none() || before.facts.returned_rows != self.facts.returned_rows;
         self.has_new_rows() || self.before.as_ref().is_some_and(differs)
     }
 
-    /// Whether the survey has its rows, and they count.
+    /// Whether the file was read completely and may be loaded.
     pub(super) fn is_read(&self) -> bool {
         self.shape.is_some() && self.obstacle.is_none()
     }
@@ -75,7 +75,7 @@ impl<S: RecordSort> FileSurvey<S> {
         Self { files: Vec::new(), rows, is_dated, decoder: VersionDecoder::new(plan, source, now) }
     }
 
-    /// Takes the rows that `read` passes on as those of the file at this place.
+    /// Adds the rows of the file at index `place`, which `read` passes to its callback.
     pub(super) fn read<E>(
         &mut self,
         place: usize,
@@ -85,11 +85,15 @@ impl<S: RecordSort> FileSurvey<S> {
         self.decoder.first_problem = None;
         let mut plausible_time_field = None;
         let modified = self.files[place].modified.filter(|_| skips_erased());
+
         let shape = read(&mut |record| {
+            // An erasure applies only to files from before it. In a newer file, the row of an erased key has
+            // "returned".
             let erased_at = modified.and_then(|_| self.decoder.erasure_of(&record)).map(|erasure| erasure.request.time);
             let is_erased = modified < erased_at;
             let decode = |decoder: &mut VersionDecoder| decoder.decode(record, place as u32);
             let row = if is_erased { self.decoder.unquoted(decode) } else { decode(&mut self.decoder) };
+
             facts.returned_rows += u64::from(erased_at.is_some() && !is_erased);
             facts.rows += 1;
             facts.content = match row.effect.checksum() {
@@ -108,6 +112,7 @@ impl<S: RecordSort> FileSurvey<S> {
             }
             if is_erased { Ok(()) } else { self.push(&row) }
         })?;
+
         let FileShape { has_schema, has_line_end, has_unclear_backslashes, .. } = shape;
         let file = &mut self.files[place];
         file.facts =
@@ -118,7 +123,7 @@ impl<S: RecordSort> FileSurvey<S> {
         Ok(())
     }
 
-    /// Takes a record of the table log, if it is a version from `since` on.
+    /// Adds a record of the table log, if it is a version from `since` on.
     pub(super) fn add_logged(&mut self, record: TableRecord, since: Timestamp) -> Result<(), LoadError> {
         let row = self.decoder.decode(record, SpooledRecord::OF_LOG);
         if row.effect != RowEffect::Nothing && row.time >= since { self.push(&row) } else { Ok(()) }

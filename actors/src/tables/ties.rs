@@ -1,4 +1,5 @@
-//! Decides between rows of files that have the same key and, in a dated table, the same timestamp.
+//! Decides between rows of files that have the same key and, in a dated table, the same timestamp. The latest
+//! `created_timestamp` wins, and then the last row in the order of the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +13,12 @@ use super::table_of;
 use crate::decode::{FieldExtractor, RawRecord};
 use crate::listing::path_below;
 
-/// Names files by their places in the order of all.
+/// Resolves ties and records their outcomes. Files are identified by their index in the listing.
 pub(super) struct TieBreaker {
     created: Option<CreatedTimes>,
     /// The files with a row that has won against one of another file.
     pub(super) hiding: BTreeSet<u32>,
-    /// For a file that has won by nothing but the order, one that has lost with other values.
+    /// Maps a file that won a tie by order alone to a file that lost with different values, for a warning.
     pub(super) by_order: BTreeMap<u32, u32>,
 }
 
@@ -42,11 +43,14 @@ impl TieBreaker {
             *best = Some(row);
             return true;
         };
+
         let [old, new] = [&*best, &row].map(|row| self.created.as_ref().and_then(|created| created.of(row)));
         let wins = (new, row.origin) >= (old, best.origin);
         if wins {
             std::mem::swap(best, &mut row);
         }
+
+        // From this point on, `row` is the loser.
         if best.origin != row.origin {
             self.hiding.insert(best.origin);
         }

@@ -1,5 +1,6 @@
-//! Merges the partitions of a topic by the timestamps of their records. The changes of a row can be in several, as
-//! after partitions were added, and a backlog must end with the version that a comparison would take.
+//! Merges the partitions of a topic by the timestamps of their records. The changes of one row can be spread over
+//! several partitions, for example after partitions were added. Reading a backlog must still end with the newest
+//! version, as a full comparison of topic and table would.
 
 use std::collections::BTreeMap;
 
@@ -24,16 +25,21 @@ impl<S: RecordSort> PartitionMerge<S> {
     pub(super) fn push(&mut self, partition: u32, record: &RawRecord<'_>) -> Result<(), LoadError> {
         let clock = self.clocks.entry(partition).or_insert(Timestamp::MIN);
         *clock = record.log_timestamp.max(*clock);
+
         let mut copy = record.without_loader_headers();
         if record.is_erased() {
             copy.add_header(RecordHeaders::ERASED, "");
         }
+
         let mut item = Vec::with_capacity(size_of_val(record) + copy.bytes());
         copy.put(&mut item);
         put(&mut item, partition.into());
         put(&mut item, record.offset.into());
         put_signed(&mut item, record.log_timestamp.0.into());
-        record.leader_epoch.inspect(|epoch| put_signed(&mut item, (*epoch).into()));
+        if let Some(epoch) = record.leader_epoch {
+            put_signed(&mut item, epoch.into());
+        }
+        // The distance from `i64::MIN` is an unsigned sort key with the same order.
         self.sort.push(clock.0.abs_diff(i64::MIN), &item)
     }
 

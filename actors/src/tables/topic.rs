@@ -1,4 +1,5 @@
-//! Follows the topic of a table, and decides when that is not enough.
+//! Loads a table from a topic. The loader normally *follows* the topic, copying the records after its position. If it
+//! may have missed records or tombstones, it *compares* the whole topic with the table instead.
 
 use std::sync::Arc;
 
@@ -16,11 +17,13 @@ use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, table_of};
 use crate::decode::RawRecord;
 
-/// With a shorter `delete.retention.ms`, a running loader would do nothing but compare.
+/// How long a running loader may always be behind. Otherwise a short `delete.retention.ms` would cause constant
+/// comparisons.
 const ABSENCE_ALLOWED: Span = Span::seconds(60);
 /// The pause after a refused comparison.
 const RETRY_AFTER: Span = Span::seconds(60);
-/// Compaction may replace a record by one beyond the end at which a reading began. So the new records are read too.
+/// The limit on the passes of a comparison. Compaction may replace a record by one beyond the end that a pass started
+/// with, so the next pass reads the new records.
 const READINGS_MAX: usize = 3;
 
 /// The parts of [`SourcePosition::Topic`] from which a load continues.
@@ -28,6 +31,7 @@ const READINGS_MAX: usize = 3;
 struct TopicCursor {
     next: TopicOffsets,
     last: TopicFingerprints,
+    /// When the loader was last at the end of the topic.
     at_end: Timestamp,
 }
 
@@ -45,13 +49,15 @@ impl TableLoader {
             }
             self.head.cursor.position = SourcePosition::Unknown;
         }
-        // Whatever becomes of the comparison, the next load must not go on without one.
+
+        // If this comparison fails, the next load must compare too.
         self.require_comparison();
         let has_rows = self.head.cursor.first_load.is_some() && !self.starts_over();
         let followed = self.continuation(&self.followed, &topic, now).filter(|_| has_rows);
         if followed.is_none() {
             self.followed = SourcePosition::Unknown;
         }
+
         let state = now.floor(RETRY_AFTER).0 as u64;
         self.unless_refused(state, mode, |this| this.compare_topic(ports, mode, followed.as_ref()))?;
         match std::mem::take(&mut self.followed) {
@@ -60,12 +66,12 @@ impl TableLoader {
         }
     }
 
-    /// `None` unless the topic can be followed from this position.
+    /// The cursor from which to follow the topic, or `None` if `position` is unusable and a comparison is needed.
     fn continuation(&self, position: &SourcePosition, topic: &TopicState, now: Timestamp) -> Option<TopicCursor> {
         let SourcePosition::Topic { id, next, last, at_end } = position.clone() else { return None };
         let is_within = next.iter().all(|(number, next)| topic.ends.get(number).is_some_and(|end| next <= end));
-        Some(TopicCursor { next, last, at_end })
-            .filter(|from| id == topic.id && is_within && !self.may_lack_tombstones(topic, from, now))
+        let from = TopicCursor { next, last, at_end };
+        (id == topic.id && is_within && !self.may_lack_tombstones(topic, &from, now)).then_some(from)
     }
 
     /// Whether compaction may have removed a tombstone that was written since the loader was at the end (trace T2).
@@ -91,14 +97,16 @@ impl TableLoader {
         let TopicCursor { next: from, mut last, at_end } = from.clone();
         let plan = Arc::clone(&self.plan);
         let source = self.source;
-        // Most loads find no record.
+        // The decoder is created lazily, because most loads find no record.
         let mut decoder = None;
         let mut report = LoadReport { time: now, ..LoadReport::default() };
         let is_undated = table_of(self.source_plan()).dated.is_none();
+
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
         let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
+
         let last_before = last.clone();
         let mut take = |number: u32, record: &RawRecord<'_>| {
             let since = is_undated.then(|| clock.time(number, record.log_timestamp));
@@ -107,13 +115,14 @@ impl TableLoader {
             }
             let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
             if let Some(row) = decoder.decode(ports, number, record, since)? {
-                *match row.effect {
-                    RowEffect::Put { .. } => &mut report.changed,
-                    RowEffect::Delete => &mut report.deleted,
-                    RowEffect::Nothing | RowEffect::Void => &mut report.rejected,
-                } += 1;
+                match row.effect {
+                    RowEffect::Put { .. } => report.changed += 1,
+                    RowEffect::Delete => report.deleted += 1,
+                    RowEffect::Nothing | RowEffect::Void => report.rejected += 1,
+                }
                 writer.push(row.record)?;
             }
+
             let read = record.fingerprint(plan.sources[usize::from(source.0)].level).map(|read| (number, read));
             last.extend(read);
             if let SourcePosition::Topic { next, last, .. } = &mut writer.cursor.position {
@@ -122,6 +131,8 @@ impl TableLoader {
             }
             Ok(())
         };
+
+        // The changes of a row must be applied in time order, even if they are in different partitions.
         if plan.has_row_key(source) && ends.iter().filter(|(number, end)| next[number] < **end).count() > 1 {
             let mut merge = PartitionMerge::new(ports.sort()?);
             ports.read_topic(&next, &last_before, ends, &mut |number, record| merge.push(number, record))?;
@@ -129,10 +140,12 @@ impl TableLoader {
         } else {
             ports.read_topic(&next, &last_before, ends, &mut take)?;
         }
+
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         report.loaded = report.changed + report.deleted;
         if report.loaded + report.rejected > 0 {
-            // The rejected rows of a stage become dead letters only after its switch.
+            // The rejected rows of a staged load become dead letters only after its backfill has switched, so keep
+            // their count.
             let ledger = &writer.cursor.ledger;
             if let Some(staged) = ledger.report.filter(|report| ledger.stage.is_some() && report.rejected > 0) {
                 report.loaded += staged.loaded;
@@ -144,8 +157,8 @@ impl TableLoader {
         writer.finish_unless_empty()
     }
 
-    /// It leaves out the keys that have records after `followed`. These are followed next, so that each version gets
-    /// its own time (trace T21).
+    /// Compares the whole topic with the table, except for the keys that have records after `followed`. Those are
+    /// loaded by following the topic afterwards, so that each version gets its own time (trace T21).
     fn compare_topic(
         &mut self,
         ports: &impl LoaderPorts,
@@ -156,6 +169,7 @@ impl TableLoader {
         let mut next = ports.earliest_offsets()?;
         let first = ports.topic()?;
         let has_lost_records = first.has_retention && next.values().any(|earliest| *earliest > 0);
+
         let mut decoder = TopicDecoder::new(&self.plan, self.source, first.id, at_end);
         let mut rows = ports.sort()?;
         let mut last = TopicFingerprints::new();
@@ -171,7 +185,7 @@ impl TableLoader {
                 last.extend(record.fingerprint(self.source_plan().level).map(|read| (number, read)));
                 let Some(mut row) = decoder.decode(ports, number, record, None)? else { return Ok(()) };
                 let is_later =
-                    followed.is_some_and(|it| it.next.get(&number).is_none_or(|next| record.offset >= *next));
+                    followed.is_some_and(|cursor| cursor.next.get(&number).is_none_or(|next| record.offset >= *next));
                 if is_later && row.effect == RowEffect::Nothing {
                     return Ok(());
                 }
@@ -181,11 +195,13 @@ impl TableLoader {
             })?;
             next = ends;
         }
+
         let mut comparison = self.compare(ports, rows, None, self.starts_over())?;
         let LoadReport { loaded, changed, rejected, .. } = comparison.report;
         let is_new = self.is_awaited() && !self.source_plan().past.was_removed;
         let allowed = table_of(self.source_plan()).max_rejected;
-        // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every comparison.
+        // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every
+        // comparison.
         let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
         let problem = match self.source_plan().row_key() {
             Some(_) => (is_new && changed == 0 && rejected > 0)
@@ -199,12 +215,14 @@ impl TableLoader {
             let first = decoder.versions.first_problem.unwrap_or_default().after("; the first: ");
             return Err(LoadError::Refused(QuotingMessage::new(&why, &first).context(self.source_plan().origin())));
         }
+
         // A source with `row_key` that is added again keeps the rows that only its history has.
         let drops_rows = self.starts_over() && self.source_plan().row_key().is_none();
         let deletes_all = mode == LoadMode::Accept || drops_rows || enabled(Mutation::T17RetentionDeletes);
         let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
         let warnings = warnings(&comparison.report);
         comparison.since = followed.map(|from| self.version_clock(from, at_end).newest());
+
         let mut writer = self.write_comparison(ports, comparison, mode)?;
         let TopicCursor { next, last, at_end } = followed.cloned().unwrap_or(TopicCursor { next, last, at_end });
         writer.cursor.position = SourcePosition::Topic { id: first.id, next, last, at_end };

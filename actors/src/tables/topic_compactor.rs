@@ -21,7 +21,7 @@ use super::trial::VersionDecoder;
 use crate::decode::RawRecord;
 use crate::schemas::NeededSchema;
 
-/// Stands for a key, so that the memory for a row does not depend on the length of its keys.
+/// A hash in place of a key, so that the memory for a row does not depend on the length of its keys.
 type KeyDigest = u128;
 
 pub struct TopicCompactor {
@@ -59,7 +59,7 @@ impl TopicCompactor {
         }
     }
 
-    /// Takes all records of the topic, in the order of each partition.
+    /// Adds a record. Call it for all records of the topic, in the order of each partition.
     pub fn add<E>(
         &mut self,
         partition: PartitionId,
@@ -69,6 +69,7 @@ impl TopicCompactor {
         if record.is_erased() {
             return Ok(());
         }
+
         let mut keys = Vec::from_iter(record.key.map(digest));
         let mut effects = Vec::new();
         for (number, table) in self.tables.iter_mut().enumerate() {
@@ -101,7 +102,9 @@ impl TopicCompactor {
                 self.obsolete.entry(partition).or_default().push(offset);
             }
         }
-        self.obsolete.values_mut().for_each(|offsets| offsets.sort_unstable());
+        for offsets in self.obsolete.values_mut() {
+            offsets.sort_unstable();
+        }
         self.obsolete
     }
 }

@@ -16,7 +16,7 @@ pub(super) struct TopicDecoder {
     pub(super) versions: VersionDecoder,
     source: SourceId,
     topic: TopicId,
-    /// With `row_key`, the header in which remains name their row.
+    /// With `row_key`, the name of the header in which the placeholder of an erased record stores its row key.
     pub(super) row_header: Option<String>,
 }
 
@@ -27,8 +27,9 @@ impl TopicDecoder {
         Self { versions: VersionDecoder::new(plan, source, now), source, topic, row_header }
     }
 
-    /// The row counts from `since`, if that is set. An erased record has none, but with `row_key` it deletes its row,
-    /// whose previous version may belong to another key.
+    /// Decodes a record into a row that is valid from `since`, if that is set. An erased record yields no row. With
+    /// `row_key` it yields a deletion instead, because the row's previous version may belong to a key that was not
+    /// erased.
     pub(super) fn decode(
         &mut self,
         ports: &impl LoaderPorts,
@@ -40,17 +41,24 @@ impl TopicDecoder {
             let key = self.row_header.as_ref().and_then(|name| record.headers.last(name));
             return Ok(key.map(|key| deleted_row(key.to_vec(), since)));
         }
+
         let mut copy = record.without_loader_headers();
-        since.inspect(|time| copy.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string()));
+        if let Some(time) = since {
+            copy.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
+        }
         self.versions.load_schemas(ports, &copy)?;
+
         let erasure = self.versions.erasure_of(&copy).filter(|_| skips_erased());
         if !erasure.is_some_and(|erasure| self.precedes(&erasure, partition, record)) {
             return self.versions.decode_of_topic(ports, copy).map(Some);
         }
+
         let row = self.versions.unquoted(|versions| versions.decode_of_topic(ports, copy))?;
         Ok((self.row_header.is_some() && row.effect != RowEffect::Nothing).then(|| deleted_row(row.key, since)))
     }
 
+    /// Whether a record was written before an erasure: by offset if the erasure recorded this topic's ends, and
+    /// otherwise by time. A record without a timestamp is treated as earlier.
     pub(super) fn precedes(&self, erasure: &Erasure, partition: u32, record: &RawRecord<'_>) -> bool {
         let held = erasure.request.tables.get(&self.source).and_then(|table| table.topic.as_ref());
         match held.filter(|held| held.id == self.topic) {
@@ -62,6 +70,8 @@ impl TopicDecoder {
 
 fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
     let mut record = deletion(&key);
-    since.inspect(|time| record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string()));
+    if let Some(time) = since {
+        record.add_header(RecordHeaders::FIRST_TIMESTAMP, time.to_string());
+    }
     SpooledRecord { key, effect: RowEffect::Delete, origin: 0, time: Timestamp::MIN, record }
 }

@@ -1,4 +1,5 @@
-//! Decides what remains of each record of a topic in the embedded log (PROTOCOLS X R6).
+//! Decides which records of a topic in the embedded log an erasure replaces by their *remains*: a placeholder without
+//! the erased content (PROTOCOLS X R6).
 //!
 //! A source of events and several tables may read the same records. With `row_key`, an erased record may have replaced
 //! one that stays, and a deletion may not tell whose row it ends. So such a topic is surveyed before it is rewritten.
@@ -19,12 +20,12 @@ use crate::schemas::NeededSchema;
 
 pub struct TopicEraser {
     plan: Arc<Plan>,
-    /// Empty unless the partitions are those of a source of events.
+    /// A decoder for each partition, if a source of events reads the topic.
     events: BTreeMap<PartitionId, RecordDecoder>,
     tables: Vec<TableOfTopic>,
 }
 
-/// A reading of the whole topic before its rewrite. With two, only the rows of erased records are in memory.
+/// A pass over the whole topic before its rewrite. Using two passes limits memory to the rows that have erased records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicSurvey {
     ErasedRows,
@@ -33,13 +34,14 @@ pub enum TopicSurvey {
 
 struct TableOfTopic {
     loader: TopicDecoder,
-    /// One for each format that the table has had, newest first. No offset of the topic tells when it changed.
+    /// A decoder for each format that the table has had, newest first. No offset of the topic tells when the format
+    /// changed.
     decoders: Vec<RecordDecoder>,
     /// The index of the decoder of the current record.
     format: usize,
     /// With `row_key`, the rows that have an erased record.
     erased_rows: BTreeSet<Vec<u8>>,
-    /// Those of them that also have a version that stays.
+    /// The rows among `erased_rows` that also have a version that is not erased.
     shared_rows: BTreeSet<Vec<u8>>,
 }
 
@@ -51,14 +53,14 @@ impl TopicEraser {
         Self { plan: Arc::clone(plan), events: BTreeMap::new(), tables }
     }
 
-    /// Those that must precede [`Self::remains`], in their order.
+    /// The passes that must run before [`Self::remains`] is called, in order.
     #[must_use]
     pub fn surveys(&self) -> &'static [TopicSurvey] {
         let has_row_key = self.tables.iter().any(|table| table.loader.row_header.is_some());
         if has_row_key { &[TopicSurvey::ErasedRows, TopicSurvey::SharedRows] } else { &[] }
     }
 
-    /// Loads the schemas of a record. It must precede each other call with that record.
+    /// Loads the schemas of a record. Call it before passing the record to any other method.
     pub fn prepare<E>(
         &mut self,
         partition: PartitionId,
@@ -72,9 +74,10 @@ impl TopicEraser {
         self.tables.iter_mut().try_for_each(|table| table.prepare(record, &mut get))
     }
 
-    /// Whether the record is from before an erasure of one of its keys. It stays if it has arrived during that erasure,
-    /// so that one of its sources counts it as later.
+    /// Whether the record is from before an erasure of one of its keys. A record that arrived during the erasure stays
+    /// if any of its sources treats it as later.
     pub fn is_erased(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
+        // Among all sources, the latest erasure that the record precedes, and the latest that it follows.
         let mut before = None;
         let mut after = None;
         let mut note = |index, precedes: bool, decoder: &RecordDecoder| match precedes {
@@ -82,6 +85,7 @@ impl TopicEraser {
             false if decoder.source_plan().past.is_pending => {}
             false => after = after.max(Some(index)),
         };
+
         if let Some(decoder) = self.events.get_mut(&partition)
             && let Some(erasure) = decoder.erasure_of(record)
         {
@@ -93,6 +97,7 @@ impl TopicEraser {
                 note(erasure.index, loader.precedes(&erasure, partition.number(), record), decoder);
             }
         }
+
         before > after && !record.is_erased()
     }
 
@@ -101,6 +106,7 @@ impl TopicEraser {
         if is_erased != (survey == TopicSurvey::ErasedRows) {
             return;
         }
+
         for table in &mut self.tables {
             let Some(row) = table.changed_row(record) else { continue };
             if is_erased {
@@ -111,11 +117,12 @@ impl TopicEraser {
         }
     }
 
-    /// What takes the place of a record; `None` if it stays as it is.
+    /// The placeholder that replaces a record, or `None` if the record stays as it is.
     pub fn remains(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> Option<TableRecord> {
         if !(record.is_erased() || self.is_erased(partition, record) || self.deletes_erased_row(partition, record)) {
             return None;
         }
+
         let mut remains = TableRecord::default();
         match self.events.get_mut(&partition).filter(|_| !record.is_erased()) {
             Some(decoder) => remains = decoder.remains_of_any(record),
@@ -124,6 +131,7 @@ impl TopicEraser {
                     .add_header(RecordHeaders::ERASED, record.headers.last(RecordHeaders::ERASED).unwrap_or_default());
             }
         }
+
         for table in &mut self.tables {
             let shared = table.changed_row(record).filter(|row| table.shared_rows.contains(&row.key));
             if let Some((name, row)) = table.loader.row_header.clone().zip(shared) {
@@ -133,7 +141,7 @@ impl TopicEraser {
         Some(remains)
     }
 
-    /// Whether all that the record does is to delete a row of which no version stays.
+    /// Whether the record's only effect is to delete a row whose versions are all erased.
     fn deletes_erased_row(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
         let Some(last) = self.plan.erasures.all().last() else { return false };
         let is_event = record.payload.is_some() && self.events.contains_key(&partition);
@@ -183,7 +191,7 @@ impl TableOfTopic {
         Ok(())
     }
 
-    /// `None` without `row_key`.
+    /// The row that a record changes, or `None` if the table has no `row_key`.
     fn changed_row(&mut self, record: &RawRecord<'_>) -> Option<ChangedRow> {
         let header = self.loader.row_header.as_ref()?;
         if record.is_erased() {
@@ -200,7 +208,7 @@ fn decoder(plan: Arc<Plan>, partition: PartitionId) -> RecordDecoder {
     RecordDecoder::without_views(plan, partition, PartitionPosition::start(0))
 }
 
-/// As the loader would.
+/// Decodes a record as the loader would, and returns its outcome.
 fn classify(decoder: &mut RecordDecoder, record: &RawRecord<'_>) -> Option<RecordOutcome> {
     let content = record.without_loader_headers();
     decoder.record(&RawRecord { offset: decoder.position().next, ..record.with_content(&content) })

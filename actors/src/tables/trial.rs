@@ -1,4 +1,5 @@
-//! Decodes a record as the log readers will, to find its row.
+//! Trial decoding: a table loader decodes each record as the log readers will later, to find its key and its effect on
+//! the row.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ pub(super) struct VersionDecoder {
     decoder: RecordDecoder,
     /// The time of the load.
     now: Timestamp,
-    /// Why the first dead letter since this was taken is one.
+    /// The reason for the first dead letter since the caller last cleared this field.
     pub(super) first_problem: Option<InputQuotation>,
 }
 
@@ -62,13 +63,14 @@ impl VersionDecoder {
         if matches!(effect, RowEffect::Nothing | RowEffect::Void) && self.first_problem.is_none() {
             self.first_problem = outcome.and_then(|outcome| self.decoder.explain(&raw, outcome));
         }
+
         let dated =
             table_of(self.decoder.source_plan()).dated.filter(|_| outcome.is_some_and(RecordOutcome::is_accepted));
         let time = dated.map_or(Timestamp::MIN, |dated| self.decoder.last_event_time() + dated.delay);
         SpooledRecord { key: self.last_key(), effect, origin, time, record }
     }
 
-    /// That of the record that was decoded last.
+    /// The effect of the record that was decoded last.
     fn take_effect(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>) -> RowEffect {
         let of_table = self.decoder.take_version(effect);
         match self.decoder.changed_row() {
@@ -107,7 +109,7 @@ impl VersionDecoder {
         self.decoder.erasure_of(&self.next(record))
     }
 
-    /// Decodes an erased record, which no message may quote.
+    /// Runs `decode` on an erased record without updating `first_problem`, because no message may quote such a record.
     pub(super) fn unquoted<T>(&mut self, decode: impl FnOnce(&mut Self) -> T) -> T {
         let before = self.first_problem.take();
         let decoded = decode(self);
@@ -115,7 +117,7 @@ impl VersionDecoder {
         decoded
     }
 
-    /// Like [`Self::decode`], for a record that may have a key of its own. Its schemas must be loaded.
+    /// Like [`Self::decode`], for a record of a topic, which may have a record key. The schemas must be loaded.
     pub(super) fn decode_of_topic(
         &mut self,
         ports: &impl LoaderPorts,
@@ -123,7 +125,8 @@ impl VersionDecoder {
     ) -> Result<SpooledRecord, LoadError> {
         self.now = ports.now();
         let mut row = self.decode(record, 0);
-        // The key of the record may tell whose payload cannot be read.
+
+        // If the payload is unreadable, the record key may still identify the row, so decode it as a tombstone.
         if row.key.is_empty() {
             let tombstone = RawRecord { payload: None, ..self.next(&row.record) };
             self.decoder.load_schemas(&tombstone, |needed| ports.schema(needed))?;
@@ -131,10 +134,13 @@ impl VersionDecoder {
             self.decoder.take_version(effect);
             row.key = self.last_key();
         }
+
         if self.decoder.source_plan().row_key().is_some() {
-            row.record.payload.take_if(|_| row.effect == RowEffect::Delete);
-            row.record
-                .add_header(RecordHeaders::ROW_KEY, if row.effect == RowEffect::Nothing { &[][..] } else { &row.key });
+            if row.effect == RowEffect::Delete {
+                row.record.payload = None;
+            }
+            let row_key = if row.effect == RowEffect::Nothing { &[][..] } else { &row.key[..] };
+            row.record.add_header(RecordHeaders::ROW_KEY, row_key);
         }
         Ok(row)
     }
@@ -157,6 +163,8 @@ pub(super) fn skips_erased() -> bool {
     !enabled(Mutation::X5LoadsErased)
 }
 
+/// The effect of a decoded table row. The row's words are a checksum followed by the values, and a deletion has none. A
+/// row that a withdrawal restores has a prefix of two words.
 fn effect(row: Row<'_>) -> RowEffect {
     let words = match row.numbers {
         [mark, _, words @ ..] if *mark as u64 == RESTORED_ROW => words,

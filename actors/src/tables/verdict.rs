@@ -10,16 +10,17 @@ use super::survey::SurveyedFile;
 use super::table_of;
 use crate::listing::path_below;
 
-/// For a part of Spark that fits both readings of CSV.
+/// The warning for a CSV file from Spark that is valid both with and without backslash escapes.
 pub const UNCLEAR_BACKSLASHES: &str = r#"`\\` inside quotes is read as two backslashes, but Spark writes one like that by default; export it with the option escape=", or as Parquet"#;
 
-/// Whether a person can overrule the doubts about a file.
+/// Whether the user can override the refusal of a suspicious file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileAcceptance {
+    /// The user has done so.
     Given,
-    /// With `tables sync --accept`.
+    /// The user can run `tables sync --accept`.
     Possible,
-    /// No table has these definitions yet.
+    /// There is no override, because no served table has these definitions yet.
     Impossible,
 }
 
@@ -31,20 +32,29 @@ pub(super) struct FileJudge<'a> {
 }
 
 impl FileJudge<'_> {
-    /// Sets the obstacle of each file that is refused. Files that have one take no part.
+    /// Sets the obstacle of each file that is refused. Files that already have an obstacle are ignored.
     pub(super) fn judge(&self, files: &mut [SurveyedFile]) {
         let mut files: Vec<&mut SurveyedFile> = files.iter_mut().filter(|file| file.obstacle.is_none()).collect();
-        // The names of a dated table need not follow its times, as in `country=DE/day=2026-01-14`.
-        files.sort_by_key(|file| Some(file.facts.times).filter(|it| !it.is_empty()).map_or(i64::MAX, |it| it.newest.0));
+        // Order the files by their newest row, because names such as `country=DE/day=2026-01-14` need not sort by time.
+        files.sort_by_key(|file| if file.facts.times.is_empty() { i64::MAX } else { file.facts.times.newest.0 });
+
         self.check_columns(&mut files);
         self.check_line_ends(&mut files);
-        files.iter_mut().for_each(|file| self.check_times(file));
+        for file in &mut files {
+            self.check_times(file);
+        }
         match table_of(self.source).dated {
-            Some(_) => files.chunks_mut(1).for_each(|file| self.check_rejected(file)),
+            Some(_) => {
+                for file in files.chunks_mut(1) {
+                    self.check_rejected(file);
+                }
+            }
             None => self.check_rejected(&mut files),
         }
     }
 
+    /// Refuses files that lack a declared column, if no file has it, or if an earlier file has it and they list their
+    /// columns.
     fn check_columns(&self, files: &mut [&mut SurveyedFile]) {
         let table = &self.source.name;
         let is_blank = |file: &SurveyedFile| file.facts.rows == 0 && !file.facts.has_schema;
@@ -55,6 +65,7 @@ impl FileJudge<'_> {
                 Some(first) => format!("which {} has; export it again", path_below(self.origin, &files[first].name)),
                 None => format!("which table `{table}` declares"),
             };
+
             for file in &mut files[first.unwrap_or(0)..] {
                 if lacks(file) && !is_blank(file) && (first.is_none() || file.facts.has_schema) {
                     let why = format!("column `{column}` is missing, {why}");
@@ -67,6 +78,8 @@ impl FileJudge<'_> {
         }
     }
 
+    /// Refuses a file whose last line is unterminated, unlike in its previous version or in at least half of the other
+    /// files.
     fn check_line_ends(&self, files: &mut [&mut SurveyedFile]) {
         let count = |has_end| files.iter().filter(|file| file.facts.has_line_end == Some(has_end)).count();
         let [ended, open] = [true, false].map(count);
@@ -84,7 +97,8 @@ impl FileJudge<'_> {
         }
     }
 
-    /// A day such as `20260114` is a time of 1970, unless the field has a pattern.
+    /// Refuses a file whose times are all implausible. For example, `20260114` is read as a time in 1970 unless the
+    /// field has a pattern.
     fn check_times(&self, file: &mut SurveyedFile) {
         let TimeRange { oldest, newest } = file.facts.times;
         let when = epoch::implausibility(oldest).filter(|when| epoch::implausibility(newest) == Some(*when));
@@ -108,13 +122,15 @@ impl FileJudge<'_> {
         } else {
             return;
         };
+
         if let Some(file) = files.iter_mut().find(|file| file.facts.rejected > 0) {
             let first = file.first_problem.clone().unwrap_or_default().after("; the first: ");
             self.refuse(file, QuotingMessage::new(&why, &first));
         }
     }
 
-    /// Rows that were loaded before have been accepted then.
+    /// Whether the checks that can be overridden apply to a file. Rows that were loaded before have already been
+    /// accepted.
     fn doubts(&self, file: &SurveyedFile) -> bool {
         self.acceptance != FileAcceptance::Given && file.has_new_rows()
     }
@@ -133,7 +149,8 @@ impl FileJudge<'_> {
     }
 }
 
-/// The warnings for CSV files that are loaded although a value may be wrong. Each names the first file that has its cause.
+/// The warnings for CSV files that are loaded although a value may be wrong. Each names the first file that has its
+/// cause.
 pub(super) fn warnings<'f>(
     origin: &str,
     files: impl Iterator<Item = (&'f String, &'f FileFacts)> + Clone,
@@ -141,7 +158,7 @@ pub(super) fn warnings<'f>(
     let first = |has: fn(&FileFacts) -> bool| {
         files.clone().find(|(_, facts)| has(facts)).map(|(name, _)| path_below(origin, name))
     };
-    // JSON that is cut does not parse.
+    // JSON needs no such warning, because it does not parse if it is cut off.
     let open = first(|facts| facts.has_schema && facts.rows > 0 && facts.has_line_end == Some(false)).map(|file| {
         format!("the last line of {file} has no line end, so its last value may be cut off; add one if it is whole")
     });

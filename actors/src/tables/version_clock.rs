@@ -1,21 +1,22 @@
-//! Gives the records of a topic the times from which their rows count, in an undated table (PROTOCOLS T R6).
+//! Assigns each record of an undated table's topic the time from which its row is valid (PROTOCOLS T R6).
 
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::time::Timestamp;
 
-/// For one load. A row counts from the timestamp of its record, as far as the record can have arrived then. So an event
-/// sees the rows that came before it, and the clock of a producer cannot hide an update (trace T5).
+/// The clock of one load. A row is valid from the timestamp of its record, clamped to the period in which the record
+/// can have arrived. So an event sees the rows that came before it, and a producer's wrong clock cannot hide an update
+/// (trace T5).
 pub(super) struct VersionClock {
     earliest: Timestamp,
     now: Timestamp,
-    /// By the number of a partition, in which times never fall.
+    /// The last assigned time by partition number. Times never decrease within a partition.
     last: BTreeMap<u32, Timestamp>,
 }
 
 impl VersionClock {
-    /// The topic did not have these records at `at_end`.
+    /// `at_end` is when the loader was last at the end of the topic, so the new records arrived after it.
     pub(super) fn new(newest_version: Timestamp, at_end: Timestamp, now: Timestamp) -> Self {
         Self { earliest: newest_version.max(at_end.min(now)), now, last: BTreeMap::new() }
     }
@@ -26,7 +27,7 @@ impl VersionClock {
         *last
     }
 
-    /// No version so far has a later time.
+    /// An upper bound on the times of all versions so far.
     pub(super) fn newest(&self) -> Timestamp {
         self.last.values().copied().fold(self.earliest, Timestamp::max)
     }

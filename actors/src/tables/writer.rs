@@ -12,19 +12,19 @@ use crate::decode::RecordHeaders;
 
 pub(super) struct SegmentWriter<'a, P> {
     ports: &'a P,
-    /// That of the last segment.
+    /// The head of the last segment that was written.
     head: &'a mut SegmentHead,
-    /// What holds after the records so far.
+    /// The loader's state after the records pushed so far, which is stored with the next segment.
     pub(super) cursor: LoaderCursor,
     /// The value of [`RecordHeaders::STAGE`] in all records.
     stage: Option<String>,
-    /// A table that is served must not look loaded while its rows are only staged.
+    /// False while a change of a served table is staged: the table must not look loaded before those rows are served.
     may_end_first_load: bool,
     records: Vec<TableRecord>,
     bytes: usize,
-    /// `None` unless records can replace rows of a source with `row_key`.
+    /// Adds the replaced version to each record. `None` unless records can replace rows of a source with `row_key`.
     pub(super) linker: Option<RowLinker>,
-    /// They follow `records`.
+    /// The records after `records` that have not been linked yet.
     unlinked: Vec<TableRecord>,
 }
 
@@ -43,11 +43,12 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         }
     }
 
-    /// The cursor must not include the record yet.
+    /// Adds a record, after writing the current segment if it is full. So the cursor must not include the record yet.
     pub(super) fn push(&mut self, mut record: TableRecord) -> Result<(), LoadError> {
         if let Some(stage) = &self.stage {
             record.add_header(RecordHeaders::STAGE, stage.as_str());
         }
+
         let is_full = |this: &Self| this.bytes + record.bytes() > SEGMENT_BYTES;
         if self.unlinked.len() == RowLinker::BATCH_RECORDS || is_full(self) {
             self.link()?;
@@ -55,6 +56,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         if !self.records.is_empty() && is_full(self) {
             self.append(false)?;
         }
+
         self.bytes += record.bytes();
         self.unlinked.push(record);
         Ok(())
@@ -78,7 +80,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         if is_new || self.lacks_first_load() { self.append(true) } else { Ok(()) }
     }
 
-    /// Like [`Self::finish`], where a position without records is not worth a segment.
+    /// Like [`Self::finish`], but if only the cursor has changed, updates it in memory without writing a segment.
     pub(super) fn finish_unless_empty(mut self) -> Result<(), LoadError> {
         self.link()?;
         if !self.records.is_empty() || self.lacks_first_load() {
@@ -88,7 +90,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         Ok(())
     }
 
-    /// Appends records that are no load. Without any, the cursor is dropped.
+    /// Appends the records without ending a load. If there are none, changes to the cursor are discarded.
     pub(super) fn flush(mut self) -> Result<(), LoadError> {
         self.link()?;
         if self.records.is_empty() { Ok(()) } else { self.append(false) }
@@ -98,6 +100,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         self.may_end_first_load && self.cursor.first_load.is_none()
     }
 
+    /// Writes one segment. `is_complete` tells whether it ends the load.
     fn append(&mut self, is_complete: bool) -> Result<(), LoadError> {
         let ends_first_load = is_complete && self.lacks_first_load();
         let load_time = self.ports.now().max(self.head.load_time + Span::TICK);
@@ -107,8 +110,10 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
             places: Vec::new(),
         };
         self.bytes = 0;
+
         let mut first = self.head.end;
         loop {
+            // A segment is named by its first offset. The extra offset gives even an empty one a name of its own.
             let end = first + segment.records.len() as u64 + 1;
             if ends_first_load {
                 self.cursor.first_load = Some(FirstLoad { end, time: load_time });
@@ -123,7 +128,10 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
                 Some(_) => return Err(LoadError::Interrupted),
             }
         }
-        self.linker.iter_mut().for_each(|linker| linker.close(&segment.head));
+
+        if let Some(linker) = &mut self.linker {
+            linker.close(&segment.head);
+        }
         *self.head = segment.head;
         Ok(())
     }

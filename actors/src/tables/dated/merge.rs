@@ -1,4 +1,9 @@
-//! Walks through the rows of the files and of the table log, by key and then by time, and collects what must change.
+//! Merges the rows of a dated table's files with those of its table log, by key and then by time, and collects the
+//! records that must be appended to the log.
+//!
+//! A *version* is the row of one key at one time. A version in the log that no file has is an *orphan*, which either
+//! stays as a stale row or is *withdrawn*. The log is append-only, so a withdrawal appends the key's previous row, or a
+//! deletion, at the same time. The merge also updates the version count of each file in the loader's ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +27,11 @@ pub(super) struct VersionMerge<'a, S> {
     source: &'a SourcePlan,
     scope: &'a LoadScope,
     files: &'a [SurveyedFile],
+    /// The index of each file in `files`.
     places: BTreeMap<PathHash, u32>,
     ledger: &'a mut TableLedger,
     has_ledger: bool,
+    /// The limit on the versions of one key that are dated in the future.
     ahead_max: usize,
     pub(super) found: VersionChanges<S>,
 }
@@ -34,11 +41,11 @@ pub(super) struct VersionChanges<S> {
     pub(super) changes: S,
     pub(super) report: LoadReport,
     pub(super) ties: TieBreaker,
-    /// The versions that the table had in the scope.
+    /// The number of versions that the table had in the scope.
     pub(super) stored: u64,
-    /// Those that replaced files lack, less the new ones of their keys.
+    /// The number of versions that replaced files no longer have, minus the new versions of the same keys.
     pub(super) missing: u64,
-    /// Those that no file has, and that stay because the format level has no withdrawals.
+    /// The number of orphans that stay because the format level does not support withdrawals.
     pub(super) unwithdrawn: u64,
     pub(super) expired_until: Option<Timestamp>,
 }
@@ -51,8 +58,9 @@ pub(super) struct KeyTimeline {
     previous: Option<SpooledRecord>,
     missing: u64,
     added: u64,
+    /// The number of versions that are dated in the future.
     ahead: usize,
-    /// A file that adds a row which is dated ahead.
+    /// A file that adds such a version, for the error message.
     adds_ahead: Option<u32>,
 }
 
@@ -60,22 +68,22 @@ pub(super) struct KeyTimeline {
 #[derive(Default)]
 struct VersionSlot {
     time: Timestamp,
-    /// The last one of the table log.
+    /// The last record in the table log.
     logged: Option<SpooledRecord>,
-    /// The best one of the files.
+    /// The record that wins among the files.
     best: Option<SpooledRecord>,
-    /// The files that have a rejected one.
+    /// The files that have a rejected record.
     rejecting: BTreeSet<u32>,
 }
 
 /// What becomes of a version that no file has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OrphanFate {
-    /// Its file is only gone.
+    /// The version stays, because its file was removed without a replacement.
     Stays,
-    /// The row that its file has in its place is rejected.
+    /// The version stays as the last good row, because its replacement in the file is rejected.
     IsKept,
-    /// Its file or its day is replaced.
+    /// The version is withdrawn, because its file or its day was replaced.
     IsMissing,
 }
 
@@ -99,6 +107,7 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
             slot.logged = Some(row);
             return Ok(());
         }
+
         let file = &self.files[row.origin as usize];
         if self.has_ledger {
             row.record.add_header(RecordHeaders::FILE, file.name.as_str());
@@ -118,6 +127,7 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
             self.settle(&mut timeline, slot)?;
         }
         self.found.missing += timeline.missing.saturating_sub(timeline.added);
+
         let Some(file) = timeline.adds_ahead.filter(|_| timeline.ahead > self.ahead_max) else { return Ok(()) };
         Err(LoadError::Refused(format!(
             "{}: a key would have {} rows that are dated ahead, and the limit is {}; export the later ones nearer to their time",
@@ -155,17 +165,19 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         Self { plan: &loader.plan, table, source, scope, files, places, ledger, has_ledger, ahead_max, found }
     }
 
-    /// Makes the table have the right version for one key and time.
+    /// Determines the version of one key and time, after all records of that slot have been seen.
     fn settle(&mut self, timeline: &mut KeyTimeline, mut slot: VersionSlot) -> Result<(), LoadError> {
         if slot.logged.is_none() && slot.best.is_none() {
             return Ok(());
         }
+
         self.ledger.versions.newest = self.ledger.versions.newest.max(Some(slot.time));
         if slot.time > self.found.report.time {
             timeline.ahead += 1;
             let added = slot.best.as_ref().filter(|_| slot.logged.is_none());
             timeline.adds_ahead = added.map(|row| row.origin).or(timeline.adds_ahead);
         }
+
         let withdrawal = slot.logged.take_if(|logged| header(logged, RecordHeaders::WITHDRAWS).is_some());
         let row = match withdrawal {
             Some(withdrawal) if slot.best.is_none() => return self.withdraw(timeline, &withdrawal),
@@ -177,7 +189,8 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         Ok(())
     }
 
-    /// Whether no read can need a new row of this time. Training sets are told so.
+    /// Returns whether a new row of this time has expired for every possible read, and can be skipped. If so, raises
+    /// `expired_until`, which tells training sets that such rows were not loaded.
     fn skips_expired(&mut self, time: Timestamp) -> bool {
         let earliest_read = self.found.report.time - table_of(self.source).keep;
         let end = self.scope.dated.ttl.map(|ttl| time + ttl).filter(|end| *end < earliest_read);
@@ -185,19 +198,22 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         end.is_some()
     }
 
-    /// Returns the row that the table has afterwards.
+    /// Chooses between the logged version and the files. Returns the row that the table has afterwards.
     fn decide(&mut self, timeline: &mut KeyTimeline, slot: VersionSlot) -> Result<Option<SpooledRecord>, LoadError> {
         let VersionSlot { logged, mut best, rejecting, .. } = slot;
         if let Some(logged) = &logged {
             self.found.stored += 1;
+            // Take the version out of its file's count, unless that was reset. The winner is counted below.
             if !self.scope.is_whole && !file_of(logged).is_some_and(|file| self.scope.recounted.contains(&file)) {
                 let count = self.versions_of(logged);
                 *count = count.saturating_sub(1);
             }
+            // The logged row represents its file in the tie if this load has not read that file.
             if let Some(origin) = self.place_of(logged).filter(|place| !self.files[*place as usize].is_read()) {
                 self.found.ties.challenge(&mut best, SpooledRecord { origin, ..logged.clone() });
             }
         }
+
         let row = match (best, logged) {
             (Some(best), logged) => {
                 timeline.added += u64::from(logged.is_none());
@@ -207,10 +223,13 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
             (None, Some(orphan)) => self.keep_or_withdraw(timeline, orphan, &rejecting)?,
             (None, None) => None,
         };
-        row.iter().for_each(|row| *self.versions_of(row) += 1);
+        if let Some(row) = &row {
+            *self.versions_of(row) += 1;
+        }
         Ok(row)
     }
 
+    /// Appends `row`, unless the log already has the same row from the same file.
     fn put(&mut self, row: &SpooledRecord, logged: Option<&SpooledRecord>) -> Result<(), LoadError> {
         let same = logged.filter(|logged| logged.effect == row.effect && logged.record.payload == row.record.payload);
         self.found.report.changed += u64::from(same.is_none());
@@ -227,19 +246,22 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
             self.found.unwithdrawn += 1;
             return Ok(Some(orphan));
         }
+
         let fate = self.fate(&orphan, rejecting);
         if self.scope.prunes || fate == OrphanFate::IsMissing {
             timeline.missing += u64::from(fate == OrphanFate::IsMissing);
             self.found.report.deleted += 1;
             return self.withdraw(timeline, &orphan).map(|()| None);
         }
+
         let is_compared = self.place_of(&orphan).is_some_and(|place| self.scope.compares(&self.files[place as usize]));
         if let Some(file) = file_of(&orphan).and_then(|file| self.ledger.files.get_mut(&file)) {
             file.last_good += u64::from(fate == OrphanFate::IsKept && is_compared);
             file.facts.times.extend(TimeRange::at(orphan.time));
             if file.is_gone && file_of(&orphan).is_some_and(|file| self.scope.recounted.contains(&file)) {
-                file.facts.returned_rows +=
-                    u64::from(self.table.is_some_and(|it| self.plan.erases_entity(it, &orphan.key, ControlIndex(0))));
+                file.facts.returned_rows += u64::from(
+                    self.table.is_some_and(|table| self.plan.erases_entity(table, &orphan.key, ControlIndex(0))),
+                );
             }
         }
         Ok(Some(orphan))
@@ -255,10 +277,12 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         }
     }
 
-    /// Puts the previous row, or else a deletion, in the place of a version. That may be a withdrawal itself.
+    /// Replaces the version `logged` by the key's previous row, or else by a deletion. `logged` may itself be a
+    /// withdrawal, which is updated if the previous row has changed.
     fn withdraw(&mut self, timeline: &KeyTimeline, logged: &SpooledRecord) -> Result<(), LoadError> {
         let versions = &mut self.ledger.versions;
         versions.newest_withdrawn = versions.newest_withdrawn.max(Some(logged.time));
+
         let holds = |row: &&SpooledRecord| self.scope.dated.ttl.is_none_or(|ttl| logged.time - row.time <= ttl);
         let restored = timeline.previous.as_ref().filter(holds).filter(|row| row.effect != RowEffect::Delete);
         let is_done = header(logged, RecordHeaders::WITHDRAWS).is_some()
@@ -267,17 +291,19 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         if is_done || logged.time < self.scope.times.oldest {
             return Ok(());
         }
+
         let mut record =
             restored.map_or_else(|| deletion(&logged.key), |row| RawRecord::from(&row.record).without_loader_headers());
         record.add_header(RecordHeaders::WITHDRAWS, (logged.time - self.scope.dated.delay).0.to_string());
         self.push(&record)
     }
 
-    /// `None` if the file of the row is not listed.
+    /// The index of the row's file, or `None` if that file is no longer listed.
     fn place_of(&self, row: &SpooledRecord) -> Option<u32> {
         self.places.get(&file_of(row)?).copied()
     }
 
+    /// The ledger's version count for the row's file, or the shared count of unknown files.
     fn versions_of(&mut self, row: &SpooledRecord) -> &mut u64 {
         let file = file_of(row).and_then(|file| self.ledger.files.get_mut(&file));
         file.map_or(&mut self.ledger.versions.unlisted, |file| &mut file.versions)

@@ -1,4 +1,5 @@
-//! Finds the times of a dated table that its changed files can affect. A new day thus costs what its own files cost.
+//! Finds the times of a dated table that its changed files can affect, so that loading a new day reads only that day's
+//! files. A *version* is the row of one key at one time, and the *ledger* records what was loaded from each file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,30 +13,31 @@ use crate::tables::survey::SurveyedFile;
 use crate::tables::{LoadMode, TableLoader};
 
 const DAY: Span = Span::seconds(86_400);
-/// The offsets at which a reading of the table log may begin. Beyond this number, every other one is dropped.
+/// The limit on remembered offsets at which a read of the table log may begin. At the limit, every other one is
+/// dropped.
 const STARTS_MAX: usize = 256;
 
 pub(super) struct LoadScope {
     pub(super) dated: DatedRows,
-    /// The versions of other times stay as they are.
+    /// The times to compare. Versions at other times stay as they are.
     pub(super) times: TimeRange,
     /// Whether all files are compared with the whole table log.
     pub(super) is_whole: bool,
     pub(super) prunes: bool,
-    /// Whether any file has other rows, or is gone.
+    /// Whether any file has different rows, or was removed.
     pub(super) has_news: bool,
     /// The files that are gone because their day was exported again.
     pub(super) replaced: BTreeSet<PathHash>,
     /// The files whose versions are counted anew after an erasure.
     pub(super) recounted: BTreeSet<PathHash>,
-    /// Whether rows may go, so that those which they have hidden count again.
+    /// Whether rows may be removed, so that rows that lost a tie against them become valid again.
     uncovers: bool,
     /// Whether the table log names the files of its rows.
     has_names: bool,
 }
 
 impl LoadScope {
-    /// Also notes in `ledger` which files have come, changed and gone.
+    /// Computes the scope, and records in `ledger` which files were added, changed and removed.
     pub(super) fn new(
         loader: &TableLoader,
         ledger: &mut TableLedger,
@@ -55,14 +57,19 @@ impl LoadScope {
             uncovers: false,
             has_names: loader.has_ledger(),
         };
+
         scope.add_listed(ledger, files, loader.head.end);
         scope.add_gone(loader, ledger, files);
         scope.add_recounts(ledger);
+
         if is_whole {
             for file in ledger.files.values_mut() {
                 file.versions = 0;
-                // Its returned rows are counted when it is gone.
-                file.needs_recount &= file.facts.returned_rows > 0;
+                // This load recounts the versions. Only rows of erased keys that have returned need a later recount,
+                // when the file is gone.
+                if file.facts.returned_rows == 0 {
+                    file.needs_recount = false;
+                }
             }
             ledger.versions =
                 LoggedVersions { are_all_listed: ledger.versions.are_all_listed, ..LoggedVersions::default() };
@@ -77,7 +84,7 @@ impl LoadScope {
         file.is_read() && (self.is_whole || file.is_changed())
     }
 
-    /// Whether an unchanged file must be read, because the table log does not tell how its rows stand in a tie.
+    /// Whether an unchanged file must be read, because the table log is not enough to resolve ties with its rows.
     pub(super) fn needs(&self, file: &SurveyedFile) -> bool {
         let is_unread = file.shape.is_none() && file.obstacle.is_none();
         is_unread && (self.uncovers || !self.has_names) && file.facts.times.overlaps(self.times)
@@ -85,9 +92,9 @@ impl LoadScope {
 
     /// The time from which the versions of the table log are needed.
     pub(super) fn logged_since(&self, logged: &LoggedVersions, now: Timestamp) -> Timestamp {
-        // The rows that are dated ahead are counted.
+        // Versions that are dated in the future are always read, because their number is limited.
         let oldest = self.times.oldest.min(now);
-        // What stands in the place of a withdrawn row depends on the row before it.
+        // A withdrawn row is replaced by the row before it, so earlier versions are needed too.
         let needs_earlier = self.uncovers && self.has_names || logged.newest_withdrawn >= Some(self.times.oldest);
         if needs_earlier { self.dated.ttl.map_or(Timestamp::MIN, |ttl| oldest - ttl) } else { oldest }
     }
@@ -106,27 +113,30 @@ impl LoadScope {
                 known.version = file.obstacle.is_none().then_some(file.version);
             }
         }
+
         for file in ledger.files.values_mut() {
-            file.ties_with.take_if(|other| compared.contains(other));
+            file.ties_with = file.ties_with.filter(|other| !compared.contains(other));
         }
     }
 
     fn add_gone(&mut self, loader: &TableLoader, ledger: &mut TableLedger, files: &[SurveyedFile]) {
         let time_column = loader.source_plan().event_timestamp.path.first().and_then(PathStep::name);
-        let mut folders: BTreeMap<PathHash, FolderNews> = BTreeMap::new();
+        let mut folders: BTreeMap<PathHash, FolderContents> = BTreeMap::new();
         for (folder, file) in files.iter().filter_map(|file| Some((file.folder()?, file))) {
             let since = ledger.files.get(&file.id()).filter(|_| file.obstacle.is_none()).map(|known| known.since);
-            let news = folders.entry(folder).or_insert_with(|| FolderNews {
+            let contents = folders.entry(folder).or_insert_with(|| FolderContents {
                 since,
                 times: TimeRange::default(),
                 is_day: names_day(&file.name, time_column),
             });
-            news.since = news.since.min(since);
-            news.times.extend(file.facts.times);
+            contents.since = contents.since.min(since);
+            contents.times.extend(file.facts.times);
         }
+
         let listed: BTreeSet<PathHash> = files.iter().map(SurveyedFile::id).collect();
         for (id, file) in ledger.files.iter_mut().filter(|(id, _)| !listed.contains(id)) {
-            if !std::mem::replace(&mut file.is_gone, true) {
+            if !file.is_gone {
+                file.is_gone = true;
                 self.has_news = true;
                 file.version = None;
                 file.since = loader.head.end;
@@ -134,14 +144,16 @@ impl LoadScope {
                     self.uncover(file);
                 }
             }
-            if file.folder.and_then(|folder| folders.get(&folder)).is_some_and(|news| self.replaces(news, file)) {
+            if file.folder.and_then(|folder| folders.get(&folder)).is_some_and(|contents| self.replaces(contents, file))
+            {
                 self.replaced.insert(*id);
                 self.uncover(file);
             }
         }
     }
 
-    /// Unless rows are missing, only the count of a file that is gone is worth a reading of the table log.
+    /// Adds the removed files whose version counts an erasure has outdated. For other files, a recount is worth reading
+    /// the table log only if rows are missing.
     fn add_recounts(&mut self, ledger: &mut TableLedger) {
         for (id, file) in ledger.files.iter_mut().filter(|(_, file)| file.is_gone && file.needs_recount) {
             self.has_news = true;
@@ -153,8 +165,9 @@ impl LoadScope {
         }
     }
 
-    /// Whether all files of a folder have come since this one is gone, for the same date.
-    fn replaces(&self, folder: &FolderNews, gone: &LoadedFile) -> bool {
+    /// Whether a folder replaces the file `gone`: all its files have arrived since that was removed, and cover the same
+    /// date.
+    fn replaces(&self, folder: &FolderContents, gone: &LoadedFile) -> bool {
         let date = |time: Timestamp| (time - self.dated.delay).floor(DAY);
         let dates = |times: TimeRange| TimeRange { oldest: date(times.oldest), newest: date(times.newest) };
         // A day may be exported again without any row. An empty file in `country=DE` says nothing about earlier days.
@@ -173,8 +186,8 @@ impl LoadScope {
 }
 
 /// The files that one folder has now.
-struct FolderNews {
-    /// When the earliest of them was loaded; `None` if one is not.
+struct FolderContents {
+    /// The log offset at which the earliest of the files was loaded, or `None` if one of them is not loaded.
     since: Option<Offset>,
     times: TimeRange,
     is_day: bool,
@@ -184,16 +197,18 @@ struct FolderNews {
 fn names_day(file: &str, time_column: Option<&str>) -> bool {
     let (folders, _) = file.rsplit_once('/').unwrap_or_default();
     let mut columns = folders.split('/').filter_map(|folder| Some(folder.split_once('=')?.0));
-    let numbers: Vec<&str> = folders.split(|c: char| !c.is_ascii_digit()).filter(|it| !it.is_empty()).collect();
-    let joined = numbers.iter().filter_map(|it| Some([it.get(..4)?, it.get(4..6)?, it.get(6..8)?]));
+    let numbers: Vec<&str> = folders.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).collect();
+    let joined = numbers.iter().filter_map(|digits| Some([digits.get(..4)?, digits.get(4..6)?, digits.get(6..8)?]));
     let is_date = |[year, month, day]: [&str; 3]| {
         let time = civil::parse_pattern(&format!("{year}-{month}-{day}"), "%Y-%m-%d", Some("UTC"));
         time.is_some_and(|time| epoch::implausibility(time).is_none())
     };
+
     columns.any(|column| time_column.is_some_and(|time| folded_name(column).eq(folded_name(time))))
         || numbers.array_windows().copied().chain(joined).any(is_date)
 }
 
+/// Records the newest version time before the offset `end`, so that later loads can skip the log before it.
 fn note_start(logged: &mut LoggedVersions, end: Offset) {
     if logged.newest_before.len() >= STARTS_MAX {
         logged.newest_before = std::mem::take(&mut logged.newest_before).into_iter().step_by(2).collect();

@@ -1,6 +1,20 @@
-//! Finds the T of as-known queries: the newest event time among the records of its source that a query sees.
+//! Finds the *clock* of each query of an as-known training set: the maximum event time among the records of its source
+//! that were visible to the query. Other modules call this time T.
 //!
-//! Cutoffs are sorted, so a record raises only the first one that sees it. The later ones follow at the end.
+//! The serving node used that time to merge rows into tiles and to round reads, so reproducing a read requires it. The
+//! clock depends on the records of all keys, so it cannot be derived from the rows of the queried entity.
+//!
+//! Each query has *cutoffs*, which are offsets or times that limit the records that it sees. In sorted order, each
+//! cutoff sees everything that the earlier ones see. So `observe` assigns a record only to the first cutoff that sees
+//! it, and `finish` carries the running maximum forward:
+//!
+//! ```text
+//! records (offset: event time)   0: 100   3: 200   7: 300
+//!
+//! cutoff (before offset)         0      2      3      9
+//! clock after `observe`          -      100    -      300
+//! clock after `finish`           -      100    100    300
+//! ```
 
 use std::collections::BTreeMap;
 
@@ -12,7 +26,9 @@ use serde::{Deserialize, Serialize};
 /// The records of one partition that a query sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PartitionCutoff {
+    /// The records below this offset.
     BeforeOffset(Offset),
+    /// The records that the cluster had applied by this time of the wall clock.
     AppliedBy(Timestamp),
 }
 
@@ -32,25 +48,34 @@ impl PartitionCutoff {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockAdvance {
     pub(super) offset: Offset,
+    /// When the record became visible to reads.
     pub(super) applied_at: Timestamp,
+    /// The partition's maximum event time after the record.
     pub(super) max: Timestamp,
 }
 
-/// The records to which a list of cutoffs applies. All of a list are of one kind.
+/// Identifies a list of cutoffs that apply to the same records. Offsets and times are not comparable, so they have
+/// separate lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum CutoffScope {
-    Offsets(PartitionId),
-    Times(PartitionId),
-    AllTimes(SourceId),
+    /// Cutoffs by offset in one partition.
+    PartitionOffsets(PartitionId),
+    /// Cutoffs by time in one partition.
+    PartitionTimes(PartitionId),
+    /// Cutoffs by time in all partitions of a source.
+    SourceTimes(SourceId),
 }
 
 #[derive(Clone, Copy, Debug)]
 struct QueryCutoff {
     cutoff: PartitionCutoff,
+    /// The index of the query.
     query: u32,
+    /// The maximum event time of the records for which this is the first cutoff in its list that sees them.
     clock: Timestamp,
 }
 
+/// Computes the clocks of queries. First `push` all cutoffs, then `observe` all records, and then call `finish`.
 #[derive(Debug, Default)]
 pub struct QueryClocks {
     lists: BTreeMap<CutoffScope, Vec<QueryCutoff>>,
@@ -58,11 +83,11 @@ pub struct QueryClocks {
 }
 
 impl QueryClocks {
-    /// Adds the cutoff of a query in one partition. No record may have been observed.
+    /// Adds the cutoff of a query in one partition. Must be called before any record is observed.
     pub fn push(&mut self, query: u32, partition: PartitionId, cutoff: PartitionCutoff) {
         let scope = match cutoff {
-            PartitionCutoff::BeforeOffset(_) => CutoffScope::Offsets(partition),
-            PartitionCutoff::AppliedBy(_) => CutoffScope::Times(partition),
+            PartitionCutoff::BeforeOffset(_) => CutoffScope::PartitionOffsets(partition),
+            PartitionCutoff::AppliedBy(_) => CutoffScope::PartitionTimes(partition),
         };
         self.lists.entry(scope).or_default().push(QueryCutoff { cutoff, query, clock: Timestamp::MIN });
     }
@@ -70,39 +95,58 @@ impl QueryClocks {
     /// Like [`Self::push`], for all partitions of a source.
     pub(super) fn push_time(&mut self, query: u32, source: SourceId, time: Timestamp) {
         let cutoff = QueryCutoff { cutoff: PartitionCutoff::AppliedBy(time), query, clock: Timestamp::MIN };
-        self.lists.entry(CutoffScope::AllTimes(source)).or_default().push(cutoff);
+        self.lists.entry(CutoffScope::SourceTimes(source)).or_default().push(cutoff);
     }
 
-    /// Takes records of a partition, in order of offset.
+    /// Accounts for records of a partition, which must be in order of offset.
     pub fn observe(&mut self, partition: PartitionId, advances: &[ClockAdvance]) {
-        if !std::mem::replace(&mut self.is_sorted, true) {
-            self.lists.values_mut().for_each(|list| list.sort_unstable_by_key(|it| it.cutoff));
+        if !self.is_sorted {
+            self.is_sorted = true;
+            for list in self.lists.values_mut() {
+                list.sort_unstable_by_key(|entry| entry.cutoff);
+            }
         }
-        let Some(first) = advances.first() else { return };
-        let source = CutoffScope::AllTimes(partition.source());
-        for scope in [CutoffScope::Offsets(partition), CutoffScope::Times(partition), source] {
-            let Some(list) = self.lists.get_mut(&scope) else { continue };
-            let mut at = list.partition_point(|it| !it.cutoff.sees(first.offset, first.applied_at));
-            for ClockAdvance { offset, applied_at, max } in advances {
-                at += list[at..].iter().take_while(|it| !it.cutoff.sees(*offset, *applied_at)).count();
-                let Some(seeing) = list.get_mut(at) else { break };
-                seeing.clock = seeing.clock.max(*max);
+
+        let scopes = [
+            CutoffScope::PartitionOffsets(partition),
+            CutoffScope::PartitionTimes(partition),
+            CutoffScope::SourceTimes(partition.source()),
+        ];
+        for scope in scopes {
+            if let Some(list) = self.lists.get_mut(&scope) {
+                raise_clocks(list, advances);
             }
         }
     }
 
-    /// A lower bound of T for each cutoff, with its query. The highest bound of a query is its T.
+    /// Returns a pair of query and clock for each cutoff. A query with cutoffs in several partitions occurs several
+    /// times, and its clock is the maximum of these.
     pub fn finish(self) -> impl Iterator<Item = (u32, Timestamp)> {
-        self.lists.into_values().flat_map(|list| {
-            list.into_iter().scan(Timestamp::MIN, |clock, it| {
-                *clock = it.clock.max(*clock);
-                Some((it.query, *clock))
-            })
+        self.lists.into_values().flat_map(|mut list| {
+            let mut running_max = Timestamp::MIN;
+            for entry in &mut list {
+                running_max = running_max.max(entry.clock);
+                entry.clock = running_max;
+            }
+            list.into_iter().map(|entry| (entry.query, entry.clock))
         })
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.lists.values().map(|list| list.capacity() * size_of::<QueryCutoff>()).sum()
+    }
+}
+
+/// For each record in `advances`, raises the clock of the first cutoff in the sorted `list` that sees it.
+fn raise_clocks(list: &mut [QueryCutoff], advances: &[ClockAdvance]) {
+    let Some(first) = advances.first() else { return };
+
+    // Offsets and visibility times never decrease within a partition, so the index only moves forward.
+    let mut index = list.partition_point(|entry| !entry.cutoff.sees(first.offset, first.applied_at));
+    for ClockAdvance { offset, applied_at, max } in advances {
+        index += list[index..].iter().take_while(|entry| !entry.cutoff.sees(*offset, *applied_at)).count();
+        let Some(entry) = list.get_mut(index) else { break };
+        entry.clock = entry.clock.max(*max);
     }
 }
 

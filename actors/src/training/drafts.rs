@@ -1,4 +1,6 @@
-//! Decodes batches of records out of order, so that several threads can share the work of one history.
+//! Decodes batches of records out of order, so that several threads can share the decoding for a training set. A
+//! *draft* is a record that was decoded ahead of its turn. The checks that depend on earlier records, such as lateness,
+//! follow when the batch is added to the history. Records without a draft are decoded again at that point.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,10 +20,10 @@ use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOu
 /// What the input tells about a record, apart from its content.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordOrigin {
-    /// Its index in the batch; ascending.
+    /// The record's index in the batch. Indexes must ascend.
     pub item: usize,
     pub partition: PartitionId,
-    /// If not, it gets the next offset of its partition.
+    /// Whether the input specifies an offset. If not, the record gets the next offset of its partition.
     pub has_offset: bool,
     pub applied_at: Option<Timestamp>,
 }
@@ -33,18 +35,18 @@ pub(super) struct DraftRecord {
     pub(super) log_timestamp: Timestamp,
     pub(super) admit: bool,
     pub(super) times: DraftTimes,
-    /// Its indexes in [`DraftBatch::rows`].
+    /// The indexes of the record's rows in [`DraftBatch::rows`].
     pub(super) rows: Range<usize>,
 }
 
-/// The records of a batch about which there is nothing to report, with their rows.
+/// The records of a batch that were decoded without errors or warnings, with their rows.
 #[derive(Debug, Default)]
 pub struct DraftBatch {
     pub(super) records: Vec<DraftRecord>,
     pub(super) rows: RowBatch,
-    /// For each partition, the slots whose path is in none of its records.
+    /// For each partition, the declared fields that occur in none of its records.
     pub(super) unseen: BTreeMap<PartitionId, Vec<FieldSlot>>,
-    /// Of all its records, with or without a draft.
+    /// The counts of rounded values in all records of the batch, with or without a draft.
     pub(super) rounding: Vec<(SourceId, RoundingTally)>,
 }
 
@@ -63,7 +65,7 @@ impl RecordDrafter {
         Self { decoders, order: EventOrder::Arrival, batch: DraftBatch::default() }
     }
 
-    /// Must be the order that the history has when the batch is added.
+    /// Sets the event order, which must match the history's order when the batch is added.
     pub fn set_order(&mut self, order: EventOrder) {
         self.order = order;
     }
@@ -97,6 +99,7 @@ impl RecordDrafter {
     ) {
         let decoder = self.decoders.of(origin.partition);
         let Some(decoder) = decoder.filter(|decoder| origin.has_offset || !decoder.reads_offset()) else { return };
+
         let first = self.batch.rows.len();
         if let Some(times) = decoder.draft(&mut self.batch.rows, decode) {
             let rows = first..self.batch.rows.len();
@@ -109,6 +112,7 @@ impl RecordDrafter {
         let records = Vec::with_capacity(self.batch.records.len());
         let next = DraftBatch { records, rows: self.batch.rows.empty_like(), ..DraftBatch::default() };
         let mut batch = std::mem::replace(&mut self.batch, next);
+
         while let Some((id, mut decoder)) = self.decoders.used.pop_first() {
             batch.rounding.push((id.source(), decoder.take_rounding()));
             batch.unseen.insert(id, decoder.take_unseen_slots());
@@ -121,7 +125,7 @@ impl RecordDrafter {
 #[derive(Debug)]
 struct DraftDecoders {
     plan: Arc<Plan>,
-    /// Those of the current batch.
+    /// The decoders that the current batch has used.
     used: BTreeMap<PartitionId, RecordDecoder>,
     idle: BTreeMap<PartitionId, RecordDecoder>,
 }
@@ -129,7 +133,7 @@ struct DraftDecoders {
 impl DraftDecoders {
     #[inline]
     fn of(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
-        // The lookups of a record, and the row that it replaces, are found in order.
+        // Derived sources and sources with `row_key` get no drafts: lookups and replaced rows must be found in order.
         self.plan.source(partition.source()).filter(|source| source.derived.is_none() && source.row_key().is_none())?;
         let new = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
         Some(self.used.entry(partition).or_insert_with(|| self.idle.remove(&partition).unwrap_or_else(new)))

@@ -1,4 +1,4 @@
-//! Finds the duplicates among the rows of a bucket.
+//! Finds the rows with a duplicate event id in one bucket (a share of the keys) of a training set.
 //!
 //! Rows with different ids do not affect each other. So if the ids do not fit into memory, each of several passes takes
 //! a share of them.
@@ -13,13 +13,13 @@ use super::queries::TrainingQueries;
 use super::rows::{DuplicateRule, RowChunk, RowList, RowOrigin};
 use crate::dedup::KnownIds;
 
-/// An upper estimate for both kinds of index.
+/// An upper estimate of the memory per id, whether in `KnownIds` or in a `TimedRow`.
 const ID_BYTES: usize = 128;
 
 /// Partition, view, key hash and id hash: the scope of an id is the same as in serving.
 type ScopedId = (PartitionId, u16, u64, u128);
 
-/// A row that counts as sorted by time. Those with one id are adjacent in this order, the earliest first.
+/// A row of input that is treated as sorted by time. Sorting makes the rows with one id adjacent, the earliest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct TimedRow {
     id: ScopedId,
@@ -42,6 +42,7 @@ impl DuplicateRows {
         let mut found = Self(vec![0; if list.ids == 0 { 0 } else { list.rows.div_ceil(64) }]);
         let plan = &queries.plan;
         let shares = (list.ids * ID_BYTES).div_ceil(memory.max(1)) as u64;
+
         for share in 0..shares {
             let mut known = KnownIds::default();
             let mut timed = Vec::new();
@@ -54,7 +55,8 @@ impl DuplicateRows {
                     match rule {
                         DuplicateRule::Always => {}
                         DuplicateRule::FirstToArrive | DuplicateRule::AlwaysWithId => {
-                            if !known.admit(partition, view.id, &row, source.id_rules(partition)) {
+                            let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
+                            if !is_new {
                                 found.insert(index);
                             }
                         }
@@ -65,17 +67,22 @@ impl DuplicateRows {
                     }
                 }
             }
+
             timed.sort_unstable();
-            timed.chunk_by(|one, next| one.id == next.id).for_each(|rows| found.add_repeats(queries, rows));
+            for rows in timed.chunk_by(|one, next| one.id == next.id) {
+                found.add_repeats(queries, rows);
+            }
         }
         Ok(found)
     }
 
-    /// Takes the rows with one id. It counts again when a later event of any key has made it expire.
+    /// Marks the duplicates among the rows with one id. A repetition is not a duplicate if a later event of any key has
+    /// made the id expire before it.
     fn add_repeats(&mut self, queries: &TrainingQueries, rows: &[TimedRow]) {
         let (partition, view, ..) = rows[0].id;
         let rules = queries.plan.source_of(&queries.plan.views[usize::from(view)]).id_rules(partition);
         let timeline = queries.timelines.get(&partition);
+
         let mut counted = rows[0].time;
         for row in &rows[1..] {
             let max = timeline.map_or(row.time, |timeline| timeline.max_before(row.time, row.offset));

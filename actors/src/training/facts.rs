@@ -1,4 +1,5 @@
-//! What the decoding of records finds, apart from their rows. The facts of consecutive groups of files add up.
+//! Statistics that a training set collects while it decodes records: counters, offsets and time ranges. The statistics
+//! of consecutive groups of files can be merged.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::timeline::EventTimeline;
 use crate::decode::{InputReport, RoundingTally};
 
-/// What the rows of a view tell about why its entities were not found.
+/// A summary of a view's rows, which helps to explain why queried entities were not found.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ViewEvents {
     /// The key of the first row.
@@ -43,7 +44,7 @@ pub struct PartitionSpan {
     pub end: LogCursor,
     /// The offset of the first record, and when it became visible; `None` without records.
     pub first: Option<(Offset, Timestamp)>,
-    /// The first time of visibility that a record has.
+    /// The visibility time of the first record that specifies one.
     pub first_applied_at: Option<Timestamp>,
     pub last_applied_at: Timestamp,
     /// For a table, when its first load became visible.
@@ -54,21 +55,24 @@ pub struct PartitionSpan {
 pub struct HistoryFacts {
     pub(super) counters: BTreeMap<SourceId, PartitionCounters>,
     pub partitions: BTreeMap<PartitionId, PartitionSpan>,
-    /// By index in the plan.
+    /// A summary for each view, by its index in the plan.
     pub views: Vec<ViewEvents>,
     /// The records that were skipped for an erasure.
     pub erased: BTreeMap<SourceId, u64>,
     pub(super) rounding: BTreeMap<SourceId, RoundingTally>,
     /// The newest event of each source that the input is known to lack, its import included.
     pub(super) newest_missing: BTreeMap<SourceId, Timestamp>,
-    /// Of the partitions that have event ids and count as sorted by time.
+    /// The event times of the partitions that have event ids and are treated as sorted by time.
     pub(super) timelines: BTreeMap<PartitionId, EventTimeline>,
 }
 
 impl HistoryFacts {
     /// Adds the facts of the records that follow.
     pub fn append(&mut self, later: Self) {
-        later.counters.iter().for_each(|(source, counters)| *self.counters.entry(*source).or_default() += counters);
+        for (source, counters) in &later.counters {
+            *self.counters.entry(*source).or_default() += counters;
+        }
+
         for (partition, later) in later.partitions {
             let span = self.partitions.entry(partition).or_insert(later);
             if later.first.is_some() {
@@ -81,18 +85,28 @@ impl HistoryFacts {
                 };
             }
         }
+
         self.views.resize_with(later.views.len(), ViewEvents::default);
         for (view, ViewEvents { sample_key, times }) in self.views.iter_mut().zip(later.views) {
             view.sample_key = view.sample_key.take().or(sample_key);
-            times.into_iter().flat_map(<[Timestamp; 2]>::from).for_each(|time| view.add_time(time));
+            if let Some((oldest, newest)) = times {
+                view.add_time(oldest);
+                view.add_time(newest);
+            }
         }
-        later.erased.iter().for_each(|(source, records)| *self.erased.entry(*source).or_default() += records);
-        later.rounding.iter().for_each(|(source, tally)| self.rounding.entry(*source).or_default().add(tally));
-        later.newest_missing.into_iter().for_each(|(source, time)| self.add_missing(source, time));
-        later
-            .timelines
-            .iter()
-            .for_each(|(partition, times)| self.timelines.entry(*partition).or_default().merge(times));
+
+        for (source, records) in &later.erased {
+            *self.erased.entry(*source).or_default() += records;
+        }
+        for (source, tally) in &later.rounding {
+            self.rounding.entry(*source).or_default().add(tally);
+        }
+        for (source, time) in later.newest_missing {
+            self.add_missing(source, time);
+        }
+        for (partition, times) in &later.timelines {
+            self.timelines.entry(*partition).or_default().merge(times);
+        }
     }
 
     /// Notes that the input lacks events of a source, of which none is newer than `time`.
@@ -107,20 +121,25 @@ impl HistoryFacts {
         self.counters.values().any(|counters| counters.views.contains_key(&DerivedPast::MARKED_EVENTS))
     }
 
-    /// Notes what the input of another reading of the events has lacked.
+    /// Adds the missing events that another pass over the input has found.
     pub fn add_missing_of(&mut self, other: &Self) {
-        other.newest_missing.iter().for_each(|(source, time)| self.add_missing(*source, *time));
+        for (source, time) in &other.newest_missing {
+            self.add_missing(*source, *time);
+        }
     }
 
     /// The outcomes of all records.
     #[must_use]
     pub fn counters(&self) -> PartitionCounters {
         let mut all = PartitionCounters::default();
-        self.counters.values().for_each(|counters| all += counters);
+        for counters in self.counters.values() {
+            all += counters;
+        }
         all
     }
 
-    /// Drops the counts of the sources of which `other` has records too, here and in `report`.
+    /// Removes the counts of the sources that `other` has also read, from `self` and from `report`, to avoid counting
+    /// them twice.
     pub fn uncount(&mut self, report: &mut InputReport, other: &Self) {
         self.erased.retain(|source, _| !other.erased.contains_key(source));
         for (source, _) in other.counters.iter().filter(|(_, counters)| counters.records > 0) {
@@ -132,14 +151,18 @@ impl HistoryFacts {
     /// When the first record of a source became visible, if its records tell.
     #[must_use]
     pub fn first_applied_at(&self, source: SourceId) -> Option<Timestamp> {
-        self.partitions.iter().filter(|(id, _)| id.source() == source).filter_map(|(_, it)| it.first_applied_at).min()
+        self.partitions
+            .iter()
+            .filter(|(id, _)| id.source() == source)
+            .filter_map(|(_, span)| span.first_applied_at)
+            .min()
     }
 
     /// Like [`Self::first_applied_at`], without the import.
     #[must_use]
     pub fn first_applied_from_log(&self, source: SourceId) -> Option<Timestamp> {
-        let own = self.partitions.iter().filter(|(id, _)| id.source() == source && !id.is_import());
-        own.filter_map(|(_, span)| span.first_applied_at).min()
+        let log_spans = self.partitions.iter().filter(|(id, _)| id.source() == source && !id.is_import());
+        log_spans.filter_map(|(_, span)| span.first_applied_at).min()
     }
 
     /// One line for each field whose values were rounded.

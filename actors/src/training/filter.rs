@@ -3,9 +3,10 @@
 use featuregrid_protocol::key::KeyHash;
 use serde::{Deserialize, Serialize};
 
-/// 64 MiB, which every task of a distributed training set receives. With more entities, more rows pass in vain.
+/// Limits the filter to 64 MiB, because every task of a distributed training set receives it. More entities then cause
+/// more false positives.
 const WORDS_MAX: usize = 1 << 23;
-/// With 16 bits for each entity, about one in 200 others passes.
+/// With 16 bits for each entity, the false positive rate is about 1 in 200.
 const ENTITIES_PER_WORD: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,10 +43,13 @@ impl KeyFilter {
         let bits: usize = self.0.iter().map(|word| word.count_ones() as usize).sum();
         while self.0.len() > 1 && bits <= self.0.len() / 2 * ENTITIES_PER_WORD * 4 {
             let upper = self.0.split_off(self.0.len() / 2);
-            self.0.iter_mut().zip(upper).for_each(|(word, other)| *word |= other);
+            for (word, other) in self.0.iter_mut().zip(upper) {
+                *word |= other;
+            }
         }
     }
 
+    /// The index of a hash's word, and a mask of up to four bits, each chosen by six high bits of the hash.
     #[inline]
     fn place(&self, hash: u64) -> (usize, u64) {
         let bits = [40, 46, 52, 58].into_iter().fold(0, |bits, shift| bits | 1 << (hash >> shift & 63));

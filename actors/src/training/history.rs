@@ -1,4 +1,17 @@
-//! Decodes the records of all partitions with the serving decoder, and puts the rows of queried keys into buckets.
+//! The first step of a training set: decodes past records with the decoder that serving uses, and distributes the rows
+//! of the queried keys to buckets. The second step, `replay`, computes features from these buckets.
+//!
+//! ```text
+//! record -> check order -> decode -> rows -> key filter -> bucket of the key
+//!                            '-> statistics and clock advances, from the records of all keys
+//! ```
+//!
+//! Each row is stored with its *visibility time*, `applied_at`: the time at which the cluster made it visible to reads.
+//! For example, take a payment that happened at 10:00 and was applied at 10:05. A query for 10:03 includes it in the
+//! mode *as happened*, but not in the mode *as known*, which reproduces what was served.
+//!
+//! Each row also gets a rule for detecting duplicates, which the replay applies. `batch` adds records that other
+//! threads have already decoded, and `changing_rows` handles sources with `row_key`.
 
 mod batch;
 mod changing_rows;
@@ -65,7 +78,7 @@ pub enum TrainingHistoryError {
     },
     #[error("`--order time` ignores when events arrived, which `--known as-known` needs; use `--known as-happened`")]
     ArrivalUnknown,
-    /// With the message of the spill file.
+    /// The temporary file for rows failed, with this message.
     #[error("{0}")]
     Spill(String),
 }
@@ -76,45 +89,59 @@ impl From<io::Error> for TrainingHistoryError {
     }
 }
 
-/// What the order of records means.
+/// How the order of the input records is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventOrder {
-    /// They arrived in this order, which determines late records and duplicates.
+    /// The records arrived in this order, which determines late records and duplicates.
     Arrival,
-    /// Nothing: they count as sorted by event time. None is late, and duplicates are those of a sorted topic.
+    /// The order is ignored, and the records are treated as sorted by event time. None is late, and duplicates are
+    /// detected as in a sorted topic.
     Time,
 }
 
 impl EventOrder {
-    /// Whether a record passes the lateness check, given whether it is marked to do so.
+    /// Whether a record is exempt from the lateness check. `is_marked` tells whether the record itself requests that.
     pub(super) fn admits(self, is_marked: bool) -> bool {
         is_marked || self == Self::Time
     }
 }
 
-/// Where a history continues a partition whose earlier records another one has read.
+/// Where to continue a partition whose earlier records another `TrainingHistory` has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionStart {
     pub cursor: LogCursor,
-    /// The offset from which those records were read.
+    /// The offset of the first of those earlier records.
     pub first_offset: Option<Offset>,
 }
 
+/// A decoded record whose rows are still buffered in the decoder.
+#[derive(Debug)]
+struct UnflushedRecord {
+    offset: Offset,
+    applied_at: Timestamp,
+    /// Whether the record is a replayed dead letter whose original was read too.
+    is_repeated: bool,
+}
+
+/// The decoding state of one partition.
 #[derive(Debug)]
 struct HistoryPartition {
     decoder: RecordDecoder,
+    /// The offsets and visibility times of the records so far.
     span: PartitionSpan,
+    /// The offset of the first record that was read, including by an earlier `TrainingHistory`.
     first_offset: Option<Offset>,
-    /// The offset from which a record shows that the first load of a table is complete.
+    /// For a table, the offset of the last record of its first load. Reaching it shows that the load is complete.
     loaded_from: Offset,
-    /// Earlier records were in the topic before the first start, and are known from their own time.
+    /// The end of the topic at the cluster's first start. Records before it are treated as visible from their event
+    /// time.
     backlog_end: Offset,
+    /// The event times, which are needed to detect duplicates with `EventOrder::Time`.
     timeline: EventTimeline,
-    /// Since they were last taken.
+    /// The records that have raised the maximum event time since the last call of `take_advances`.
     advances: Vec<ClockAdvance>,
-    /// For each record in the open chunk of the decoder: its offset, when it became visible, and whether it
-    /// is a replayed record whose original was read too.
-    open: Vec<(Offset, Timestamp, bool)>,
+    /// The records in the decoder's open chunk of rows, in order.
+    open: Vec<UnflushedRecord>,
 }
 
 impl HistoryPartition {
@@ -123,34 +150,53 @@ impl HistoryPartition {
         self.decoder.source_plan().partition_name(self.decoder.partition())
     }
 
-    /// Checks the offset and the visibility time of the next record, and returns that time.
+    /// Corrects the visibility time that the input specifies for the next record.
+    #[inline]
+    fn effective_applied_at(&self, applied_at: Option<Timestamp>) -> Option<Timestamp> {
+        let source = self.decoder.source_plan();
+        // If the loads of a table are unknown, its rows are visible from the start, and only their own times matter.
+        let counts_as_happened = source.table.is_some() && source.past.first_load_end.is_none();
+        let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
+
+        // The history of a derived source continues its parent's, which another node may have written later. Visibility
+        // times must not decrease at that boundary.
+        let floor = if source.past.derived.is_recorded { self.span.last_applied_at } else { Timestamp::MIN };
+        applied_at.map(|time| time.max(floor))
+    }
+
+    /// Checks that the next record is in order, by offset and by visibility time. Returns that time, or
+    /// `Timestamp::MIN` if it is unknown and not needed.
     #[inline]
     fn check(
         &self,
         offset: Offset,
         applied_at: Option<Timestamp>,
-        is_needed: bool,
+        needs_applied_at: bool,
     ) -> Result<Timestamp, TrainingHistoryError> {
         let next = self.decoder.position().next;
-        let before = self.span.last_applied_at;
-        match applied_at.unwrap_or(Timestamp::MIN) {
-            _ if offset < next => Err(TrainingHistoryError::OutOfOrder { partition: self.name(), offset, next }),
-            _ if applied_at.is_none() && is_needed => {
-                Err(TrainingHistoryError::NoAppliedAt { partition: self.name(), offset })
-            }
-            applied_at if applied_at < before => {
-                Err(TrainingHistoryError::AppliedOutOfOrder { partition: self.name(), offset, applied_at, before })
-            }
-            applied_at => Ok(applied_at),
+        if offset < next {
+            return Err(TrainingHistoryError::OutOfOrder { partition: self.name(), offset, next });
         }
+        if applied_at.is_none() && needs_applied_at {
+            return Err(TrainingHistoryError::NoAppliedAt { partition: self.name(), offset });
+        }
+
+        let applied_at = applied_at.unwrap_or(Timestamp::MIN);
+        let before = self.span.last_applied_at;
+        if applied_at < before {
+            return Err(TrainingHistoryError::AppliedOutOfOrder { partition: self.name(), offset, applied_at, before });
+        }
+        Ok(applied_at)
     }
 
-    /// Notes the record that the decoder has just processed.
+    /// Updates `span` and `advances` for the record that the decoder has just processed.
     #[inline]
-    fn note(&mut self, offset: Offset, applied_at: Option<Timestamp>, known: TrainingMode) {
+    fn note(&mut self, offset: Offset, applied_at: Option<Timestamp>, mode: TrainingMode) {
         let PartitionPosition { next, max, .. } = *self.decoder.position();
-        // The maximum stands for the record's own time, because it never falls.
+        // A record of the initial backlog is visible from its event time. The partition's maximum is used in place of
+        // that time, because visibility times must not decrease.
         let applied_at = if offset < self.backlog_end { applied_at.map(|time| time.min(max)) } else { applied_at };
+
         let span = &mut self.span;
         span.first_applied_at = span.first_applied_at.or(applied_at);
         let applied_at = applied_at.unwrap_or(Timestamp::MIN);
@@ -160,13 +206,14 @@ impl HistoryPartition {
         if offset >= self.loaded_from {
             span.loaded_at.get_or_insert(applied_at);
         }
-        if max > span.end.max && known == TrainingMode::AsKnown {
+
+        if max > span.end.max && mode == TrainingMode::AsKnown {
             self.advances.push(ClockAdvance { offset, applied_at, max });
         }
         span.end = LogCursor { next, max };
     }
 
-    /// Notes the event times of an accepted record.
+    /// Adds the event times of an accepted record to the timeline, if duplicate detection needs them.
     #[inline]
     fn note_times(&mut self, offset: Offset, times: DraftTimes, order: EventOrder) {
         if order == EventOrder::Time && self.decoder.source_plan().event_id.is_some() {
@@ -188,13 +235,16 @@ impl HistoryPartition {
 #[derive(Debug)]
 struct RowRetention {
     order: EventOrder,
+    /// A Bloom filter of the queried entities, or `None` to retain all rows.
     filter: Option<KeyFilter>,
+    /// A summary of the rows of each view, including those that the filter drops.
     views: Vec<ViewEvents>,
     rows: RowBuckets,
 }
 
 impl RowRetention {
-    /// `is_repeated` marks a replayed record whose original was read too.
+    /// Stores a row if its entity may be queried. `is_repeated` marks a replayed dead letter whose original was read
+    /// too.
     #[inline]
     fn add(
         &mut self,
@@ -208,9 +258,11 @@ impl RowRetention {
         if self.filter.as_ref().is_some_and(|filter| !filter.contains(KeyFilter::hash(row.head.view, row.head.hash))) {
             return;
         }
+
+        // A row that an import has replaced must not be aggregated, so it is treated as a duplicate.
         let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
         let rule = match self.order {
-            _ if is_repeated || is_replaced && partition.is_import() => DuplicateRule::Always,
+            _ if is_repeated || (is_replaced && partition.is_import()) => DuplicateRule::Always,
             EventOrder::Arrival if is_replaced => DuplicateRule::AlwaysWithId,
             EventOrder::Arrival => DuplicateRule::FirstToArrive,
             EventOrder::Time if is_replaced => DuplicateRule::Always,
@@ -225,14 +277,17 @@ impl RowRetention {
 pub struct TrainingHistory {
     plan: Arc<Plan>,
     known: TrainingMode,
+    /// Whether a query depends on visibility times, so that every record must have one.
     needs_applied_at: bool,
     /// The offset of the first record of a partition, if its records have none.
     first_offset: Offset,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
     retention: RowRetention,
-    /// That of the drafters, which have seen each record one time.
+    /// The counts of rounded values from the threads that decode batches, which see each record exactly one time.
     rounding: BTreeMap<SourceId, RoundingTally>,
+    /// For sources with `row_key`, the current version of each row, if the input does not tell what a change replaces.
     current_rows: BTreeMap<SourceId, CurrentRows>,
+    /// The number of erased records of each source.
     erased: BTreeMap<SourceId, u64>,
 }
 
@@ -259,7 +314,7 @@ impl TrainingHistory {
         &self.plan
     }
 
-    /// Numbers records without an offset from this one on. No record may precede.
+    /// Sets the first offset to assign to records that have none. Must be called before any record is added.
     pub fn number_from(&mut self, offset: Offset) {
         self.first_offset = offset;
     }
@@ -300,13 +355,15 @@ impl TrainingHistory {
         )
     }
 
-    /// Like [`Self::register_partition`], in the middle of a partition. It has no effect on one that is registered.
+    /// Like [`Self::register_partition`], but starts in the middle of the partition. Does nothing if the partition is
+    /// already registered.
     ///
     /// # Errors
     /// [`TrainingHistoryError::UnknownSource`].
     pub fn start_partition(&mut self, id: PartitionId, start: PartitionStart) -> Result<(), TrainingHistoryError> {
         let Entry::Vacant(entry) = self.partitions.entry(id) else { return Ok(()) };
         let source = self.plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
+
         let PartitionStart { cursor, first_offset } = start;
         entry.insert(HistoryPartition {
             decoder: RecordDecoder::new(Arc::clone(&self.plan), id, cursor.into()).without_row_view(),
@@ -319,6 +376,7 @@ impl TrainingHistory {
                 loaded_at: None,
             },
             first_offset,
+            // The last offset of a segment has no record, so the last record is two before the end.
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
             backlog_end: source.past.backlog_ends.get(&id.number()).copied().unwrap_or(0),
             timeline: EventTimeline::default(),
@@ -339,11 +397,14 @@ impl TrainingHistory {
         record: &RawRecord<'_>,
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
-        let first = || self.partitions.get(&partition)?.first_offset;
-        let is_repeated =
-            record.headers.rejected_offset().is_some_and(|original| first().is_some_and(|it| it <= original));
+        // A replayed dead letter names the offset of its original. If that was read too, the copy must not count.
+        let is_repeated = record.headers.rejected_offset().is_some_and(|original| {
+            let first_read = self.partitions.get(&partition).and_then(|state| state.first_offset);
+            first_read.is_some_and(|first| first <= original)
+        });
+
         let record = RawRecord { admit: self.retention.order.admits(record.admit), ..*record };
-        self.read(partition, record.offset, applied_at, is_repeated, |decoder, inspect| {
+        self.add_record(partition, record.offset, applied_at, is_repeated, |decoder, inspect| {
             decoder.record_and_inspect(&record, inspect)
         })
     }
@@ -359,7 +420,7 @@ impl TrainingHistory {
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
-        self.read(partition, event.offset, applied_at, false, |decoder, inspect| {
+        self.add_record(partition, event.offset, applied_at, false, |decoder, inspect| {
             let outcome = decoder.event(&event)?;
             if outcome.is_accepted() {
                 inspect(&event);
@@ -374,46 +435,50 @@ impl TrainingHistory {
         self.partitions.get(&partition).map_or(self.first_offset, |partition| partition.decoder.position().next)
     }
 
-    fn read(
+    /// Checks, decodes and accounts for one record. `decode` must pass the record to the decoder, and call its second
+    /// argument with each accepted event. It returns `None` if the offset is out of order.
+    fn add_record(
         &mut self,
         id: PartitionId,
         offset: Offset,
         applied_at: Option<Timestamp>,
         is_repeated: bool,
-        read: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> Option<RecordOutcome>,
+        decode: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> Option<RecordOutcome>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.register_partition(id)?;
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
         let next = partition.decoder.position().next;
-        let source = partition.decoder.source_plan();
-        let counts_as_happened = source.table.is_some() && source.past.first_load_end.is_none();
-        let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
-        // The history of a derived source continues that of its parent, which another node may have written later.
-        let floor = if source.past.derived.is_recorded { partition.span.last_applied_at } else { Timestamp::MIN };
-        let applied_at = applied_at.map(|time| time.max(floor));
+        let applied_at = partition.effective_applied_at(applied_at);
         let visible_from = partition.check(offset, applied_at, self.needs_applied_at)?;
+
+        // A record may contain several events, so track the oldest and the newest event time.
         let mut times: Option<DraftTimes> = None;
-        let outcome = read(&mut partition.decoder, &mut |event| {
+        let outcome = decode(&mut partition.decoder, &mut |event| {
             let Some(time) = event.event_time else { return };
-            let known = times.get_or_insert(DraftTimes { oldest: time, newest: time });
-            *known = DraftTimes { oldest: known.oldest.min(time), newest: known.newest.max(time) };
+            let seen = times.get_or_insert(DraftTimes { oldest: time, newest: time });
+            *seen = DraftTimes { oldest: seen.oldest.min(time), newest: seen.newest.max(time) };
         });
         let outcome =
             outcome.ok_or_else(|| TrainingHistoryError::OutOfOrder { partition: partition.name(), offset, next })?;
+
         partition.note(offset, applied_at, self.known);
         if partition.decoder.erased().is_some() {
             *self.erased.entry(id.source()).or_default() += 1;
+            // An erased record has no rows, but its event times are preserved.
             let remaining = partition.decoder.erased_times().filter(|_| outcome.is_accepted());
-            times = remaining.map(|it| DraftTimes { oldest: it.oldest, newest: it.newest });
+            times = remaining.map(|erased| DraftTimes { oldest: erased.oldest, newest: erased.newest });
         }
         if let Some(times) = times {
             partition.note_times(offset, times, self.retention.order);
         }
+
+        // The change of a source with `row_key` is stored immediately. Other rows collect in the decoder.
         if partition.decoder.changed_row().is_some() {
             self.retain_change(id, offset, visible_from);
-            return self.spill_if_full().map(|()| outcome);
+            self.spill_if_full()?;
+            return Ok(outcome);
         }
-        partition.open.push((offset, visible_from, is_repeated));
+        partition.open.push(UnflushedRecord { offset, applied_at: visible_from, is_repeated });
         if partition.decoder.is_full() {
             self.flush(id);
             self.spill_if_full()?;
@@ -421,23 +486,29 @@ impl TrainingHistory {
         Ok(outcome)
     }
 
-    /// Retains the rows that were decoded since the last call.
+    /// Moves the rows that are buffered in a partition's decoder into the buckets.
     fn flush(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         let Some(chunk) = partition.decoder.cut() else { return };
+
+        // Rows and records are both in order of offset, so one pass finds the record of each row.
         let mut records = partition.open.iter().peekable();
         for row in &chunk.rows {
-            while records.next_if(|(offset, ..)| *offset < row.head.place.offset()).is_some() {}
-            let Some(&&(_, applied_at, is_repeated)) = records.peek() else { unreachable!("each row has a record") };
-            let visible_from = partition.visible_from(&row, applied_at);
-            self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, is_repeated);
+            while records.peek().is_some_and(|record| record.offset < row.head.place.offset()) {
+                records.next();
+            }
+            let Some(record) = records.peek() else { unreachable!("each row has a record") };
+            let visible_from = partition.visible_from(&row, record.applied_at);
+            self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, record.is_repeated);
         }
         partition.open.clear();
     }
 
     fn flush_all(&mut self) {
         let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
-        ids.into_iter().for_each(|id| self.flush(id));
+        for id in ids {
+            self.flush(id);
+        }
     }
 
     /// Moves the rows to the spill file if they exceed their memory.
@@ -448,7 +519,8 @@ impl TrainingHistory {
         Ok(self.retention.rows.rows.spill_if_full()?)
     }
 
-    /// As known, the records since the last call that have advanced the event time of their partition.
+    /// Takes the records that have raised the maximum event time of their partition since the last call. Only the mode
+    /// as known collects them.
     pub fn take_advances(&mut self) -> impl Iterator<Item = (PartitionId, Vec<ClockAdvance>)> {
         let advanced = self.partitions.iter_mut().filter(|(_, partition)| !partition.advances.is_empty());
         advanced.map(|(id, partition)| (*id, std::mem::take(&mut partition.advances)))
@@ -461,10 +533,12 @@ impl TrainingHistory {
     pub fn finish(mut self) -> Result<(RowBuckets, HistoryFacts), TrainingHistoryError> {
         self.flush_all();
         self.spill_if_full()?;
+
         let mut facts = HistoryFacts { views: self.retention.views, erased: self.erased, ..HistoryFacts::default() };
         for (id, mut partition) in self.partitions {
             let mut counters = partition.decoder.position().counters.clone();
             if partition.decoder.source_plan().repeats_parent() {
+                // This derived source was fed with its parent's records, which are counted only for the parent.
                 counters = PartitionCounters { views: counters.views, ..PartitionCounters::default() };
             }
             *facts.counters.entry(id.source()).or_default() += &counters;
@@ -474,7 +548,9 @@ impl TrainingHistory {
                 facts.timelines.insert(id, partition.timeline);
             }
         }
-        // These decoders have seen only the records with something to report, unless none could be drafted.
+
+        // The counts from batches replace those above: the partitions' own decoders have seen only the records with
+        // errors or warnings, unless no record could be decoded in a batch.
         facts.rounding.extend(self.rounding.into_iter().filter(|(_, drafted)| !drafted.is_empty()));
         Ok((self.retention.rows, facts))
     }

@@ -1,7 +1,8 @@
 //! Which imported rows a source had at each control index, so that a reply can be reproduced after a later import.
 //!
-//! An addition only appends rows, and replaces no event of the log. So a reply from before it sees a prefix of the later
-//! rows. After any other import, the reply needs the import of its own time.
+//! An *addition* is an import that only appends rows, and replaces no event of the log. So a reply from before it saw a
+//! prefix of the present rows. After any other kind of import, reproducing a reply needs the import that was active at
+//! its time.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::ownership::control::ActivationHistory;
 /// The imports of one source, over the whole control log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportStages {
-    /// Oldest first; empty if the source has never had an import.
+    /// The completed imports, oldest first; empty if the source has never had one.
     changes: Vec<ImportStep>,
     /// By partition number, the offsets at which the last change took effect.
     changed_at: BTreeMap<u32, Offset>,
@@ -34,7 +35,7 @@ struct ImportStep {
 pub struct ServedImport {
     /// The number of rows.
     pub rows: Offset,
-    /// The entry that has replaced them; `None` if the present import begins with them.
+    /// The control entry that replaced these rows, or `None` if the present import still begins with them.
     pub replaced_at: Option<ControlIndex>,
 }
 
@@ -55,14 +56,14 @@ impl ImportStages {
                 let is_addition = before.plan.backfill().is_some_and(BackfillPlan::is_addition);
                 stages.changes.push(ImportStep { index: activation.index, rows: import.rows(), is_addition });
                 let id = activation.plan.source_id(source);
-                let own = activation.at.0.iter().filter(|(partition, _)| Some(partition.source()) == id);
-                stages.changed_at = own.map(|(partition, next)| (partition.number(), *next)).collect();
+                let offsets = activation.at.0.iter().filter(|(partition, _)| Some(partition.source()) == id);
+                stages.changed_at = offsets.map(|(partition, next)| (partition.number(), *next)).collect();
             }
         }
         stages
     }
 
-    /// `None` if the source has never had an import.
+    /// The imported rows that were served at a control index, or `None` if the source has never had an import.
     #[must_use]
     pub fn served_at(&self, index: ControlIndex) -> Option<ServedImport> {
         let (earlier, later) = self.changes.split_at(self.changes.partition_point(|change| change.index <= index));
@@ -71,12 +72,13 @@ impl ImportStages {
         (!self.changes.is_empty()).then_some(ServedImport { rows, replaced_at })
     }
 
-    /// Whether a token may be from before the last import. `source` is the number that the source has in it.
+    /// Whether the last import may have happened after a token was issued. `source` is the id of the source in the
+    /// token.
     #[must_use]
     pub fn may_follow(&self, token: &OffsetVector, source: SourceId) -> bool {
-        let mut own = token.0.iter().filter(|(partition, _)| partition.source() == source);
+        let mut offsets = token.0.iter().filter(|(partition, _)| partition.source() == source);
         !self.changes.is_empty()
-            && own.all(|(partition, next)| *next <= self.changed_at.get(&partition.number()).copied().unwrap_or(0))
+            && offsets.all(|(partition, next)| *next <= self.changed_at.get(&partition.number()).copied().unwrap_or(0))
     }
 }
 

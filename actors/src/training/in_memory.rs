@@ -1,4 +1,5 @@
-//! Runs both steps on one thread and without a disk, for simulations and examples.
+//! Runs both steps of a training set, decoding and replay, on one thread and without a disk, for simulations and
+//! examples.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,7 +28,7 @@ impl SpillFile for MemorySpillFile {
 }
 
 impl TrainingHistory {
-    /// An empty history for these queries. Beyond `memory`, its rows take the path of spilled ones.
+    /// An empty history for these queries. Rows beyond `memory` are spilled to an in-memory file.
     #[must_use]
     pub fn in_memory(queries: &TrainingQueries, memory: usize) -> Self {
         let rows = RowBuckets::new(KeyBuckets::LOCAL, memory, Arc::new(MemorySpillFile::default()));
@@ -44,10 +45,13 @@ impl TrainingHistory {
         mut handler: impl QueryHandler,
     ) -> Result<(HistoryFacts, ReplayCounts), TrainingHistoryError> {
         let mut clocks = queries.clocks();
-        self.take_advances().for_each(|(partition, advances)| clocks.observe(partition, &advances));
+        for (partition, advances) in self.take_advances() {
+            clocks.observe(partition, &advances);
+        }
         let (rows, facts) = self.finish()?;
         queries.scope().check(&queries.plan, &facts)?;
         queries.resolve(clocks.finish(), &facts);
+
         let replay = TrainingReplay::new(&queries, &rows, 1);
         let mut shard = replay.new_shard();
         let mut counts = ReplayCounts::default();

@@ -1,4 +1,5 @@
-//! The queries of a training set: view, key, evaluation time and visibility cutoff.
+//! The queries of a training set. Each has a view, a key, an evaluation time and a visibility cutoff. The cutoff is
+//! either a time or a *token*: the offsets that a served reply included.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +53,8 @@ impl VisibilityCutoff {
     }
 }
 
-/// Unless a token was given the number of imported rows, these are visible from their own time on.
+/// The cutoff of a token in one partition. Imported rows are visible from their own time on, unless the token specifies
+/// how many of them it includes.
 #[inline]
 pub(super) fn token_cutoff(token: &OffsetVector, as_of: Timestamp, partition: PartitionId) -> PartitionCutoff {
     if partition.is_import() && !token.0.contains_key(&partition) {
@@ -68,7 +70,7 @@ pub(super) struct TrainingQuery {
     pub(super) entity: u32,
     pub(super) as_of: Timestamp,
     pub(super) cutoff: InternedCutoff,
-    /// As known, the T of its source.
+    /// In as-known mode, the maximum event time among the records of the source that the query sees.
     pub(super) clock: Timestamp,
 }
 
@@ -130,7 +132,7 @@ impl VisibleEnd {
 }
 
 impl QueryScope {
-    /// That of no query.
+    /// An empty scope, without queries.
     #[must_use]
     pub fn new(known: TrainingMode) -> Self {
         Self {
@@ -144,9 +146,11 @@ impl QueryScope {
         }
     }
 
-    /// Adds that of other queries.
+    /// Extends the scope by that of other queries.
     pub fn add(&mut self, other: &Self) {
-        other.earliest.iter().for_each(|(source, time)| self.reach(*source, *time));
+        for (source, time) in &other.earliest {
+            self.reach(*source, *time);
+        }
         self.token_ends.raise(&other.token_ends);
         self.has_tokens |= other.has_tokens;
         self.has_times |= other.has_times;
@@ -154,7 +158,7 @@ impl QueryScope {
         self.last_as_of = self.last_as_of.max(other.last_as_of);
     }
 
-    /// Lets the events of a source count from this time on.
+    /// Extends the needed events of a source back to `time`.
     pub fn reach(&mut self, source: SourceId, time: Timestamp) {
         let earliest = self.earliest.entry(source).or_insert(time);
         *earliest = time.min(*earliest);
@@ -166,14 +170,15 @@ impl QueryScope {
         Some(self.earliest.get(&source).copied().unwrap_or(Timestamp::MAX)).filter(|from| *from > Timestamp::MIN)
     }
 
-    /// `None` if any later record may count. As happened, a replayed late event can follow at any distance, and so can a
-    /// backdated row of a table.
+    /// Where reading a partition may stop, or `None` if it must be read to its end. In as-happened mode, a replayed
+    /// late event can follow at any distance, and so can a backdated row of a table.
     #[must_use]
     pub fn visible_end(&self, plan: &Plan, partition: PartitionId) -> Option<VisibleEnd> {
         let root = plan.root_partition(partition);
         if self.known == TrainingMode::AsHappened || plan.is_table(root.source()) {
             return None;
         }
+
         // Derived sources have the offsets of their parent, and may be computed from its records.
         let tokens = self.token_ends.0.iter().filter(|(of, _)| plan.root_partition(**of) == root).map(|(_, end)| *end);
         // The records from before the first start are visible from their own time on, whenever they were applied.
@@ -197,7 +202,7 @@ impl QueryScope {
         let is_missing = |(partition, offset): &(&PartitionId, &Offset)| {
             **offset > 0
                 && !partition.is_import()
-                && [**partition, plan.root_partition(**partition)].iter().all(|it| !facts.partitions.contains_key(it))
+                && [**partition, plan.root_partition(**partition)].iter().all(|id| !facts.partitions.contains_key(id))
         };
         match self.token_ends.0.iter().find(is_missing) {
             Some((&partition, &offset)) => {
@@ -220,7 +225,9 @@ pub trait QueryHandler {
 
 impl<F: FnMut(usize, ViewReading)> QueryHandler for F {
     fn on_results(&mut self, batch: &ResultBatch) {
-        batch.results().for_each(|result| self(result.query, result.to_reading()));
+        for result in batch.results() {
+            self(result.query, result.to_reading());
+        }
     }
 }
 
@@ -269,9 +276,10 @@ impl TrainingQueries {
     /// # Panics
     /// If the plan has no such view, or the number of entities exceeds 32 bits.
     pub fn push(&mut self, view: usize, key: &[u8], as_of: Timestamp, cutoff: &VisibilityCutoff) {
-        self.scope
-            .reach(self.plan.views[view].source, self.reaches[view].map_or(Timestamp::MIN, |reach| as_of - reach));
+        let earliest = self.reaches[view].map_or(Timestamp::MIN, |reach| as_of - reach);
+        self.scope.reach(self.plan.views[view].source, earliest);
         self.scope.last_as_of = self.scope.last_as_of.max(as_of);
+
         let entity = self.entity(view as u16, key);
         let cutoff = match (self.scope.known, cutoff) {
             (TrainingMode::AsHappened, _) => InternedCutoff::Nothing,
@@ -295,13 +303,15 @@ impl TrainingQueries {
         self.list.push(TrainingQuery { entity, as_of, cutoff, clock: Timestamp::MIN });
     }
 
+    /// Interns an entity and returns its index.
     fn entity(&mut self, view: u16, key: &[u8]) -> u32 {
         let key_hash = KeyHash::of(key);
         let hash = KeyFilter::hash(view, key_hash);
-        let is_it = |(other, entity): &(u64, u32)| *other == hash && self.entities[*entity as usize].is(view, key);
-        if let Some((_, known)) = self.index.find(hash, is_it) {
+        let is_match = |(other, entity): &(u64, u32)| *other == hash && self.entities[*entity as usize].is(view, key);
+        if let Some((_, known)) = self.index.find(hash, is_match) {
             return *known;
         }
+
         let entity = self.entities.len();
         assert!(entity < u32::MAX as usize, "entities are numbered in 32 bits");
         self.heap_bytes += key.len();
@@ -323,7 +333,9 @@ impl TrainingQueries {
     #[must_use]
     pub fn filter(&self) -> KeyFilter {
         let mut filter = KeyFilter::with_capacity(self.entities.len());
-        self.entity_hashes().for_each(|hash| filter.insert(hash));
+        for hash in self.entity_hashes() {
+            filter.insert(hash);
+        }
         filter
     }
 
@@ -338,10 +350,9 @@ impl TrainingQueries {
                 InternedCutoff::Token(token) => {
                     let token = &self.tokens[token as usize];
                     let source = self.view_of(query).source;
-                    let logs = token.0.keys().copied().filter(|it| it.source() == source && !it.is_import());
-                    for partition in
-                        logs.chain(self.source_of(query).past.import.as_ref().map(|_| PartitionId::import(source)))
-                    {
+                    let logs = token.0.keys().copied().filter(|id| id.source() == source && !id.is_import());
+                    let import = self.source_of(query).past.import.as_ref().map(|_| PartitionId::import(source));
+                    for partition in logs.chain(import) {
                         clocks.push(number, partition, token_cutoff(token, query.as_of, partition));
                     }
                 }
@@ -350,25 +361,32 @@ impl TrainingQueries {
         clocks
     }
 
-    /// Takes what only the records tell: lower bounds for the T of queries, the first loads of tables, the times of
-    /// events, and which events are missing.
+    /// Completes the queries with what the decoding of records has found: their clocks, the first loads of tables, the
+    /// times of events, and which events are missing.
     pub fn resolve(&mut self, clocks: impl Iterator<Item = (u32, Timestamp)>, facts: &HistoryFacts) {
         for (query, clock) in clocks {
             let known = &mut self.list[query as usize].clock;
             *known = clock.max(*known);
         }
+
         self.loaded_at =
             facts.partitions.iter().filter_map(|(id, span)| Some((id.source(), span.loaded_at?))).collect();
         self.timelines.clone_from(&facts.timelines);
+
         for source in self.plan.derived_sources() {
-            // The ids of views are among them, and equal no doubt counter.
+            // Doubt counters flag approximate lookups. The ids of real views are copied too, but never match such a
+            // counter.
             let counted = facts.counters.get(&source).into_iter().flat_map(|counters| counters.views.keys().copied());
             Arc::make_mut(&mut self.plan).sources[usize::from(source.0)].past.derived.doubts.extend(counted);
         }
-        // A reply has had all rows, whatever its `as_of` was.
+
+        // A reply with a token was served after the first load, so it had all rows, whatever its `as_of` was.
         if self.scope.has_tokens && !self.scope.has_times && !self.plan.row_views.is_empty() {
-            Arc::make_mut(&mut self.plan).sources.iter_mut().for_each(|it| it.past.versions_from = Timestamp::MIN);
+            for source in Arc::make_mut(&mut self.plan).sources.iter_mut() {
+                source.past.versions_from = Timestamp::MIN;
+            }
         }
+
         if !facts.newest_missing.is_empty() {
             let plan = Arc::make_mut(&mut self.plan);
             for (source, missing) in &facts.newest_missing {
@@ -385,7 +403,7 @@ impl TrainingQueries {
     /// The approximate memory that the queries need until they are evaluated.
     #[must_use]
     pub fn bytes(&self, clocks: &QueryClocks) -> usize {
-        // Both are also grouped for the replay.
+        // The additional `u32`s are the indexes that group queries and entities for the replay.
         let query = size_of::<TrainingQuery>() + size_of::<u32>();
         let entity = size_of::<QueriedEntity>() + size_of::<(u64, u32)>() + 3 * size_of::<u32>();
         self.list.len() * query + self.entities.len() * entity + self.heap_bytes + clocks.bytes()
@@ -399,9 +417,11 @@ impl TrainingQueries {
         self.plan.source_of(self.view_of(query))
     }
 
-    /// Whether the query is about a table that could have answered it. It is false if the loads are not known.
+    /// Whether the query reads a table whose first load was complete at the query's cutoff. False if the loads are
+    /// unknown.
     pub(super) fn sees_first_load(&self, query: &TrainingQuery) -> bool {
         let source = self.view_of(query).source;
+        // The last offset of a load has no record, so an empty load ends at 1.
         self.source_of(query).past.first_load_end.is_some_and(|end| match query.cutoff {
             InternedCutoff::Nothing => false,
             InternedCutoff::At(time) => end <= 1 || self.loaded_at.get(&source).is_some_and(|loaded| *loaded <= time),

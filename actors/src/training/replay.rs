@@ -1,4 +1,6 @@
-//! Evaluates the queries of a bucket by replaying one entity at a time through a shard, up to each of its queries.
+//! Evaluates the training queries of a bucket (a share of the keys) by replaying one entity at a time through a shard.
+//! Each *step* applies the rows that the next query newly sees, and then reads the entity. A *chain* is a sequence of
+//! steps that starts from an empty shard.
 //!
 //! The rows are ordered by their step with a counting sort. If they do not fit into memory, they are first distributed
 //! to windows of consecutive steps in the spill file. A step may span windows, so one key may have any number of rows.
@@ -24,7 +26,8 @@ use super::schedule::{QuerySlice, ReplaySchedule, ReplayStep, VisibleRows};
 use crate::shard::{HashedKey, ResultSelection, Shard};
 use crate::window::AsOf;
 
-/// A slice with fewer queries saves less than the replay of the rows before it costs.
+/// The number of queries below which a bucket is not split. Each slice must replay all earlier rows, which would cost
+/// more than it saves.
 const SLICE_QUERIES_MIN: usize = 1024;
 
 /// The step of a row, and its partition.
@@ -62,7 +65,7 @@ pub struct TrainingReplay<'a> {
 }
 
 impl<'a> TrainingReplay<'a> {
-    /// This many threads share the memory of the replay.
+    /// The memory for the replay is divided among `threads`.
     #[must_use]
     pub fn new(queries: &'a TrainingQueries, rows: &'a RowBuckets, threads: usize) -> Self {
         let buckets = queries.entities.iter().map(|entity| rows.buckets.of(entity.hash));
@@ -72,12 +75,12 @@ impl<'a> TrainingReplay<'a> {
         Self { queries, rows, threads, entities_by_bucket, queries_by_entity }
     }
 
-    /// One for each bucket, and several for a bucket that would occupy one thread for long.
+    /// The units of work: one for each bucket, or several for a bucket that would occupy one thread for long.
     pub fn parts(&self) -> impl Iterator<Item = TrainingPart<'_>> {
-        let most = (self.queries.list.len() / (2 * self.threads)).max(SLICE_QUERIES_MIN);
+        let queries_max = (self.queries.list.len() / (2 * self.threads)).max(SLICE_QUERIES_MIN);
         (0..self.rows.buckets.count()).flat_map(move |bucket| {
             let queries: usize = self.entities(bucket).map(|(_, queries)| queries.len()).sum();
-            let count = queries.div_ceil(most).clamp(1, self.threads);
+            let count = queries.div_ceil(queries_max).clamp(1, self.threads);
             (0..count).map(move |number| TrainingPart { replay: self, bucket, slice: QuerySlice { number, count } })
         })
     }
@@ -106,10 +109,10 @@ pub struct TrainingPart<'a> {
 }
 
 impl TrainingPart<'_> {
-    /// Evaluates its queries. The counts of all parts add up.
+    /// Evaluates the part's queries. The counts of all parts add up to the totals.
     ///
     /// # Errors
-    /// That of the spill file.
+    /// An I/O error of the spill file.
     pub fn evaluate(self, shard: &mut ReplayShard, handler: &mut impl QueryHandler) -> io::Result<ReplayCounts> {
         let TrainingReplay { queries, rows, threads, .. } = *self.replay;
         let list = &rows.rows.lists[self.bucket];
@@ -118,32 +121,47 @@ impl TrainingPart<'_> {
         let schedule = ReplaySchedule::new(queries, self.replay.entities(self.bucket), self.slice);
         let mut run = ReplayRun { queries, steps: &schedule.steps, begun: 0, shard, handler };
         let mut counts = ReplayCounts::default();
+
+        // First try to sort the rows in memory.
         let mut is_done = false;
         if list.bytes + list.rows * SORT_BYTES <= memory {
             let chunks = list.chunks(&**file).collect::<io::Result<Vec<_>>>()?;
-            let duplicates = DuplicateRows::find(queries, list, memory, || chunks.iter().map(|it| Ok(&**it)))?;
+            let duplicates = DuplicateRows::find(queries, list, memory, || chunks.iter().map(|chunk| Ok(&**chunk)))?;
             let mut placer = RowPlacer::new(&schedule, &duplicates);
             let mut placed = Vec::with_capacity(list.rows);
-            // A row is placed for each chain of its entity.
-            is_done = chunks.iter().all(|chunk| {
+            // A row is placed one time for each chain of its entity, so the result may still exceed the memory.
+            is_done = true;
+            for chunk in &chunks {
                 placer.place(chunk, |step, row| placed.push((step, row)));
-                placed.len() * SORT_BYTES <= memory
-            });
+                if placed.len() * SORT_BYTES > memory {
+                    is_done = false;
+                    break;
+                }
+            }
             if is_done {
                 run.apply(&placed);
                 counts = placer.counts;
             }
         }
+
         if !is_done {
             let duplicates = DuplicateRows::find(queries, list, memory, || list.chunks(&**file))?;
             let window_bytes = (memory / 2).max(1);
             let bytes = |row: &Row<'_>| row_bytes::<RowStep>(row) + SORT_BYTES;
+
+            // The first pass measures the bytes of each step, which give its start position in the sorted order.
             let mut positions = vec![0; schedule.steps.len()];
             counts = RowPlacer::new(&schedule, &duplicates).place_all(list.chunks(&**file), |(step, _), row| {
                 positions[step as usize] += bytes(&row);
                 Ok(())
             })?;
-            let total = positions.iter_mut().fold(0, |start, bytes| start + std::mem::replace(bytes, start));
+            let mut total: usize = 0;
+            for position in &mut positions {
+                let step_bytes = std::mem::replace(position, total);
+                total += step_bytes;
+            }
+
+            // The second pass distributes the rows to windows, each of which fits into memory.
             let mut windows = RowLists::new(total.div_ceil(window_bytes), window_bytes, Arc::clone(file));
             RowPlacer::new(&schedule, &duplicates).place_all(list.chunks(&**file), |step, row| {
                 let position = &mut positions[step.0 as usize];
@@ -151,13 +169,16 @@ impl TrainingPart<'_> {
                 *position += bytes(&row);
                 windows.spill_if_full()
             })?;
+
             for window in &windows.lists {
                 let chunks: Vec<Cow<'_, RowChunk<RowStep>>> = window.chunks(&**file).collect::<io::Result<_>>()?;
                 run.apply(&chunks.iter().flat_map(|chunk| chunk.iter()).collect::<Vec<_>>());
             }
         }
+
         run.advance_to(schedule.steps.len());
         run.deliver();
+        // All slices of a bucket count the same rows, so only the first reports them.
         Ok(if self.slice.number == 0 { counts } else { ReplayCounts::default() })
     }
 }
@@ -187,10 +208,13 @@ impl<'a> RowPlacer<'a> {
                 Some(_) if is_duplicate => self.counts.duplicates += 1,
                 Some(steps) => {
                     self.counts.applied += 1;
-                    if matched.replace(row.head.view) != Some(row.head.view) {
+                    if matched != Some(row.head.view) {
+                        matched = Some(row.head.view);
                         self.counts.matched_views.insert(row.head.view);
                     }
-                    steps.for_each(|step| take((step, origin.partition), row));
+                    for step in steps {
+                        take((step, origin.partition), row);
+                    }
                 }
             }
         }
@@ -202,11 +226,13 @@ impl<'a> RowPlacer<'a> {
         mut take: impl FnMut(RowStep, Row<'_>) -> io::Result<()>,
     ) -> io::Result<ReplayCounts> {
         for chunk in chunks {
-            let mut taken = Ok(());
+            let mut result: io::Result<()> = Ok(());
             self.place(&*chunk?, |step, row| {
-                taken = std::mem::replace(&mut taken, Ok(())).and_then(|()| take(step, row))
+                if result.is_ok() {
+                    result = take(step, row);
+                }
             });
-            taken?;
+            result?;
         }
         Ok(self.counts)
     }
@@ -215,7 +241,7 @@ impl<'a> RowPlacer<'a> {
 /// A shard that holds one entity at a time. Each thread needs its own.
 pub struct ReplayShard {
     shard: Shard,
-    /// By view.
+    /// For each view, the selection of all its results.
     selections: Vec<ResultSelection>,
     results: ResultBatch,
 }
@@ -231,27 +257,30 @@ struct ReplayRun<'a, H> {
 }
 
 impl<H: QueryHandler> ReplayRun<'_, H> {
-    /// No row may be of a step before those of the last call.
+    /// Applies rows in the order of their steps. No row may belong to an earlier step than the rows of the previous
+    /// call.
     fn apply(&mut self, rows: &[(RowStep, Row<'_>)]) {
         let steps = rows.iter().map(|((step, _), _)| *step as usize);
         let (Some(first), Some(last)) = (steps.clone().min(), steps.clone().max()) else { return };
         let by_step = IndexGroups::new(last - first + 1, steps.map(|step| step - first));
         for step in first..=last {
             self.advance_to(step);
-            let own = by_step.of(step - first).iter().map(|index| &rows[*index as usize]);
-            let own = own.map(|((_, partition), row)| (*partition, row));
-            let Some(newest) = own.clone().map(|(_, row)| row.head.ts).max() else { continue };
+            let step_rows = by_step.of(step - first).iter().map(|index| &rows[*index as usize]);
+            let step_rows = step_rows.map(|((_, partition), row)| (*partition, row));
+            let Some(newest) = step_rows.clone().map(|(_, row)| row.head.ts).max() else { continue };
+
             let ReplayStep { query, visible, .. } = self.steps[step];
             let query = &self.queries.list[query as usize];
+            // The maximum event time that the shard assumes for these rows.
             let clock = match visible {
-                // So features with and without the current event are in range for any slack.
+                // With this clock, features with and without the current event are in range for any slack.
                 VisibleRows::HappenedBefore(_) => query.as_of - Span::TICK,
-                // The T of a table is its newest load, and its rows may be dated ahead of that.
+                // The clock of a table is its newest load, and its rows may be dated ahead of that.
                 _ if self.queries.view_of(query).table.is_some() => query.clock,
                 // A row that is known from its own time may follow a newer one that is not known yet.
                 _ => query.clock.max(newest),
             };
-            self.shard.shard.apply_admitted(self.queries.entities[query.entity as usize].view.into(), clock, own);
+            self.shard.shard.apply_admitted(self.queries.entities[query.entity as usize].view.into(), clock, step_rows);
         }
     }
 
@@ -281,18 +310,20 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         if !matches!(visible, VisibleRows::HappenedBefore(_)) {
             shard.apply_admitted(view, query.clock, std::iter::empty());
         }
+
         let sent = self.handler.request_values(number as usize);
         let key = HashedKey { hash: entity.hash, key: &entity.key };
         let first = results.readings.len();
         // Always succeeds: the single range holds every key, and queries name views of the plan.
-        if let Some(context) = shard.read_into(
+        let context = shard.read_into(
             view,
             &selections[view].results,
             key,
             AsOf::At(query.as_of),
             sent.row(0),
             &mut results.readings,
-        ) {
+        );
+        if let Some(context) = context {
             results.end_result(number, first, context);
         }
         if results.is_full() {
@@ -311,8 +342,17 @@ impl IndexGroups {
     /// `of` has the group of each item.
     fn new(groups: usize, of: impl Iterator<Item = usize> + Clone) -> Self {
         let mut starts = vec![0u32; groups + 1];
-        of.clone().for_each(|group| starts[group] += 1);
-        let items = starts.iter_mut().fold(0, |start, count| start + std::mem::replace(count, start));
+        for group in of.clone() {
+            starts[group] += 1;
+        }
+
+        // Turn the count of each group into its start.
+        let mut items = 0;
+        for start in &mut starts {
+            let count = std::mem::replace(start, items);
+            items += count;
+        }
+
         let mut indexes = vec![0; items as usize];
         let mut next = starts.clone();
         for (index, group) in (0..).zip(of) {

@@ -1,4 +1,4 @@
-//! The results of some queries on their way out of a replay, packed like those of a served read.
+//! A batch of results of training queries, packed like the results of a served read.
 
 use std::ops::Range;
 
@@ -6,7 +6,8 @@ use featuregrid_protocol::value::{CompactReading, PackedReadings, PackedSlice};
 
 use crate::shard::{ReadingContext, ViewReading};
 
-/// Small enough for the CPU cache, and large enough that threads rarely meet at the lock of the results.
+/// The size of a full batch: small enough for the CPU cache, and large enough that threads rarely contend for the lock
+/// on the results.
 const BATCH_BYTES: usize = 32 << 10;
 
 #[derive(Clone, Debug, Default)]

@@ -1,4 +1,5 @@
-//! Lists of decoded rows in order of arrival. They move to a file when they outgrow their memory.
+//! Stores the decoded rows of a training set in buckets by key, in order of arrival. The rows spill to a temporary file
+//! when they exceed their memory budget.
 
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -36,15 +37,17 @@ pub trait SpillFile: Debug + Send + Sync {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyBuckets {
     count: u32,
-    /// An odd factor, so that the keys of one bucket spread over all buckets of the other kind.
+    /// An odd multiplier. Local and distributed buckets use different ones, so that the keys of one distributed bucket
+    /// spread over all local buckets.
     mixer: u64,
 }
 
 impl KeyBuckets {
-    /// Those of one process. So few that the ends of all lists stay in the CPU cache while rows are appended.
+    /// The buckets within one process. There are so few that the ends of all lists stay in the CPU cache while rows are
+    /// appended.
     pub const LOCAL: Self = Self { count: 256, mixer: 0x9E37_79B9_7F4A_7C15 };
 
-    /// Those that different processes replay.
+    /// Buckets that different processes replay.
     #[must_use]
     pub fn distributed(count: u32) -> Self {
         Self { count, mixer: 0xD6E8_FEB8_6659_FD93 }
@@ -62,16 +65,16 @@ impl KeyBuckets {
     }
 }
 
-/// How it is found out whether a row is a duplicate.
+/// How to determine whether a row is a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum DuplicateRule {
-    /// As in serving.
+    /// The first row to arrive with an event id counts, as in serving.
     FirstToArrive,
-    /// As in serving, if the events had arrived in order of time.
+    /// The earliest row with an event id counts, as if the events had arrived in order of time.
     Earliest,
-    /// It is one, and its id does not count.
+    /// The row is always a duplicate, and its event id is ignored.
     Always,
-    /// It is one, because an import replaces it. As in serving, its id counts.
+    /// The row is always a duplicate, because an import replaces it. As in serving, its event id is still recorded.
     AlwaysWithId,
 }
 
@@ -114,7 +117,7 @@ pub(super) struct RowList<T> {
 }
 
 impl<T: Copy + DeserializeOwned> RowList<T> {
-    /// Reads the spilled ones.
+    /// All chunks in order. Spilled chunks are read back from `file`.
     pub(super) fn chunks<'a>(
         &'a self,
         file: &'a dyn SpillFile,
@@ -167,9 +170,11 @@ impl<T: Copy + Serialize> RowLists<T> {
             list.chunks.push(StoredChunk::Held(chunk));
             list.room = CHUNK_BYTES;
         }
+
         let Some(StoredChunk::Held(chunk)) = list.chunks.last_mut() else { unreachable!("a chunk with room is held") };
         chunk.rows.copy(row);
         chunk.tags.push(tag);
+
         let bytes = row_bytes::<T>(row);
         list.room = list.room.saturating_sub(bytes);
         list.rows += 1;
@@ -184,6 +189,7 @@ impl<T: Copy + Serialize> RowLists<T> {
         if self.held.saturating_add(self.held.min(self.lists.len() * CHUNK_BYTES)) <= self.budget {
             return Ok(());
         }
+
         for list in &mut self.lists {
             for stored in list.chunks.iter_mut().rev() {
                 let StoredChunk::Held(chunk) = stored else { break };
@@ -197,7 +203,7 @@ impl<T: Copy + Serialize> RowLists<T> {
     }
 }
 
-/// Rows on their way from the first step to the second.
+/// Rows in transit from the process that decoded them to the one that replays them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EventChunk(RowChunk<RowOrigin>);
 
@@ -206,7 +212,7 @@ pub struct EventChunk(RowChunk<RowOrigin>);
 pub struct RowBuckets {
     pub(super) buckets: KeyBuckets,
     pub(super) rows: RowLists<RowOrigin>,
-    /// What is left for the replay.
+    /// The memory budget of the replay.
     pub(super) replay_memory: usize,
 }
 
@@ -222,12 +228,14 @@ impl RowBuckets {
         self.rows.push(self.buckets.of(row.head.hash), origin, row);
     }
 
-    /// Adds the rows that another process has decoded. Those of one partition must arrive in order.
+    /// Adds the rows that another process has decoded. The rows of one partition must arrive in order.
     ///
     /// # Errors
-    /// That of the file.
+    /// An I/O error of the spill file.
     pub fn add(&mut self, EventChunk(chunk): &EventChunk) -> io::Result<()> {
-        chunk.iter().for_each(|(origin, row)| self.push(origin, &row));
+        for (origin, row) in chunk.iter() {
+            self.push(origin, &row);
+        }
         self.rows.spill_if_full()
     }
 

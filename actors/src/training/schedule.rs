@@ -18,14 +18,15 @@ use super::filter::KeyFilter;
 use super::queries::{InternedCutoff, TrainingQueries};
 use super::rows::RowOrigin;
 
-/// One of several equal shares of each chain. It applies the rows of the shares before it without reading.
+/// Selects one of `count` equal shares of each chain, for one thread. The rows of earlier shares are applied without
+/// evaluating their queries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QuerySlice {
     pub(super) number: usize,
     pub(super) count: usize,
 }
 
-/// The rows that a query sees. Only those of the same kind can be in a chain.
+/// The rows that a query sees. All queries of a chain have the same variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum VisibleRows {
     HappenedBefore(Timestamp),
@@ -67,20 +68,23 @@ impl<'a> ReplaySchedule<'a> {
         let mut schedule =
             Self { queries, entities: HashTable::with_capacity(entities.len()), chains: Vec::new(), steps: Vec::new() };
         let mut sorted = Vec::new();
-        for (entity, own) in entities {
+        for (entity, entity_queries) in entities {
             let first = schedule.chains.len() as u32;
             sorted.clear();
-            sorted.extend(own.iter().map(|query| (schedule.visible_rows(*query), *query)));
+            sorted.extend(entity_queries.iter().map(|query| (schedule.visible_rows(*query), *query)));
             sorted.sort_unstable();
             for alike in
                 sorted.chunk_by_mut(|one, other| std::mem::discriminant(&one.0) == std::mem::discriminant(&other.0))
             {
                 if matches!(alike[0].0, VisibleRows::Token(..)) {
-                    schedule.token_chains(alike).iter().for_each(|chain| schedule.add_chain(chain, slice));
+                    for chain in schedule.token_chains(alike) {
+                        schedule.add_chain(&chain, slice);
+                    }
                 } else {
                     schedule.add_chain(alike, slice);
                 }
             }
+
             let queried = &queries.entities[entity as usize];
             let hash = KeyFilter::hash(queried.view, queried.hash);
             let chains = first..schedule.chains.len() as u32;
@@ -121,11 +125,13 @@ impl<'a> ReplaySchedule<'a> {
             }
             _ => unreachable!("all are tokens"),
         };
+
         // Sorting by the sum of offsets orders all comparable vectors correctly.
         queries.sort_by_cached_key(|query| {
             let (token, as_of) = parts(query);
             (token.0.values().map(|next| u128::from(*next)).sum::<u128>(), as_of)
         });
+
         let mut chains: Vec<Vec<(VisibleRows, u32)>> = Vec::new();
         for query in queries.iter() {
             let (token, as_of) = parts(query);
@@ -159,8 +165,10 @@ impl<'a> ReplaySchedule<'a> {
         let chains = self.find(row.head.view, row.head.hash, row.key)?.chains.clone();
         let plan = &self.queries.plan;
         let is_change = plan.has_row_key(origin.partition.source()) && !enabled(Mutation::U9ByEventTime);
+        // A change of a row counts from the later of its event time and the time of the change.
         let ts = if is_change { row.head.ts.max(origin.applied_at - Span::TICK) } else { row.head.ts };
         let offset = row.head.place.offset();
+
         let sees = move |step: &ReplayStep| {
             let cutoff = match step.visible {
                 VisibleRows::HappenedBefore(time) => return ts < time,
@@ -171,6 +179,7 @@ impl<'a> ReplaySchedule<'a> {
             };
             cutoff.sees(offset, origin.applied_at)
         };
+
         Some(self.chains[chains.start as usize..chains.end as usize].iter().filter_map(move |chain| {
             let steps = &self.steps[chain.start as usize..chain.end as usize];
             let at = steps.partition_point(|step| !sees(step));
@@ -181,6 +190,7 @@ impl<'a> ReplaySchedule<'a> {
     #[inline]
     fn find(&self, view: u16, key_hash: KeyHash, key: &[u8]) -> Option<&ScheduledEntity> {
         let hash = KeyFilter::hash(view, key_hash);
-        self.entities.find(hash, |it| it.hash == hash && self.queries.entities[it.entity as usize].is(view, key))
+        self.entities
+            .find(hash, |other| other.hash == hash && self.queries.entities[other.entity as usize].is(view, key))
     }
 }

@@ -1,4 +1,4 @@
-//! The times of the events of a partition, whatever their order.
+//! A bounded summary of the event times of a partition, independent of the order of its events.
 //!
 //! An event id expires when a later event of any key arrives. So for rows that count as sorted by time, duplicates
 //! depend on the event that would precede each of them.
@@ -9,21 +9,21 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// About 100 KiB, which every task of a distributed training set gets. With more distinct times than this, a pause that
-/// lies within one bucket is overlooked.
+/// Limits a timeline to about 100 KiB, because every task of a distributed training set receives it. With more distinct
+/// times than this, a gap between events that lies within one bucket is overlooked.
 const BUCKETS_MAX: usize = 4096;
 
-/// It is the same for any order of additions, and for any grouping of them.
+/// Event times in buckets of equal width. The result does not depend on the order or the grouping of additions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct EventTimeline {
-    /// A bucket has the times that are equal without this many low bits.
+    /// The key of a bucket is the time shifted right by this many bits.
     shift: u32,
     buckets: BTreeMap<i64, TimeBucket>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct TimeBucket {
-    /// The offset decides among events of the same time.
+    /// The earliest event in the bucket. The offset breaks ties between equal times.
     first: (Timestamp, Offset),
     last: Timestamp,
 }
@@ -36,7 +36,9 @@ impl EventTimeline {
 
     pub(super) fn merge(&mut self, other: &Self) {
         self.widen(other.shift);
-        other.buckets.values().for_each(|bucket| self.insert(*bucket));
+        for bucket in other.buckets.values() {
+            self.insert(*bucket);
+        }
         self.widen(self.shift);
     }
 
@@ -55,7 +57,9 @@ impl EventTimeline {
     fn widen(&mut self, shift: u32) {
         while self.shift < shift || self.buckets.len() > BUCKETS_MAX {
             self.shift += 1;
-            std::mem::take(&mut self.buckets).into_values().for_each(|bucket| self.insert(bucket));
+            for bucket in std::mem::take(&mut self.buckets).into_values() {
+                self.insert(bucket);
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Adds a batch of records, most of which another thread has decoded.
+//! Adds a batch of records to a training history. Another thread has already decoded most of them into *drafts*, so
+//! only the checks that depend on earlier records remain.
 
 use std::ops::Range;
 
@@ -23,7 +24,7 @@ impl TrainingHistory {
     /// ones with something to report: those without a draft, late ones, and those that cause an error.
     ///
     /// # Errors
-    /// That of `decode`. The caller must call [`Self::spill_if_full`] afterwards.
+    /// The error of `decode`. The caller must call [`Self::spill_if_full`] afterwards.
     pub fn add_batch<E>(
         &mut self,
         batch: &DraftBatch,
@@ -33,6 +34,7 @@ impl TrainingHistory {
         for (source, tally) in &batch.rounding {
             self.rounding.entry(*source).or_default().add(tally);
         }
+
         let mut accepted = AcceptedDrafts::default();
         let mut rows = batch.rows.iter();
         let mut next_row = 0;
@@ -42,21 +44,30 @@ impl TrainingHistory {
                 decode(self, next_item..record.origin.item)?;
             }
             next_item = record.origin.item;
+            // Skip the rows of drafts that were not usable.
             rows.by_ref().take(record.rows.start - next_row).for_each(drop);
             next_row = record.rows.start;
-            if self.accept(batch, record, &mut rows) {
+
+            let is_accepted = self.accept(batch, record, &mut rows);
+            if is_accepted {
                 next_item += 1;
                 next_row = record.rows.end;
-                *if record.rows.is_empty() { &mut accepted.unmatched } else { &mut accepted.routed } += 1;
+                if record.rows.is_empty() {
+                    accepted.unmatched += 1;
+                } else {
+                    accepted.routed += 1;
+                }
             }
         }
+
         if next_item < items {
             decode(self, next_item..items)?;
         }
         Ok(accepted)
     }
 
-    /// Returns whether the draft was usable. Only then its rows are taken from `rows`.
+    /// Adds a record from its draft, and returns whether the draft was usable. Only then are its rows consumed from
+    /// `rows`.
     #[inline]
     fn accept(&mut self, batch: &DraftBatch, record: &DraftRecord, rows: &mut RowIter<'_>) -> bool {
         let DraftRecord { origin, log_timestamp, admit, times, .. } = *record;
@@ -67,19 +78,23 @@ impl TrainingHistory {
             self.flush(id);
             return self.accept(batch, record, rows);
         }
+
         let decoder = &partition.decoder;
-        // A draft does not tell which paths its record has.
+        // The decoder tracks the fields that no record has had yet. A draft does not list its fields, so it is usable
+        // only if the whole batch lacks these too.
         let stays_unseen = |slot| batch.unseen.get(&id).is_some_and(|unseen| unseen.contains(slot));
         let offset = if origin.has_offset { record.offset } else { decoder.position().next };
         let Ok(applied_at) = partition.check(offset, origin.applied_at, self.needs_applied_at) else { return false };
         if !decoder.unseen_slots().iter().all(stays_unseen) {
             return false;
         }
+
         let whole = ParsedRecord { offset, log_timestamp, admit, event_time: None, fields: &[] };
         let heads = &batch.rows.heads()[record.rows.clone()];
         let Some(max_before) = partition.decoder.accept_draft(&whole, times, heads) else { return false };
         partition.note(offset, origin.applied_at, self.known);
         partition.note_times(offset, times, self.retention.order);
+
         for row in rows.take(heads.len()) {
             let head = RowHead { place: moved(row.head.place, offset), ..*row.head };
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });

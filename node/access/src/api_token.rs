@@ -1,4 +1,5 @@
-//! API tokens: `fg1_`, a name and 32 random bytes. The access file has only their SHA-256; random bytes need no slow hash.
+//! API tokens: `fg1_`, a name and 32 random bytes. The access file has only their SHA-256; random bytes need no slow
+//! hash.
 
 use featuregrid_base::entropy;
 use ring::digest::{SHA256, digest};
@@ -18,7 +19,7 @@ pub fn generate(name: &str) -> anyhow::Result<(String, String)> {
     Ok((token, hash))
 }
 
-/// For the names of tokens and of issuers.
+/// Validates the name of a token or of an issuer.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     if name.starts_with(PREFIX) {

@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
 
-/// For each address, between two calls of [`AuditLog::next_second`].
+/// The limit on logged refusals per address between two calls of [`AuditLog::next_second`].
 const REFUSALS_MAX: u32 = 10;
-/// Further addresses share one entry.
+/// The number of addresses whose refusals are counted separately. Further addresses share one entry.
 const ADDRESSES_MAX: usize = 100;
 const QUEUED_LINES_MAX: usize = 4096;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ pub(crate) struct AuditLine {
     pub(crate) call: String,
     pub(crate) object: String,
     pub(crate) outcome: String,
-    /// The same before and after a call.
+    /// Links the line that is written before a call to the one after it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
     /// The refusals of this address that got no line.
@@ -49,13 +49,13 @@ pub(crate) struct AuditLine {
     pub(crate) reason: Option<String>,
 }
 
-/// A line, and who waits until it is on the disk.
+/// A line to write, and a channel to notify when it is on disk. A flush has only the channel.
 type QueuedLine = (Option<AuditLine>, Option<oneshot::Sender<io::Result<()>>>);
 
 #[derive(Default)]
 struct AddressRefusals {
     written: u32,
-    /// The last one, which counts those before it.
+    /// The last refusal beyond the limit. The `suppressed` field counts the ones before it.
     withheld: Option<AuditLine>,
 }
 
@@ -63,7 +63,7 @@ pub(crate) struct AuditLog {
     target: AuditTarget,
     queue: mpsc::Sender<QueuedLine>,
     refusals: Mutex<HashMap<Option<IpAddr>, AddressRefusals>>,
-    /// It ends with the queue.
+    /// The writer thread, which ends when the queue is closed.
     _writer: Option<ThreadHandle>,
 }
 
@@ -92,8 +92,10 @@ impl AuditLog {
         match self.target {
             AuditTarget::Log => log(&line),
             AuditTarget::File(_) => {
-                if let Some((Some(line), _)) =
-                    self.queue.try_send((Some(stamped(line)), None)).err().map(|it| it.into_inner())
+                // If the queue does not accept the line, it goes to the node's log instead.
+                let sent = self.queue.try_send((Some(stamped(line)), None));
+                if let Err(error) = sent
+                    && let (Some(line), _) = error.into_inner()
                 {
                     log(&line);
                 }
@@ -102,6 +104,7 @@ impl AuditLog {
         }
     }
 
+    /// Records a refused call, subject to the rate limit for its address.
     pub(crate) fn refusal(&self, mut line: AuditLine) {
         let mut refusals = self.refusals.lock();
         let address = line.address.map(|address| address.ip());
@@ -114,6 +117,7 @@ impl AuditLog {
         }
         entry.written += 1;
         drop(refusals);
+
         if let Some(reason) = &line.reason {
             let AuditLine { address, call, suppressed, .. } = &line;
             let address = address.map(tracing::field::display);
@@ -125,7 +129,9 @@ impl AuditLog {
     /// Writes the refusals that were withheld.
     pub(crate) fn next_second(&self) {
         let refusals = std::mem::take(&mut *self.refusals.lock());
-        refusals.into_values().filter_map(|entry| entry.withheld).for_each(|line| self.refusal(line));
+        for line in refusals.into_values().filter_map(|entry| entry.withheld) {
+            self.refusal(line);
+        }
     }
 
     /// Waits for the lines in the queue.
@@ -157,9 +163,12 @@ fn write_lines(path: &Path, lines: &mut mpsc::Receiver<QueuedLine>) {
         if let Err(error) = &written {
             tracing::error!(path = %path.display(), %error, "cannot write the audit file");
         }
-        match waiter {
-            Some(waiter) => drop(waiter.send(written)),
-            None => line.iter().filter(|_| written.is_err()).for_each(log),
+        if let Some(waiter) = waiter {
+            drop(waiter.send(written));
+        } else if written.is_err()
+            && let Some(line) = &line
+        {
+            log(line);
         }
     }
 }
@@ -173,8 +182,11 @@ fn append(path: &Path, line: &AuditLine, must_sync: bool) -> io::Result<()> {
     let mut file = open(path)?;
     let before = file.metadata()?;
     let text = serde_json::to_string(line)? + "\n";
-    // A full disk may take a part of the line, which would spoil the next one.
-    file.write_all(text.as_bytes()).inspect_err(|_| _ = file.set_len(before.len()))?;
+    if let Err(error) = file.write_all(text.as_bytes()) {
+        // A full disk may accept a part of the line, which would corrupt the next one.
+        let _ = file.set_len(before.len());
+        return Err(error);
+    }
     if must_sync && before.is_file() { file.sync_data() } else { Ok(()) }
 }
 

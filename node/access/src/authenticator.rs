@@ -1,4 +1,4 @@
-//! Turns the credential of a call into an identity. A cache spares later calls the signature.
+//! Turns the credential of a call into an identity. Results are cached, so that later calls skip the signature check.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const CACHE_ENTRIES_MAX: usize = 10_000;
 const NEVER: Timestamp = Timestamp(i64::MAX);
 
 pub(crate) enum CallerCredential {
-    /// The port needs none.
+    /// The port is open and needs no credential.
     Needless,
     Missing,
     /// The header `Authorization`.
@@ -30,11 +30,11 @@ pub(crate) enum CallerCredential {
 }
 
 pub(crate) struct BadCredential {
-    /// For the log alone.
+    /// The reason, which is logged but never sent to the caller.
     pub(crate) reason: String,
     /// The issuer whose newer keys could accept the credential.
     keys: Option<Arc<IssuerKeys>>,
-    /// Whether it may be good, and this node lacks the keys to tell.
+    /// Whether the credential may be valid, but this node lacks the keys to verify it.
     pub(crate) is_undecided: bool,
 }
 
@@ -56,17 +56,19 @@ struct CachedIdentity {
 
 impl CachedIdentity {
     fn holds(&self, rules: &Arc<AccessRules>, now: Timestamp) -> bool {
-        let is_current =
-            |(issuer, used): &(Arc<IssuerKeys>, _)| issuer.usable(now).is_some_and(|it| Arc::ptr_eq(&it, used));
+        let is_current = |(issuer, used): &(Arc<IssuerKeys>, _)| {
+            issuer.usable(now).is_some_and(|current| Arc::ptr_eq(&current, used))
+        };
         now < self.end && Arc::ptr_eq(&self.rules, rules) && self.keys.as_ref().is_none_or(is_current)
     }
 }
 
 pub(crate) struct CallerAuthenticator {
     pub(crate) keys: KeyStore,
-    /// By whether the credential is a certificate, and its hash. Certificates are public, so a header must not find one.
+    /// The key is whether the credential is a certificate, and its hash. Certificates are public, so a header with the
+    /// same bytes must not match a certificate's entry.
     cache: RwLock<HashMap<(bool, Sha256Digest), CachedIdentity>>,
-    /// Forged signatures take at most half of the cores.
+    /// Limits concurrent verifications, so that forged signatures can occupy at most half of the cores.
     verifiers: Semaphore,
 }
 
@@ -76,11 +78,12 @@ impl CallerAuthenticator {
         Self { keys, cache: RwLock::default(), verifiers: Semaphore::new((cores / 2).max(1)) }
     }
 
-    /// May wait for newer keys of an issuer.
+    /// Identifies a caller. If newer keys of the issuer could accept its JWT, waits briefly for them and tries again.
     pub(crate) async fn identify(&self, rules: &Arc<AccessRules>, credential: &CallerCredential) -> Identified {
         if let Some(identity) = self.cached(rules, credential) {
             return Ok(identity);
         }
+
         let verify = async || {
             let _permit = self.verifiers.acquire().await;
             self.identify_now(rules, credential)
@@ -98,18 +101,22 @@ impl CallerAuthenticator {
         if let Some(identity) = self.cached(rules, credential) {
             return Ok(identity);
         }
+
         let now = clock::wall();
         let entry = match credential {
             CallerCredential::Header(header) => self.of_header(rules, header, now)?,
             CallerCredential::Certificates(chain) => of_certificate(rules, chain)?,
             _ => return Err("the call has no credential".into()),
         };
+
         let identity = Arc::clone(&entry.identity);
         let mut cache = self.cache.write();
         if cache.len() >= CACHE_ENTRIES_MAX {
             cache.clear();
         }
-        cache.extend(cache_key(credential).zip(Some(entry)));
+        if let Some(key) = cache_key(credential) {
+            cache.insert(key, entry);
+        }
         Ok(identity)
     }
 
@@ -124,7 +131,11 @@ impl CallerAuthenticator {
             return Some(Arc::clone(&ANONYMOUS));
         }
         let key = cache_key(credential)?;
-        self.cache.read().get(&key).filter(|it| it.holds(rules, clock::wall())).map(|it| Arc::clone(&it.identity))
+        self.cache
+            .read()
+            .get(&key)
+            .filter(|entry| entry.holds(rules, clock::wall()))
+            .map(|entry| Arc::clone(&entry.identity))
     }
 
     fn of_header(
@@ -139,6 +150,7 @@ impl CallerAuthenticator {
         if !token.starts_with(api_token::PREFIX) {
             return self.of_jwt(rules, &PresentedJwt::parse(token)?, now);
         }
+
         let known = rules.tokens.get(&sha256(token.as_bytes())).ok_or("the call has an unknown API token")?;
         let end = match &known.end {
             Some((end, until)) if now >= *end => return Err(format!("token `{}` ended on {until}", known.name).into()),
@@ -149,7 +161,8 @@ impl CallerAuthenticator {
         Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: None, end })
     }
 
-    /// Several entries of the file may have one issuer, with different audiences. The first that accepts decides.
+    /// Identifies the caller of a JWT. The access file may list one issuer several times, with different audiences, and
+    /// the first entry that accepts the JWT is used.
     fn of_jwt(
         &self,
         rules: &Arc<AccessRules>,
@@ -167,6 +180,7 @@ impl CallerAuthenticator {
                 rejection.get_or_insert(BadCredential { reason, keys: Some(keys), is_undecided: true });
                 continue;
             };
+
             match jwt.verify(&set, trusted) {
                 Ok((claims, end)) => {
                     let identity = CallerIdentity::new(&identity_name(trusted, &claims), rules, |subject| {
@@ -208,14 +222,16 @@ fn cache_key(credential: &CallerCredential) -> Option<(bool, Sha256Digest)> {
     }
 }
 
-/// It has the grants of all its DNS names, and is named after the first that has one.
+/// Identifies the caller of a certificate. The identity has the grants of all DNS names, and is named after the first
+/// name that has a grant.
 fn of_certificate(rules: &Arc<AccessRules>, chain: &[CertificateDer<'_>]) -> Result<CachedIdentity, BadCredential> {
-    let own = chain.first().and_then(|own| EndEntityCert::try_from(own).ok());
-    let names: Vec<String> = own.iter().flat_map(|own| own.valid_dns_names()).map(str::to_lowercase).collect();
+    let leaf = chain.first().and_then(|leaf| EndEntityCert::try_from(leaf).ok());
+    let names: Vec<String> = leaf.iter().flat_map(|leaf| leaf.valid_dns_names()).map(str::to_lowercase).collect();
     let is_named =
-        |subject: &GrantSubject, name: &String| matches!(subject, GrantSubject::Certificate(it) if it == name);
+        |subject: &GrantSubject, name: &String| matches!(subject, GrantSubject::Certificate(host) if host == name);
     let granted = names.iter().find(|name| rules.grants.iter().any(|grant| is_named(&grant.subject, name)));
     let name = granted.or(names.first()).ok_or("the certificate has no DNS name among its alternative names")?;
+
     let is_subject = |subject: &_| names.iter().any(|name| is_named(subject, name));
     let identity = CallerIdentity::new(&format!("certificate:{name}"), rules, is_subject);
     Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: None, end: NEVER })

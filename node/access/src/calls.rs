@@ -1,4 +1,5 @@
-//! The table of all calls on the client ports. A call without an entry is refused.
+//! The table of all calls on the client ports, with the roles that each requires and what the audit log records about
+//! it. A call without an entry is refused.
 
 use featuregrid_protocol::wire::v1;
 use prost::{DecodeError, Message};
@@ -22,13 +23,14 @@ impl ClientApi {
     }
 }
 
+/// Who may make a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallAudience {
     Everybody,
     AnyIdentity,
     /// Any one of the roles suffices.
     Roles(&'static [AccessRole]),
-    /// The call concerns all objects, so a grant with `only` does not count.
+    /// Like `Roles`, but the call concerns all objects, so a grant that is restricted with `only` does not suffice.
     Unlimited(&'static [AccessRole]),
 }
 
@@ -48,7 +50,7 @@ impl CallAudience {
 pub(crate) struct CallDetails {
     /// Replaces the audience of the entry.
     pub(crate) audience: Option<CallAudience>,
-    /// For the audit log. It never has the key of an entity.
+    /// What the call acts on, for the audit log. Never contains the key of an entity.
     pub(crate) object: String,
 }
 
@@ -67,7 +69,7 @@ const DEFINE: CallAudience = CallAudience::Roles(&[Define]);
 const OPERATE: CallAudience = CallAudience::Roles(&[Operate]);
 const OPERATE_ALL: CallAudience = CallAudience::Unlimited(&[Operate]);
 const ERASE: CallAudience = CallAudience::Unlimited(&[Erase]);
-/// Like other status calls, it is polled and shows no key, so it is not audited.
+/// Reading the status of erasures is not audited: like other status calls, it is polled and reveals no key.
 const ERASURE_STATUS: CallAudience = CallAudience::Unlimited(&[Erase, Operate]);
 
 /// The name of a call in messages: the method of an RPC, or the route.
@@ -219,7 +221,8 @@ fn marked(name: &str, marks: &[(&str, bool)]) -> String {
     }
 }
 
-/// Without the names, because a caller may have exchanged a name and its value.
+/// Describes keys by their number alone. Even the names are omitted, because a caller may have swapped a name and its
+/// value.
 fn key_count(keys: &[v1::JoinKeyValue]) -> String {
     if keys.len() == 1 { "1 key".to_owned() } else { format!("{} keys", keys.len()) }
 }

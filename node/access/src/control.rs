@@ -1,4 +1,4 @@
-//! The state that the ports of a node share, and its upkeep.
+//! The access control state that all client ports of a node share, and its periodic maintenance.
 
 use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::limits::UsageTable;
 use crate::rules::AccessRules;
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// After this time, the other credentials matter more than the JWTs of an issuer that is away.
+/// How long readiness waits for the keys of an unreachable issuer. After that, serving other credentials matters more.
 const KEYS_WAIT: Duration = Duration::from_secs(60);
 const MESSAGES: ReloadMessages = ReloadMessages {
     reloaded: "the access file was reloaded",
@@ -31,7 +31,7 @@ const MESSAGES: ReloadMessages = ReloadMessages {
 pub struct AccessSettings {
     pub file: PathBuf,
     pub audit: AuditTarget,
-    /// Has the pod's `token` and `ca.crt`.
+    /// The folder with the pod's `token` and `ca.crt`.
     pub service_account: PathBuf,
     /// Whether credentials may cross the network without TLS.
     pub is_insecure: bool,
@@ -41,7 +41,7 @@ pub struct AccessSettings {
 }
 
 impl AccessSettings {
-    /// Checks what a start would, and returns for each issuer the number of its keys.
+    /// Runs the checks of a node's start, and returns the number of keys of each issuer.
     ///
     /// # Errors
     /// The node would not start.
@@ -54,12 +54,14 @@ impl AccessSettings {
         Ok(issuers)
     }
 
-    /// The rules, and the ports that speak TLS. A port cannot change that, so the first rules decide.
+    /// Starts to watch the access file. Also returns the ports that use TLS, which the initial rules determine, because
+    /// a port cannot change that later.
     fn watch(&self) -> anyhow::Result<(ReloadedValue<AccessRules>, Vec<ClientApi>)> {
         let first = AccessRules::read(&self.file)?;
         let is_plain = |api: &ClientApi| !self.has_tls || *api == ClientApi::Metrics && first.open.contains(api);
         let mut exposed = self.ports.clone();
         exposed.retain(|(api, address)| !self.is_insecure && is_plain(api) && !is_loopback(address));
+
         let path = self.file.clone();
         let advice = if self.has_tls { "restart the node" } else { "set tls.ca (--tls-ca)" };
         let rules = ReloadedValue::watch(&self.file, MESSAGES, move |text| {
@@ -79,7 +81,7 @@ impl AccessSettings {
 /// Whether only this machine can reach a port at `HOST:PORT`.
 #[must_use]
 pub fn is_loopback(address: &str) -> bool {
-    address.to_socket_addrs().is_ok_and(|mut all| all.all(|it| it.ip().is_loopback()))
+    address.to_socket_addrs().is_ok_and(|mut all| all.all(|resolved| resolved.ip().is_loopback()))
 }
 
 pub struct AccessControl {
@@ -109,8 +111,11 @@ impl AccessControl {
             tls_ports,
             started: Instant::now(),
         });
+
         let upkeep = tasks::spawn(TaskKind::Access, Arc::downgrade(&control), async |weak| {
-            while weak.upgrade().inspect(|control| control.maintain()).is_some() {
+            while let Some(control) = weak.upgrade() {
+                control.maintain();
+                drop(control);
                 tokio::time::sleep(UPKEEP_INTERVAL).await;
             }
         });
@@ -126,15 +131,16 @@ impl AccessControl {
         self.audit.next_second();
     }
 
-    /// Warns once about each name in a grant that the definitions lack. `plan` returns those in force.
+    /// Warns once about each name in a grant that the definitions lack. `plan` returns the active definitions.
     pub fn watch_names(self: &Arc<Self>, plan: impl Fn() -> Arc<Plan> + Clone + Send + Sync + 'static) {
         let watch = tasks::spawn(TaskKind::Access, (Arc::downgrade(self), plan), async |(weak, plan)| {
             let mut logged = Vec::new();
             while let Some(warnings) = weak.upgrade().map(|control| control.rules.get().unmatched_names(&plan())) {
-                warnings
-                    .iter()
-                    .filter(|warning| !logged.contains(*warning))
-                    .for_each(|warning| tracing::warn!("{warning}"));
+                for warning in &warnings {
+                    if !logged.contains(warning) {
+                        tracing::warn!("{warning}");
+                    }
+                }
                 logged = warnings;
                 tokio::time::sleep(UPKEEP_INTERVAL).await;
             }
@@ -166,7 +172,7 @@ impl AccessControl {
             key_ages: rules
                 .issuers
                 .iter()
-                .map(|it| (it.name.clone(), self.authenticator.keys.of(&it.source).age()))
+                .map(|issuer| (issuer.name.clone(), self.authenticator.keys.of(&issuer.source).age()))
                 .collect(),
             is_file_valid: self.rules.is_valid(),
         }

@@ -22,7 +22,7 @@ pub(crate) enum AccessOutcome {
 }
 
 const OUTCOMES: [&str; 6] = ["allowed", "unauthenticated", "denied", "limited", "unaudited", "undecided"];
-/// The last one is for calls that need no role.
+/// The number of role slots, the last of which is for calls that need no role.
 const ROLES: usize = AccessRole::ALL.len() + 1;
 
 impl AccessOutcome {
@@ -33,11 +33,11 @@ impl AccessOutcome {
 
 #[derive(Debug)]
 pub struct AccessSample {
-    /// By port, role and outcome.
+    /// The number of calls by port, role and outcome.
     pub calls: Vec<([&'static str; 3], u64)>,
-    /// For each grant with limits.
+    /// The number of rate-limited calls for each grant with limits.
     pub limited: Vec<(String, u64)>,
-    /// For each issuer; `None` if it has supplied no keys.
+    /// The age of each issuer's keys; `None` if it has supplied none.
     pub key_ages: Vec<(String, Option<Span>)>,
     pub is_file_valid: bool,
 }

@@ -16,11 +16,11 @@ pub(crate) static ANONYMOUS: LazyLock<Arc<CallerIdentity>> = LazyLock::new(|| {
 #[derive(Debug)]
 pub struct CallerIdentity {
     pub name: Arc<str>,
-    /// Also those that it has only for some objects.
+    /// All roles of the caller, including those that it has only for some objects.
     pub roles: RoleSet,
-    /// By role. All are `None` if the access file has no `only`.
+    /// For each role, the objects to which it is restricted. All are `None` if the access file has no `only`.
     scopes: [Option<Arc<ObjectScope>>; AccessRole::ALL.len()],
-    /// Those of its first grant that has some, with the `to` of that grant.
+    /// The `to` and the limits of the caller's first grant that has limits.
     pub(crate) limits: Option<(String, GrantLimits)>,
 }
 
@@ -47,7 +47,7 @@ impl CallerIdentity {
         })
     }
 
-    /// The objects for which it has any of `roles`; `None` if that is not limited.
+    /// The objects for which the caller has any of `roles`, or `None` if there is no restriction.
     #[must_use]
     #[inline]
     pub fn scope(&self, roles: &[AccessRole]) -> Option<Arc<ObjectScope>> {
@@ -60,7 +60,7 @@ impl CallerIdentity {
     }
 }
 
-/// `None` stands for all objects.
+/// The union of scopes, where `None` means all objects. The union of no scopes is empty.
 fn union<'s>(mut scopes: impl Iterator<Item = &'s Option<Arc<ObjectScope>>>) -> Option<Arc<ObjectScope>> {
     let first = scopes.next().map_or_else(|| Some(Arc::default()), Clone::clone)?;
     scopes.try_fold(first, |all, next| Some(Arc::new(all.union(next.as_ref()?))))

@@ -13,7 +13,7 @@ pub(crate) use self::keys::{IssuerKeys, KeySet, KeyStore};
 use crate::rules::{TrustedIssuer, has_claim};
 
 const BYTES_MAX: usize = 12 << 10;
-/// For clocks that differ.
+/// The tolerated clock skew between the issuer and this node.
 const LEEWAY_SECONDS: u64 = 60;
 
 /// A JWT that is not verified yet.
@@ -27,7 +27,7 @@ pub(crate) struct PresentedJwt<'t> {
 
 pub(crate) struct JwtRejection {
     pub(crate) reason: String,
-    /// Whether newer keys of the issuer could accept it.
+    /// Whether newer keys of the issuer could accept the JWT.
     pub(crate) blames_keys: bool,
 }
 
@@ -36,14 +36,16 @@ impl<'t> PresentedJwt<'t> {
         if text.len() > BYTES_MAX {
             return Err(format!("the JWT is larger than {BYTES_MAX} bytes"));
         }
+
         let mut parts = text.split('.').map(|part| {
             serde_json::from_slice::<Value>(&BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok().filter(Value::is_object)
         });
         let (Some(Some(header)), Some(Some(claims))) = (parts.next(), parts.next()) else {
             return Err("the credential is not a bearer token of a known form, an API token or a JWT".to_owned());
         };
+
         let name = header["alg"].as_str().unwrap_or("none");
-        // A shared secret that verifies a JWT can also sign one.
+        // HMAC is refused, because a shared secret that verifies a JWT can also sign one.
         let algorithm = name.parse().ok().filter(|algorithm: &Algorithm| algorithm.family() != AlgorithmFamily::Hmac);
         Ok(Self {
             text,
@@ -55,7 +57,7 @@ impl<'t> PresentedJwt<'t> {
         })
     }
 
-    /// Whether its key may have been published after `keys` were fetched.
+    /// Whether the JWT's key may have been published after `keys` were fetched.
     pub(crate) fn may_be_newer_than(&self, keys: &KeySet, now: Timestamp) -> bool {
         self.key_id.as_ref().is_some_and(|id| !keys.has(id)) && keys.precedes(self.issued, now)
     }
@@ -75,13 +77,15 @@ impl<'t> PresentedJwt<'t> {
         validation.set_audience(&[audience]);
         validation.validate_nbf = true;
         validation.leeway = LEEWAY_SECONDS;
+
         let id = self.key_id.as_deref();
         let mut reason =
             format!("the JWT has the unknown key `{:.100}` for {:?}", id.unwrap_or_default(), self.algorithm);
         for key in keys.matching(id, self.algorithm) {
             match jsonwebtoken::decode::<Value>(self.text, key, &validation) {
                 Ok(verified) => {
-                    if let Some(claim) = audience_claim.as_ref().filter(|it| !has_claim(&verified.claims, it, audience))
+                    if let Some(claim) = audience_claim
+                        && !has_claim(&verified.claims, claim, audience)
                     {
                         let reason = format!("the claim `{claim}` of the JWT is not the audience `{audience}`");
                         return Err(JwtRejection { reason, blames_keys: false });

@@ -1,4 +1,5 @@
-//! Decides about each call before its handler runs. `reply` follows an admitted call to its end.
+//! The middleware that admits or refuses each call before its handler runs. The steps are: identify the caller, check
+//! its role, apply its limits, and write the audit log. `reply` follows an admitted call to its end.
 
 mod reply;
 
@@ -27,7 +28,7 @@ use crate::limits::CallPermit;
 use crate::refusal::CallRefusal;
 use crate::roles::AccessRole;
 
-/// A flag for compression, and the length of the message.
+/// The size of a gRPC message prefix: a compression flag and the length of the message.
 const GRPC_PREFIX_BYTES: usize = 5;
 
 impl AccessControl {
@@ -59,7 +60,7 @@ struct GuardedCall {
     identity: Option<Arc<CallerIdentity>>,
     object: String,
     permit: Option<CallPermit>,
-    /// The first line of the audit log, until the second is written.
+    /// The audit line that was written at the start of the call, until the line with its outcome is written.
     audited: Option<AuditLine>,
 }
 
@@ -90,14 +91,20 @@ impl GuardedCall {
         }
     }
 
-    /// Returns the request for the handler.
+    /// Runs all checks, and returns the request for the handler.
     async fn admit(&mut self, mut request: Request) -> Result<Request, CallRefusal> {
         let mut inspect = None;
         match entry_of(self.api, self.uri.path()) {
-            Some(entry) => (self.audience, self.is_stream, inspect) = (entry.audience, entry.is_stream, entry.inspect),
+            Some(entry) => {
+                self.audience = entry.audience;
+                self.is_stream = entry.is_stream;
+                inspect = entry.inspect;
+            }
             None if matches!(self.credential, CallerCredential::Needless) => return Ok(request),
+            // An unknown call keeps the initial audience, which has no roles, and so is refused below.
             None => {}
         }
+
         if self.audience != CallAudience::Everybody {
             let identified = self.control.authenticator.identify(&self.control.rules.get(), &self.credential).await;
             request.extensions_mut().insert(self.authorize(identified)?);
@@ -106,6 +113,7 @@ impl GuardedCall {
         if let Some(inspect) = inspect {
             request = self.inspect(request, inspect).await?;
         }
+
         if self.audience.is_audited() {
             self.audited = Some(self.control.audit.begin(self.line()).await.map_err(|_| {
                 self.count(AccessOutcome::Unaudited);
@@ -139,6 +147,7 @@ impl GuardedCall {
         if self.held_role().is_some() {
             return Ok(());
         }
+
         self.record_refusal(AccessOutcome::Denied, None);
         let mut refusal = CallRefusal::denied(&self.line().identity, call_name(self.api, self.uri.path()), roles);
         if self.identity.as_ref().is_some_and(|identity| roles.iter().any(|role| identity.roles.contains(*role))) {
@@ -155,24 +164,26 @@ impl GuardedCall {
         })
     }
 
-    /// Calls without a role do not count: clients make them every second, to route.
+    /// Applies the caller's rate limits, and meters the request body. Calls that need no role are exempt, because
+    /// clients make them every second for routing.
     fn apply_limits(&mut self, request: Request) -> Result<Request, CallRefusal> {
         let identity = self.identity.as_ref().filter(|_| self.permit.is_none() && !self.audience.roles().is_empty());
-        let Some(CallerIdentity { name, limits: Some((grant, limits)), .. }) = identity.map(|it| &**it) else {
+        let Some(CallerIdentity { name, limits: Some((grant, limits)), .. }) = identity.map(|identity| &**identity)
+        else {
             return Ok(request);
         };
+
         let permit = self.control.usage.admit(name, *limits, Instant::now()).map_err(|limit| {
             *self.control.counts.limited.lock().entry(grant.clone()).or_default() += 1;
             self.record_refusal(AccessOutcome::Limited, None);
             CallRefusal::limited(name, &limit)
         })?;
+
         let meter = self.permit.insert(permit).0.clone();
         Ok(request.map(|body| {
-            Body::new(
-                body.inspect_frame(move |frame| {
-                    meter.charge(frame.data_ref().map_or(0, |it| it.len()), Instant::now())
-                }),
-            )
+            Body::new(body.inspect_frame(move |frame| {
+                meter.charge(frame.data_ref().map_or(0, |data| data.len()), Instant::now())
+            }))
         }))
     }
 
@@ -183,7 +194,8 @@ impl GuardedCall {
             let why = format!("cannot read the request: {error}; it may have {GRPC_REQUEST_BYTES_MAX} bytes");
             CallRefusal::new(Code::OutOfRange, why)
         })?;
-        // Exactly one message, so that the handler decodes the same bytes.
+
+        // Require exactly one message, so that the handler decodes the same bytes that were inspected.
         let details = match bytes.split_first_chunk::<GRPC_PREFIX_BYTES>() {
             Some(([0, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => {
                 inspect(message).map_err(|error| error.to_string())
@@ -193,12 +205,13 @@ impl GuardedCall {
         let details = details.map_err(|why| CallRefusal::new(Code::InvalidArgument, why))?;
         self.object = format!("{:.400}", details.object);
         let request = Request::from_parts(head, Body::from(bytes));
+
         let Some(audience) = details.audience else { return Ok(request) };
-        let own = std::mem::replace(&mut self.audience, audience);
+        let original_audience = std::mem::replace(&mut self.audience, audience);
         self.check_role()?;
         // A push that reads is still counted as a push.
         if !audience.is_audited() {
-            self.audience = own;
+            self.audience = original_audience;
         }
         self.apply_limits(request)
     }

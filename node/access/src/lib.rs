@@ -1,7 +1,7 @@
 //! Who may do what on the client ports of a node. Nothing here is stored in the bucket or sent to other nodes.
 //!
-//! A call passes these steps: credential, identity, role, limits, audit, handler. The handler keeps to the
-//! objects that [`CallerIdentity::scope`] has.
+//! A call passes these steps: credential, identity, role, limits, audit, handler. The handler must restrict itself to
+//! the objects that [`CallerIdentity::scope`] returns.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! The limits of a grant, and how much of them each identity has used. Time is an argument.
+//! The rate and concurrency limits of a grant, and how much of them each identity has used. Callers pass in the current
+//! time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,14 +25,14 @@ impl LimitRate {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct GrantLimits {
     pub(crate) calls: Option<LimitRate>,
-    /// `at_once`
+    /// The limit on concurrent calls, `at_once` in the access file.
     pub(crate) running: Option<u64>,
     pub(crate) bytes: Option<LimitRate>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ExceededLimit {
-    /// Its key in the access file.
+    /// The limit's key in the access file.
     pub(crate) name: &'static str,
     pub(crate) retry_after: Duration,
 }
@@ -44,7 +45,7 @@ struct IdentityUsage {
     running: u64,
 }
 
-/// By identity and limits, so that usage outlasts a reload of the file, but not a change of its limits.
+/// Usage by identity and limits, so that it survives a reload of the access file, but not a change of the limits.
 #[derive(Default)]
 pub(crate) struct UsageTable(Mutex<HashMap<(Arc<str>, GrantLimits), UsageMeter>>);
 
@@ -60,6 +61,7 @@ impl UsageTable {
             let usage = IdentityUsage { calls_full_at: now, bytes_full_at: now, running: 0 };
             UsageMeter { rate: limits.bytes, usage: Arc::new(Mutex::new(usage)) }
         });
+
         let mut usage = meter.usage.lock();
         let calls_full_at = usage.calls_full_at.max(now) + limits.calls.map_or(Duration::ZERO, |rate| rate.time_for(1));
         // The size of a call is not known yet, so it needs one byte, and may leave a debt.
@@ -73,6 +75,7 @@ impl UsageTable {
         if limits.running.is_some_and(|most| usage.running >= most) {
             return Err(ExceededLimit { name: "at_once", retry_after: Duration::ZERO });
         }
+
         usage.calls_full_at = calls_full_at;
         usage.running += 1;
         Ok(CallPermit(meter.clone()))

@@ -1,4 +1,4 @@
-//! Why a call is refused, as its caller learns it.
+//! The errors that callers receive for refused calls, in gRPC and HTTP form.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ impl CallRefusal {
         Self { code, message: message.into(), retry_after: None }
     }
 
-    /// The reason would help to forge a credential.
+    /// The message omits the reason, which would help to forge a credential.
     pub(crate) fn unauthenticated() -> Self {
         let advice = "send an API token or a JWT (FEATUREGRID_TOKEN), or a client certificate";
         Self::new(
@@ -74,7 +74,8 @@ impl CallRefusal {
         (self.http_status(), format!("{}\n", self.message)).into_response()
     }
 
-    /// Without `Retry-After`, Feast's client would repeat a limited call three times without a pause.
+    /// Adds the HTTP headers of the refusal. Without `Retry-After`, Feast's client would repeat a limited call three
+    /// times without a pause.
     pub(crate) fn add_headers(&self, version: Version, mut response: Response) -> Response {
         let headers = response.headers_mut();
         headers.extend(self.retry_after.map(|wait| (RETRY_AFTER, wait.as_secs().into())));

@@ -30,14 +30,14 @@ pub struct AccessRules {
     pub(crate) grants: Vec<AccessGrant>,
     /// The ports that need no credential.
     pub(crate) open: Vec<ClientApi>,
-    /// Those under `only`, of all grants.
+    /// The names that any grant lists under `only`.
     pub(crate) names: Vec<GrantedName>,
     path: PathBuf,
 }
 
 #[derive(Debug)]
 pub(crate) struct GrantedName {
-    /// `None` for an owner.
+    /// The kind of the named object, or `None` if the name is that of an owner.
     kind: Option<ObjectKind>,
     name: LocatedText,
 }
@@ -46,7 +46,7 @@ pub(crate) struct GrantedName {
 pub(crate) struct TrustedIssuer {
     pub(crate) name: String,
     pub(crate) audience: String,
-    /// The claim that stands for `aud`.
+    /// The claim to check instead of `aud`.
     pub(crate) audience_claim: Option<String>,
     pub(crate) source: KeySource,
     /// The warning about JWTs that name no caller.
@@ -73,17 +73,17 @@ pub(crate) enum KeySource {
 #[derive(Clone, Debug)]
 pub(crate) struct KnownToken {
     pub(crate) name: String,
-    /// The first time at which it is refused, and `until` as it is written.
+    /// The time from which the token is refused, and the original text of `until`.
     pub(crate) end: Option<(Timestamp, String)>,
 }
 
 #[derive(Debug)]
 pub(crate) struct AccessGrant {
-    /// As it is written.
+    /// The subject as written in the access file.
     pub(crate) to: String,
     pub(crate) subject: GrantSubject,
     pub(crate) roles: RoleSet,
-    /// `only`
+    /// The objects to which `only` restricts the grant.
     pub(crate) scope: Option<Arc<ObjectScope>>,
     pub(crate) limits: Option<GrantLimits>,
 }
@@ -156,7 +156,9 @@ pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
         Value::String(text) => text == wanted,
         Value::Bool(flag) => wanted.parse() == Ok(*flag),
         Value::Number(number) => wanted.parse().is_ok_and(|wanted: serde_json::Number| wanted == *number),
-        Value::Object(members) => members.get(wanted).is_some_and(|it| !matches!(it, Value::Null | Value::Bool(false))),
+        Value::Object(members) => {
+            members.get(wanted).is_some_and(|member| !matches!(member, Value::Null | Value::Bool(false)))
+        }
         Value::Null | Value::Array(_) => false,
     };
     match claims.get(path) {
@@ -166,9 +168,12 @@ pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
     }
 }
 
-/// An attacker who replaces keys in transit can sign JWTs.
+/// Parses a URL for keys, which must be HTTPS or loopback: an attacker who replaces keys in transit can sign JWTs.
 pub(crate) fn trusted_url(text: &str) -> Result<Uri, String> {
-    let url = text.parse::<Uri>().ok().filter(|url| url.authority().is_some_and(|it| !it.as_str().contains('@')));
+    let url = text
+        .parse::<Uri>()
+        .ok()
+        .filter(|url| url.authority().is_some_and(|authority| !authority.as_str().contains('@')));
     match url.as_ref().map(|url| (url, url.scheme_str())) {
         Some((url, Some("https"))) => Ok(url.clone()),
         Some((url, Some("http"))) if is_loopback(url) => Ok(url.clone()),

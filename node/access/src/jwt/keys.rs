@@ -1,4 +1,5 @@
-//! Fetches the keys of issuers, and stores the last ones for a start during an outage of the issuer.
+//! Fetches the signing keys of JWT issuers. The latest keys are stored on disk, so that a node can start during an
+//! outage of the issuer.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -21,9 +22,9 @@ use crate::api_token::sha256;
 use crate::rules::{KeySource, TrustedIssuer, trusted_url};
 
 const REFRESH_AFTER: Span = Span::seconds(300);
-/// While the issuer is away.
+/// How long fetched keys stay valid while the issuer is unreachable.
 const USABLE_FOR: Span = Span::seconds(24 * 3600);
-/// Callers choose the ids of keys, so they must not set the pace of fetches.
+/// The minimum time between fetches. Any caller can trigger one by presenting an unknown key id.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a call waits for a fetch.
@@ -46,9 +47,9 @@ pub(crate) struct KeySet {
 }
 
 impl KeySet {
-    /// A set may also have keys for encryption, or of unknown types.
+    /// Selects the signing keys, and skips keys for encryption or of unknown types.
     fn of(fetched: FetchedKeys) -> Self {
-        let signing = fetched.keys.into_iter().filter(|jwk| jwk.get("use").is_none_or(|it| it == "sig"));
+        let signing = fetched.keys.into_iter().filter(|jwk| jwk.get("use").is_none_or(|usage| usage == "sig"));
         let keys = signing.filter_map(|jwk| {
             let key = DecodingKey::from_jwk(&Jwk::deserialize(&jwk).ok()?).ok()?;
             Some((jwk, key))
@@ -60,7 +61,7 @@ impl KeySet {
         self.keys.iter().any(|(jwk, _)| jwk["kid"] == id)
     }
 
-    /// Whether it was fetched before a JWT was issued. Without that time: before the call that presents it.
+    /// Whether the set was fetched before a JWT was issued or, if that time is unknown, before the current call.
     pub(super) fn precedes(&self, issued: Option<Timestamp>, now: Timestamp) -> bool {
         self.fetched < issued.unwrap_or(now - Span::seconds(CALLER_WAIT.as_secs() as i64))
     }
@@ -78,7 +79,7 @@ impl KeySet {
 pub(crate) struct KeyStore {
     /// Where keys are stored.
     folder: Option<PathBuf>,
-    /// Has the pod's `token` and `ca.crt`.
+    /// The folder with the pod's `token` and `ca.crt`.
     service_account: PathBuf,
     issuers: Mutex<Vec<Arc<IssuerKeys>>>,
 }
@@ -93,6 +94,7 @@ impl KeyStore {
         if let Some(known) = issuers.iter().find(|known| known.source == *source) {
             return Arc::clone(known);
         }
+
         let origin = match source {
             KeySource::Web { issuer, keys, .. } => Some(format!("{issuer} {}", keys.clone().unwrap_or_default())),
             KeySource::Kubernetes => Some("kubernetes".to_owned()),
@@ -101,6 +103,7 @@ impl KeyStore {
         let name = origin.map(|origin| format!("{}.json", hex::encode(&sha256(origin.as_bytes())[..8])));
         let file = self.folder.as_ref().zip(name).map(|(folder, name)| folder.join(name));
         let stored = file.as_ref().and_then(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok());
+
         let keys = Arc::new(IssuerKeys {
             source: source.clone(),
             service_account: self.service_account.clone(),
@@ -112,7 +115,7 @@ impl KeyStore {
         keys
     }
 
-    /// Forgets all other issuers, and starts the fetches that are due.
+    /// Drops the issuers that are no longer trusted, and starts the fetches that are due.
     pub(crate) fn maintain(&self, trusted: &[TrustedIssuer]) {
         self.issuers.lock().retain(|keys| trusted.iter().any(|issuer| issuer.source == keys.source));
         for issuer in trusted {
@@ -131,7 +134,7 @@ pub(crate) struct IssuerKeys {
     service_account: PathBuf,
     file: Option<PathBuf>,
     current: RwLock<Option<Arc<KeySet>>>,
-    /// When it began. Locked while it runs.
+    /// When the last fetch began. The lock is held while a fetch runs.
     last_fetch: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
@@ -144,7 +147,8 @@ impl IssuerKeys {
         Some(clock::wall() - self.current.read().as_ref()?.fetched)
     }
 
-    /// Whether this may be the issuer with that claim `iss`. Kubernetes tells its name together with its keys.
+    /// Whether this may be the issuer `name` of an `iss` claim. For Kubernetes, the name is unknown until the keys are
+    /// fetched.
     pub(crate) fn may_be(&self, name: &str) -> bool {
         match &self.source {
             KeySource::Web { issuer, .. } | KeySource::File { issuer, .. } => issuer == name,
@@ -164,6 +168,7 @@ impl IssuerKeys {
             return;
         }
         *last = Some(Instant::now());
+
         let keys = Arc::clone(self);
         #[expect(clippy::disallowed_methods, reason = "one request, which outlives the call that needs it")]
         tokio::spawn(async move {
@@ -180,7 +185,9 @@ impl IssuerKeys {
             path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
             output_file::write(path, |mut file| Ok(file.write_all(&serde_json::to_vec(&fetched)?)?))
         };
-        if let Some(Err(error)) = self.file.as_deref().map(store) {
+        if let Some(path) = self.file.as_deref()
+            && let Err(error) = store(path)
+        {
             tracing::warn!(error = format!("{error:#}"), "cannot store the keys of an issuer");
         }
         *self.current.write() = Some(Arc::new(KeySet::of(fetched)));
@@ -207,13 +214,15 @@ impl IssuerKeys {
             }
             KeySource::Kubernetes => self.fetch_from_kubernetes().await.context("`kubernetes: true`")?,
         };
+
         let Some(Value::Array(keys)) = set.get_mut("keys").map(Value::take) else {
             anyhow::bail!("{issuer}: this is not a JWKS; it has no list `keys`");
         };
         Ok(FetchedKeys { issuer, fetched_micros: clock::wall().0, keys })
     }
 
-    /// The discovered URL of the keys may be a public one that pods cannot reach.
+    /// Fetches the issuer's name and keys from the API server. The discovered URL of the keys is ignored, because it
+    /// may be a public one that pods cannot reach.
     async fn fetch_from_kubernetes(&self) -> anyhow::Result<(String, Value)> {
         let variable = |name| std::env::var(name).map_err(|_| anyhow!("{name} is not set; the node must run in a pod"));
         let host = variable("KUBERNETES_SERVICE_HOST")?;
@@ -221,6 +230,7 @@ impl IssuerKeys {
         let server = format!("https://{host}:{}", variable("KUBERNETES_SERVICE_PORT")?);
         let client = HttpClient::new(Some(&self.service_account.join("ca.crt")), None)?;
         let token = text_file::read(&self.service_account.join("token"))?;
+
         let document = get(&client, format!("{server}{DISCOVERY}").parse()?, Some(token.trim())).await?;
         let issuer = document["issuer"].as_str().context("the API server names no issuer")?;
         Ok((issuer.to_owned(), get(&client, format!("{server}/openid/v1/jwks").parse()?, Some(token.trim())).await?))
@@ -236,8 +246,11 @@ async fn discover(client: &HttpClient, issuer: &str) -> anyhow::Result<Uri> {
 }
 
 async fn get(client: &HttpClient, url: Uri, token: Option<&str>) -> anyhow::Result<Value> {
-    let request = Request::get(&url);
-    let request = token.iter().fold(request, |it, token| it.header(header::AUTHORIZATION, format!("Bearer {token}")));
+    let mut request = Request::get(&url);
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+    }
+
     let exchange = async {
         let reply = client.send(request.body(Bytes::new())?, FETCH_TIMEOUT, REPLY_BYTES_MAX).await?;
         ensure!(reply.status().is_success(), "HTTP {}", reply.status());

@@ -1,4 +1,5 @@
-//! Lets `jsonwebtoken` verify with `ring`, which TLS uses too. Its own providers would add a second library.
+//! Lets `jsonwebtoken` verify with `ring`, which TLS uses too. The crate's built-in providers would add a second
+//! cryptography library.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
@@ -39,6 +40,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
                 .try_get_as_bytes()
                 .is_ok_and(|key| UnparsedPublicKey::new(algorithm, key).verify(message, signed).is_ok())
         };
+
         let is_valid = match self.0 {
             Algorithm::RS256 => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
             Algorithm::RS384 => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),

@@ -27,6 +27,7 @@ pub(super) async fn follow(mut call: GuardedCall, handler: impl Future<Output = 
     } else if let Some(code) = code {
         call.finish(code);
     }
+
     if call.permit.is_none() && call.audited.is_none() {
         return response;
     }
@@ -38,27 +39,36 @@ fn grpc_code(headers: &HeaderMap) -> Option<Code> {
 }
 
 impl GuardedCall {
-    /// The handler has found an object that is outside of the caller's grants.
+    /// Records that the handler refused the call, because it concerns an object outside the caller's grants.
     fn record_denial(&mut self, status: Option<&Status>) {
         self.permit = None;
         let why = status.map(|status| format!("{:.400}", status.message())).unwrap_or_default();
         self.object = if self.object.is_empty() { why } else { format!("{}: {why}", self.object) };
+
         let Some(line) = self.audited.take() else { return self.record_refusal(AccessOutcome::Denied, None) };
         self.count(AccessOutcome::Denied);
         let outcome = AccessOutcome::Denied.name().to_owned();
         self.control.audit.write(AuditLine { outcome, object: self.object.clone(), ..line });
     }
 
-    /// Called before the last frame is sent, so that the caller's next call finds this one ended.
+    /// Releases the permit and audits the outcome. Called before the last frame is sent, so that the caller's next call
+    /// finds this one ended.
     fn finish(&mut self, code: Code) {
         self.permit = None;
         let Some(line) = self.audited.take() else { return };
-        let words = format!("{code:?}").chars().fold(String::new(), |text, next| {
-            format!("{text}{}{}", if next.is_uppercase() && !text.is_empty() { "_" } else { "" }, next.to_lowercase())
-        });
-        self.control.audit.write(AuditLine { outcome: words, ..line });
+
+        // The name of the code in snake case, such as `not_found`.
+        let mut outcome = String::new();
+        for character in format!("{code:?}").chars() {
+            if character.is_uppercase() && !outcome.is_empty() {
+                outcome.push('_');
+            }
+            outcome.extend(character.to_lowercase());
+        }
+        self.control.audit.write(AuditLine { outcome, ..line });
     }
 
+    /// Authorizes a running stream again, under the current rules.
     fn check_again(&mut self) -> Result<(), CallRefusal> {
         let rules = self.control.rules.get();
         if rules.open.contains(&self.api) {
@@ -67,17 +77,19 @@ impl GuardedCall {
         if matches!(self.credential, CallerCredential::Needless) {
             self.credential = CallerCredential::Missing;
         }
+
         let roles = self.audience.roles();
         let before = self.identity.as_ref().and_then(|identity| identity.scope(roles));
-        match self.authorize(self.control.authenticator.identify_now(&rules, &self.credential))?.scope(roles) {
-            now if now.is_none() || now == before => Ok(()),
+        let identified = self.control.authenticator.identify_now(&rules, &self.credential);
+        match self.authorize(identified)?.scope(roles) {
+            current if current.is_none() || current == before => Ok(()),
             _ => Err(CallRefusal::new(Code::PermissionDenied, "the grants of the caller have changed; call again")),
         }
     }
 }
 
 impl Drop for GuardedCall {
-    /// The caller has left, or its deadline has passed.
+    /// Ends an unfinished call as cancelled: the caller has left, or its deadline has passed.
     fn drop(&mut self) {
         self.finish(Code::Cancelled);
     }
@@ -98,6 +110,7 @@ impl HttpBody for FollowedBody {
             Some(Ok(frame)) => frame,
             ended => return Poll::Ready(ended),
         };
+
         if call.is_stream
             && frame.is_data()
             && let Err(refusal) = call.check_again()
@@ -107,6 +120,7 @@ impl HttpBody for FollowedBody {
             frame = Frame::trailers(trailers);
             *body = Body::empty();
         }
+
         if let Some((permit, bytes)) = call.permit.as_ref().zip(frame.data_ref()) {
             permit.0.charge(bytes.len(), Instant::now());
         }

@@ -1,4 +1,4 @@
-//! Reads the YAML of the access file. A mistake never quotes its line, where a token may have been pasted.
+//! Parses the YAML of the access file. An error never quotes the offending line, where a token may have been pasted.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
@@ -32,11 +32,13 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
     let Some(root) = file.documents.first().filter(|root| !is_empty(root)) else {
         return Err(mistake(TextLocation { line: 1, column: 1 }, "the file is empty; write `grants`"));
     };
+
     let [issuers, tokens, grants, open] = keys(root, ["issuers", "tokens", "grants", "open"])?;
     let mut rules = AccessRules::default();
     for (name, node) in named(issuers)? {
         rules.issuers.push(issuer(name, node, folder)?);
     }
+
     for (name, node) in named(tokens)? {
         let [hashes, until] = keys(node, ["sha256", "until"])?;
         let token = KnownToken { name: name.value.clone(), end: optional(until, end)? };
@@ -46,6 +48,7 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
             }
         }
     }
+
     for node in items(grants) {
         let [to, may, limits, _] = keys(node, ["to", "may", "limits", "only"])?;
         let (to, subject) = scalar(required(to, node, "to")?, |to| Ok((to.to_owned(), subject(to, &rules)?)))?;
@@ -53,10 +56,11 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
         let roles =
             roles.map(|role| one_of(role, "role", &AccessRole::ALL, AccessRole::name)).collect::<Parsed<_>>()?;
         let limits = limits.map(grant_limits).transpose()?.filter(|limits| *limits != GrantLimits::default());
-        // An empty `only` must not pass for a missing one.
+        // `keys` treats null as missing, so read `only` directly: an empty `only` must not grant everything.
         let scope = node.member("only").map(|only| scope(only, &mut rules.names)).transpose()?.map(Arc::new);
         rules.grants.push(AccessGrant { to, subject, roles, scope, limits });
     }
+
     for port in items(open) {
         rules.open.push(one_of(port, "port", &ClientApi::ALL, ClientApi::name)?);
     }
@@ -67,6 +71,7 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
     if KINDS.contains(&&*name.value) {
         return Err(mistake(name.at, format!("`{}` has another meaning in grants; rename the issuer", name.value)));
     }
+
     let [issuer, audience, audience_claim, location, ca, proxy, kubernetes] =
         keys(node, ["issuer", "audience", "audience_claim", "keys", "ca", "proxy", "kubernetes"])?;
     let text = |text: &str| Ok(text.to_owned());
@@ -76,6 +81,7 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
         Ok(path)
     };
     let switch = |text: &str| text.to_lowercase().parse().map_err(|_| "write true or false".to_owned());
+
     let source = if optional(kubernetes, switch)? == Some(true) {
         if let Some(other) = issuer.or(location).or(ca).or(proxy) {
             return Err(mistake(other.at, "with `kubernetes: true`, the API server supplies this; remove it"));
@@ -98,6 +104,7 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
             },
         }
     };
+
     Ok(TrustedIssuer {
         name: name.value.clone(),
         audience: scalar(required(audience, node, "audience")?, text)?,
@@ -116,7 +123,7 @@ fn sha256(text: &str) -> Result<Sha256Digest, String> {
     Ok(hash)
 }
 
-/// A date includes its day.
+/// Parses `until` into the expiry time and its original text. A date without a time includes that whole day.
 fn end(text: &str) -> Result<(Timestamp, String), String> {
     let after_day = Timestamp::parse(&format!("{text}T00:00:00Z")).map(|day| day + Span::seconds(86_400));
     let end = after_day.or_else(|_| Timestamp::parse(text));
@@ -147,6 +154,7 @@ fn scope(node: &YamlNode, all: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
     if node.entries().is_empty() {
         return Err(empty());
     }
+
     let [owners, views, services, sources] = keys(node, ["owner", "views", "services", "sources"])?;
     let mut names = |list, kind| {
         let name = |item: &YamlNode| {
@@ -216,7 +224,8 @@ fn unknown<'n>(what: &str, name: &str, known: impl Iterator<Item = &'n str>) -> 
 }
 
 fn is_null(node: &YamlNode) -> bool {
-    matches!(&node.value, YamlValue::Scalar(it) if it.style == YamlStyle::Plain && ["", "~", "null"].contains(&&*it.text))
+    let YamlValue::Scalar(scalar) = &node.value else { return false };
+    scalar.style == YamlStyle::Plain && ["", "~", "null"].contains(&&*scalar.text)
 }
 
 fn entries(node: &YamlNode) -> Parsed<&[(LocatedText, YamlNode)]> {
@@ -229,13 +238,13 @@ fn entries(node: &YamlNode) -> Parsed<&[(LocatedText, YamlNode)]> {
     Ok(entries)
 }
 
-/// The values of a map that has no other keys. Null is as if the key were missing.
+/// The values of the `known` keys of a map. Any other key is an error, and null is treated as missing.
 fn keys<'n, const N: usize>(node: &'n YamlNode, known: [&str; N]) -> Parsed<[Option<&'n YamlNode>; N]> {
     let entries = entries(node)?;
     if let Some((key, _)) = entries.iter().find(|(key, _)| !known.contains(&&*key.value)) {
         return Err(mistake(key.at, unknown("key", &key.value, known.into_iter())));
     }
-    Ok(known.map(|name| entries.iter().find(|(key, value)| key.value == name && !is_null(value)).map(|it| &it.1)))
+    Ok(known.map(|name| entries.iter().find(|(key, value)| key.value == name && !is_null(value)).map(|entry| &entry.1)))
 }
 
 /// A map whose keys the user chooses.
@@ -260,7 +269,7 @@ fn required<'n>(value: Option<&'n YamlNode>, map: &YamlNode, key: &str) -> Parse
 
 fn scalar<T>(node: &YamlNode, convert: impl Fn(&str) -> Result<T, String>) -> Parsed<T> {
     match &node.value {
-        YamlValue::Scalar(it) if !it.text.trim().is_empty() => convert(it.text.trim()),
+        YamlValue::Scalar(value) if !value.text.trim().is_empty() => convert(value.text.trim()),
         _ => Err("write a single value".to_owned()),
     }
     .map_err(|why| mistake(node.at, why))
@@ -272,5 +281,5 @@ fn optional<T>(node: Option<&YamlNode>, convert: impl Fn(&str) -> Result<T, Stri
 
 fn one_of<T: Copy>(node: &YamlNode, what: &str, all: &[T], name: fn(T) -> &'static str) -> Parsed<T> {
     let all = || all.iter().copied();
-    scalar(node, |text| all().find(|it| name(*it) == text).ok_or_else(|| unknown(what, text, all().map(name))))
+    scalar(node, |text| all().find(|option| name(*option) == text).ok_or_else(|| unknown(what, text, all().map(name))))
 }

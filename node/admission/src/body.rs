@@ -1,6 +1,7 @@
-//! The body of a reply, whose memory counts until the transport has written it.
+//! The body of a read's reply, which counts against the memory budget until the transport has written it.
 //!
-//! The transport never returns what it was given. So it gets a large reply in copied chunks, and the rest can be dropped.
+//! Data cannot be taken back from the transport. So a large reply is handed over in copied chunks, and the rest can be
+//! dropped if the client is too slow.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub struct ReplyBody {
     content: ReplyContent,
     /// The bytes that the transport has not got yet.
     left: usize,
+    /// Whether the gRPC trailers are still to be sent.
     owes_status: bool,
 }
 
@@ -45,7 +47,7 @@ impl ReplyBody {
         let left = reply.len();
         let content = match left <= SMALL_REPLY_BYTES {
             true => ReplyContent::Small(Some(unsent.chunk(ticket.finish(reply.capacity()), reply))),
-            // The spare capacity of a large buffer has never been touched.
+            // Only the length is charged, because the spare capacity of a large buffer has never been touched.
             false => ReplyContent::Large(unsent.large(ticket.finish(left), reply, ticket.expires())),
         };
         Self { content, left, owes_status: protocol == ReplyProtocol::Grpc }
@@ -60,13 +62,22 @@ impl ReplyBody {
             self.left -= chunk.len();
             return Some(Ok(Frame::data(chunk)));
         }
-        let failure = (std::mem::take(&mut self.left) > 0).then(|| Status::from(ReadRefusal::SlowClient));
-        if !std::mem::take(&mut self.owes_status) {
+
+        // If bytes are missing, the rest of the reply was dropped.
+        let missing_bytes = std::mem::take(&mut self.left);
+        let failure = (missing_bytes > 0).then(|| Status::from(ReadRefusal::SlowClient));
+        if !self.owes_status {
             return failure.map(Err);
         }
+
+        self.owes_status = false;
         let mut trailers = HeaderMap::with_capacity(1);
         trailers.insert(Status::GRPC_STATUS, const { HeaderValue::from_static("0") });
-        Some(failure.map_or(Ok(()), |status| status.add_header(&mut trailers)).map(|()| Frame::trailers(trailers)))
+        let written = match failure {
+            Some(status) => status.add_header(&mut trailers),
+            None => Ok(()),
+        };
+        Some(written.map(|()| Frame::trailers(trailers)))
     }
 }
 

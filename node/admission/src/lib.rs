@@ -8,8 +8,9 @@
 //! | a turn | before it is decoded | its reply is built, or it waits for offsets or another node | it waits |
 //! | memory | before it reaches a shard | its client has received the reply, except while it waits long | it returns its turn, and waits |
 //!
-//! No read waits for more than two thirds of its timeout. Each of the three is a `pool` around a pure `queue`, with the
-//! sizes of `limits`. `body` sends a reply, and `unsent` takes it from a client that does not read.
+//! No read waits for more than two thirds of its timeout. Each of the three resources is a `pool`, which wraps a pure
+//! `queue` and is sized by `limits`. `body` sends a reply, and `unsent` drops the replies of a client that does not
+//! read them.
 
 mod body;
 mod limits;
@@ -40,7 +41,7 @@ pub struct ReadAdmission {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdmissionStatus {
-    /// A read with a large request counts several times.
+    /// The slots in use. A read with a large request takes several.
     pub in_flight: usize,
     pub reply_bytes: usize,
     /// Parallel to [`ReadRefusal::REASONS`].

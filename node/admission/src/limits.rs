@@ -1,10 +1,11 @@
-//! The sizes of the pools, and what each class of reads must leave in them for the classes before it.
+//! The sizes of the admission pools, and the reserve that each class of reads must leave for higher classes. *Slots*
+//! limit the reads in flight, *turns* those that run at the same time, and *memory* the bytes of their replies.
 
 use crate::queue::PermitRequest;
 
 /// The default of `serve.max_reads`.
 pub const MAX_READS: usize = 4096;
-/// They keep the shards of a core busy, and are done within a few milliseconds.
+/// This many reads keep the shards of a core busy, and still finish within a few milliseconds.
 const TURNS_PER_CORE: usize = 32;
 /// A request takes a further turn for this many bytes, which are about 50 keys.
 const REQUEST_BYTES_PER_TURN: usize = 512;
@@ -13,10 +14,10 @@ const REPLY_BYTES_MAX: usize = 1 << 30;
 /// A read with a larger reply is in [`ReadClass::Bulk`].
 pub(crate) const SMALL_REPLY_BYTES: usize = 256 << 10;
 
-/// In order of precedence.
+/// The priority of a read, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReadClass {
-    /// Another node has admitted the read, and its work would be lost with this part.
+    /// A part of a read that another node has admitted. Refusing it would waste that node's work.
     Peer,
     Client,
     /// The reply is large, or its client is behind with earlier ones. This matters only for memory.
@@ -28,7 +29,7 @@ pub struct AdmissionLimits {
     pub(crate) reads: usize,
     pub(crate) turns: usize,
     request_bytes_per_slot: usize,
-    /// Of all large replies together, and so of one.
+    /// The memory limit for all large replies together, and therefore also for a single one.
     pub(crate) reply_bytes: usize,
 }
 
@@ -44,12 +45,13 @@ impl AdmissionLimits {
         }
     }
 
-    /// The second half is only for peers.
+    /// The total number of slots, half of which are reserved for peers.
     pub(crate) fn all_slots(&self) -> usize {
         2 * self.reads
     }
 
-    /// Beside the largest reply, there are three reserves: for the small ones in flight, for further ones, and for peers.
+    /// The total memory for replies: room for the largest reply, plus one reserve each for small replies in flight, for
+    /// further small replies, and for peers.
     pub(crate) fn all_bytes(&self) -> usize {
         self.reply_bytes + 3 * self.reserve()
     }

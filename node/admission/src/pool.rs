@@ -1,4 +1,4 @@
-//! Shares a [`PermitQueue`] between tasks.
+//! An async semaphore with priorities, which shares a [`PermitQueue`] between tasks.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -20,14 +20,14 @@ type SharedQueue = PermitQueue<WaiterRank, oneshot::Sender<HeldPermits>>;
 #[derive(Debug)]
 pub(crate) struct PermitPool(Mutex<SharedQueue>);
 
-/// They return to their pool on drop.
+/// Permits that return to their pool on drop.
 #[derive(Debug)]
 pub(crate) struct HeldPermits {
     pool: Arc<PermitPool>,
     amount: usize,
 }
 
-/// Leaves the queue on drop.
+/// A waiter's place in the queue, which is cancelled on drop.
 struct QueueEntry<'a> {
     pool: &'a Arc<PermitPool>,
     rank: WaiterRank,
@@ -43,7 +43,8 @@ impl PermitPool {
         self.held(0)
     }
 
-    /// `None` if they are not granted by `until`. Free ones are taken even later.
+    /// Waits for permits, and returns `None` if they are not granted by `until`. Permits that are free immediately are
+    /// granted even after that time.
     pub(crate) async fn take(
         self: &Arc<Self>,
         rank: WaiterRank,
@@ -68,13 +69,15 @@ impl PermitPool {
     /// Whether a read has waited since the last call with this counter.
     pub(crate) fn was_short(&self, seen: &mut u64) -> bool {
         let queue = self.0.lock();
-        std::mem::replace(seen, queue.arrivals) != queue.arrivals || queue.has_waiters()
+        let previously_seen = std::mem::replace(seen, queue.arrivals);
+        previously_seen != queue.arrivals || queue.has_waiters()
     }
 
     fn held(self: &Arc<Self>, amount: usize) -> HeldPermits {
         HeldPermits { pool: Arc::clone(self), amount }
     }
 
+    /// Modifies the queue, and then grants permits to the waiters that can now proceed.
     fn change(self: &Arc<Self>, change: impl FnOnce(&mut SharedQueue)) {
         let granted: Vec<_> = {
             let mut queue = self.0.lock();
@@ -82,22 +85,24 @@ impl PermitPool {
             std::iter::from_fn(|| queue.grant()).collect()
         };
         for (request, waiter) in granted {
-            // Those of a waiter that has just left return at once.
+            // If the waiter has just left, the permits are dropped and so return to the pool.
             let _ = waiter.send(self.held(request.amount));
         }
     }
 }
 
 impl HeldPermits {
-    /// Returns whether they are at least those of `total` now.
+    /// Tries to raise the held permits to `total` without waiting. Returns whether at least that many are now held.
     pub(crate) fn try_raise(&mut self, rank: WaiterRank, total: PermitRequest) -> bool {
         let amount = total.amount.saturating_sub(self.amount);
         let is_raised = amount == 0 || self.pool.0.lock().try_take(&rank, PermitRequest { amount, ..total });
-        self.amount += if is_raised { amount } else { 0 };
+        if is_raised {
+            self.amount += amount;
+        }
         is_raised
     }
 
-    /// It may overdraw the pool, for memory that is in use already.
+    /// Sets the number of held permits. This may overdraw the pool, to account for memory that is already in use.
     pub(crate) fn set(&mut self, amount: usize) {
         let before = std::mem::replace(&mut self.amount, amount);
         if before != amount {
@@ -105,14 +110,14 @@ impl HeldPermits {
         }
     }
 
-    /// Further permits, as by [`Self::set`].
+    /// Takes additional permits from the same pool, which may overdraw it, like [`Self::set`].
     pub(crate) fn overdraw(&self, amount: usize) -> Self {
         let mut further = self.pool.none();
         further.set(amount);
         further
     }
 
-    /// Moves all into the result.
+    /// Moves all permits into the returned value.
     pub(crate) fn take(&mut self) -> Self {
         self.pool.held(std::mem::take(&mut self.amount))
     }

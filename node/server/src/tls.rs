@@ -1,8 +1,8 @@
 //! Mutual TLS between nodes and with clients.
 //!
-//! Both sides present a certificate from an authority that the other trusts; clients may have another credential instead.
-//! The files may change at any time and apply
-//! to new connections. Node addresses change, so all node certificates carry one cluster-wide name.
+//! Both sides present a certificate from an authority that the other trusts; clients may have another credential
+//! instead. The certificate files may change at any time, and changes apply to new connections. Node addresses change,
+//! so all node certificates carry one cluster-wide name.
 //!
 //! `files` loads certificates, `dial` and `incoming` establish connections, and `diagnosis` explains failures.
 
@@ -61,7 +61,8 @@ impl TlsContext {
                 Ok(None) => {}
                 Ok(Some((files, configs))) => {
                     tracing::info!("certificates were reloaded; new connections use them");
-                    (loaded.files, loaded.configs) = (files, configs);
+                    loaded.files = files;
+                    loaded.configs = configs;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot load the changed certificates; the previous ones stay in use")

@@ -1,6 +1,8 @@
 //! Records when features and services are read, and by whom. All nodes merge their reads into one stored object.
 //!
-//! A read only finds out that the same caller has read the same names in this period. The first one leaves a note.
+//! To keep reads cheap, time is divided into periods. A read only checks whether the same caller has already read the
+//! same names in this period, and only the first such read leaves a note. A background task turns the notes into this
+//! node's usage record, and flushes the record to the object store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,20 +25,20 @@ use crate::cluster::peers::PeerCalls;
 use crate::services::{MemberReply, NodeServices, REPLY_TIMEOUT};
 
 const TICK: Duration = Duration::from_secs(1);
-/// The time of a read is this exact.
+/// The length of a period, and therefore the precision of the recorded read times.
 const PERIOD_TICKS: u64 = 10;
-/// For reads that are no news.
+/// The flush interval when only the timestamps of known readers have changed.
 const STORE_TICKS: u64 = 300;
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct UsageTracker {
     services: Arc<NodeServices>,
     period: AtomicU64,
-    /// They have indexes, because names would cost a read more.
+    /// The reads that are not in `own` yet. Results are identified by index, because names would slow down reads.
     notes: Mutex<BTreeMap<NoteKey, BTreeMap<ServiceResult, Timestamp>>>,
     /// The reads of this process.
     own: Mutex<UsageRecord>,
-    /// What the store had after the last write, and the reads that did not fit into that write.
+    /// The stored record as of the last write, plus the local reads that were truncated from that write.
     stored: Mutex<UsageRecord>,
 }
 
@@ -61,7 +63,7 @@ struct PeriodReaders {
 /// The reads of all nodes.
 pub(crate) struct ClusterUsage {
     pub(crate) record: UsageRecord,
-    /// Which reads it lacks.
+    /// Messages about reads that may be missing from `record`.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -91,14 +93,18 @@ impl UsageTracker {
             return false;
         }
         drop(known);
+
         let mut known = readers.write();
-        if std::mem::replace(&mut known.period, period) != period {
+        if known.period != period {
+            known.period = period;
             known.identities.clear();
         }
-        known.find(identity).inspect_err(|at| known.identities.insert(*at, Arc::clone(identity))).is_err()
+        let Err(position) = known.find(identity) else { return false };
+        known.identities.insert(position, Arc::clone(identity));
+        true
     }
 
-    /// `service` is empty unless the results were requested by its name.
+    /// Notes a read of `results`. `service` is the name of the requested feature service, or empty if there is none.
     #[cold]
     pub(crate) fn note(&self, plan: &Plan, identity: &Arc<str>, service: &str, results: &[ServiceResult]) {
         let now = clock::wall();
@@ -106,10 +112,12 @@ impl UsageTracker {
         self.notes.lock().entry(key).or_default().extend(results.iter().map(|result| (*result, now)));
     }
 
+    /// Moves the pending notes into this node's usage record.
     fn add_notes(&self) {
-        // Locked first, so that a report waits for the notes that another thread has taken.
+        // Lock `own` first, so that a report waits for the notes that another thread has taken.
         let mut own = self.own.lock();
         let notes = std::mem::take(&mut *self.notes.lock());
+
         let history = self.services.plans.history();
         for (NoteKey { index, identity, service }, results) in &notes {
             let Some((plan, time)) = history.plan(*index).zip(results.values().max()) else { continue };
@@ -121,13 +129,14 @@ impl UsageTracker {
         }
     }
 
-    /// The next report has the time of any read after this one.
+    /// Reports this node's reads. Also starts a new period, so that the next report has the time of any later read.
     pub(crate) fn own(&self) -> UsageRecord {
         self.period.fetch_add(1, Relaxed);
         self.add_notes();
         self.own.lock().clone().truncated()
     }
 
+    /// Whether the cluster's format level allows nodes to exchange and store their usage.
     pub(crate) fn is_shared(&self) -> bool {
         self.services.plans.format_level() >= FormatLevel::FOUR
     }
@@ -137,7 +146,8 @@ impl UsageTracker {
         if !self.is_shared() {
             return usage;
         }
-        // The nodes come first, because one that stops meanwhile stores its reads.
+
+        // Ask the nodes before the store: a node that stops in between stores its reads, so none are missed.
         let asked = self.services.ask_members(UsageRecord::default(), Instant::now() + REPLY_TIMEOUT, PeerCalls::usage);
         for MemberReply { name, reply } in asked.await {
             match reply {
@@ -147,6 +157,7 @@ impl UsageTracker {
                 }
             }
         }
+
         let why =
             match tokio::time::timeout(STORE_TIMEOUT, get_stored(&*self.services.objects, &ObjectKey::Usage)).await {
                 Ok(Ok(stored)) => {
@@ -168,8 +179,11 @@ impl UsageTracker {
             for tick in 1u64.. {
                 clock::next_tick(TICK).await;
 
-                tracker.period.fetch_add((tick % PERIOD_TICKS == 0).into(), Relaxed);
+                if tick % PERIOD_TICKS == 0 {
+                    tracker.period.fetch_add(1, Relaxed);
+                }
                 tracker.add_notes();
+
                 let has_news = tracker.own.lock().has_news_for(&tracker.stored.lock());
                 if (has_news || tick % STORE_TICKS == 0) && tracker.services.ownership.is_leased() {
                     tracker.flush().await;
@@ -178,15 +192,17 @@ impl UsageTracker {
         })
     }
 
-    /// Stores the reads that the store lacks. After a failure, the next call has them again.
+    /// Writes the reads that are not in the store yet. After a failure, the next call retries them.
     pub(crate) async fn flush(&self) {
         if !self.is_shared() {
             return;
         }
+
         self.add_notes();
         let plan = self.services.plans.latest();
         self.own.lock().prune(&plan, clock::wall());
         let own = self.own.lock().clone();
+
         let with_own = |mut stored: UsageRecord| {
             stored.merge(&own);
             stored.prune(&plan, clock::wall());

@@ -50,6 +50,7 @@ impl SourceMeters {
         meters
     }
 
+    /// Adds a meter for each source of `plan` that has none yet.
     pub(super) fn follow(&self, plan: &Plan) {
         let meter = |name: &str| SourceMeter {
             name: name.to_owned(),
@@ -57,6 +58,7 @@ impl SourceMeters {
             dead: DeadReason::ALL.map(|reason| of(&self.dead, &names::EVENTS_REJECTED, &[name, reason.name()])),
             late: LatePolicy::ALL.map(|policy| of(&self.late, &names::EVENTS_LATE, &[name, policy.name()])),
         };
+
         let mut meters = self.meters.lock();
         let new = plan.sources.iter().skip(meters.len());
         meters.extend(new.map(|source| Arc::new(meter(&source.name))));
@@ -85,6 +87,7 @@ impl PollTally {
     }
 }
 
+/// Adds the records of one partition to the counters of its source.
 #[derive(Debug)]
 pub struct PartitionMeter {
     source: Arc<SourceMeter>,
@@ -123,18 +126,23 @@ impl PartitionMeter {
         if next <= counted.next {
             return counted.next;
         }
-        let outcomes = |of: &PartitionCounters| [of.routed, of.unmatched, of.tombstones, of.late, of.dead_lettered];
+
+        let outcomes = |totals: &PartitionCounters| {
+            [totals.routed, totals.unmatched, totals.tombstones, totals.late, totals.dead_lettered]
+        };
         let PollTally { dead, late } = std::mem::take(tally);
         add(&self.source.outcomes, outcomes(counters), outcomes(&counted.counters));
         add(&self.source.dead, dead, [0; DeadReason::ALL.len()]);
         add(&self.source.late, late, [0; LatePolicy::ALL.len()]);
+
         *counted = HighWaterMark { next, counters: counters.clone() };
         next
     }
 }
 
-fn add<const N: usize>(to: &[IntCounter; N], now: [u64; N], before: [u64; N]) {
-    for ((counter, now), before) in to.iter().zip(now).zip(before) {
+/// Increments each counter by the growth of its total from `before` to `now`.
+fn add<const N: usize>(counters: &[IntCounter; N], now: [u64; N], before: [u64; N]) {
+    for ((counter, now), before) in counters.iter().zip(now).zip(before) {
         if now > before {
             counter.inc_by(now - before);
         }

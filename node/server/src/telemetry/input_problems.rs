@@ -1,4 +1,8 @@
-//! Counts bad and rounded values, and remembers a recent example of each problem with records for `featuregrid status`.
+//! Tracks problems with input records: counts bad and rounded field values, and remembers a recent example of each kind
+//! of problem for `featuregrid status`.
+//!
+//! A log reader asks its `ProblemSampler` about every record, which is cheap, and passes only the selected records to
+//! `InputProblems`. A slot is the index of a field, and a slot is "unseen" while no event has contained its path.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +19,9 @@ use prometheus_client::registry::Registry;
 use super::metrics::{IntCounter, MetricLabels, family, of};
 use super::names;
 
-/// An explanation may parse its record again, so a flood of dead letters gets the general text of its reason.
+/// Explaining a record may parse it again. Beyond this rate, dead letters get only the generic text of their reason.
 const EXPLANATIONS_PER_SECOND: u32 = 100;
-/// Offsets between two samples of the missing paths and the event time of a partition.
+/// The number of offsets between two records that are sampled for missing paths and implausible event times.
 const SAMPLE_OFFSETS: u64 = 1024;
 
 #[derive(Debug)]
@@ -29,20 +33,21 @@ pub struct InputProblems {
 
 #[derive(Debug, Default)]
 struct ProblemState {
+    /// The current second of the rate limit, as Unix time.
     second: i64,
-    /// In that second.
+    /// The number of explanations made during `second`.
     explained: u32,
     sources: BTreeMap<SourceId, SourceProblems>,
 }
 
-/// Starts empty under each plan, so that a problem disappears with the definitions that caused it.
+/// The problems of one source. Each new plan resets them, so a problem disappears with the definitions that caused it.
 #[derive(Debug, Default)]
 struct SourceProblems {
     index: ControlIndex,
     counters: BTreeMap<FieldSlot, IntCounter>,
-    /// By reason and field: the second in which it was written, and its text.
+    /// The latest example for each reason and field: the second in which it was recorded, and its text.
     examples: BTreeMap<(&'static str, Option<FieldSlot>), (i64, InputQuotation)>,
-    /// `None` before the first event.
+    /// The fields that no event has contained, each with an explanation. `None` before the first event.
     unseen: Option<Vec<(FieldSlot, InputQuotation)>>,
     schemas: SchemaComparison,
     has_tombstone: bool,
@@ -53,8 +58,10 @@ struct SourceProblems {
 /// Selects the records of one partition that need attention: all that are refused or have a bad value, and a sample.
 #[derive(Debug, Default)]
 pub struct ProblemSampler {
+    /// The number of unseen slots at the last sample. A change triggers a new sample.
     unseen: usize,
     next_sample: u64,
+    /// Whether a tombstone has been selected since the last sample.
     has_tombstone: bool,
 }
 
@@ -66,9 +73,14 @@ impl ProblemSampler {
             *self = Self { unseen, next_sample: offset + SAMPLE_OFFSETS, has_tombstone: false };
             return true;
         }
+
         match outcome {
             RecordOutcome::Late | RecordOutcome::Dead(_) => true,
-            RecordOutcome::Tombstone => !std::mem::replace(&mut self.has_tombstone, true),
+            RecordOutcome::Tombstone => {
+                let is_first = !self.has_tombstone;
+                self.has_tombstone = true;
+                is_first
+            }
             _ => !decoder.faults().is_empty() || decoder.new_schema().is_some(),
         }
     }
@@ -95,31 +107,36 @@ impl InputProblems {
         let source = decoder.source_plan();
         let mut state = self.state.lock();
         let ProblemState { second, explained, sources } = &mut *state;
-        if std::mem::replace(second, now) != now {
+        if *second != now {
+            *second = now;
             *explained = 0;
         }
+
+        // The problems of a decoder with an outdated plan go into a temporary, and are not reported.
         let mut outdated = SourceProblems::default();
         let current = SourceProblems::current(sources, decoder);
         let is_current = current.is_some();
         let problems = current.unwrap_or(&mut outdated);
+
         for fault in decoder.faults().iter().filter(|_| is_new) {
             let field = || source.slots().nth(fault.slot).map_or("", |field| field.name.as_str());
             let register = || of(&self.bad, &names::FIELDS_BAD, &[source.name.as_str(), field()]);
             problems.counters.entry(fault.slot).or_insert_with(register).inc();
         }
+
         let has_event = outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN;
         if has_event && is_current {
             problems.update_unseen(decoder, record);
         }
 
         problems.schemas.add(decoder);
-        if outcome == RecordOutcome::Tombstone
-            && is_current
-            && !std::mem::replace(&mut problems.has_tombstone, true)
-            && let Some(text) = decoder.explain_tombstone()
-        {
-            tracing::warn!(source = source.name, offset = record.offset, "{text}");
+        if outcome == RecordOutcome::Tombstone && is_current && !problems.has_tombstone {
+            problems.has_tombstone = true;
+            if let Some(text) = decoder.explain_tombstone() {
+                tracing::warn!(source = source.name, offset = record.offset, "{text}");
+            }
         }
+
         let slot = decoder.faults().last().map(|fault| fault.slot);
         let reason = match outcome.refusal() {
             Some(reason) => reason,
@@ -127,11 +144,15 @@ impl InputProblems {
             None if decoder.finds_no_rows(outcome) => "no rows",
             None => epoch::implausibility(decoder.last_event_time()).filter(|_| has_event)?,
         };
+
         let is_recent = problems.examples.get(&(reason, slot)).is_some_and(|(written, _)| *written == now);
-        if *explained >= EXPLANATIONS_PER_SECOND || is_recent && outcome.refusal().is_none() {
+        // A refused record needs an explanation for its dead letter. Otherwise, one example per second is enough.
+        let is_redundant = is_recent && outcome.refusal().is_none();
+        if *explained >= EXPLANATIONS_PER_SECOND || is_redundant {
             return None;
         }
         *explained += 1;
+
         let text = decoder.explain(record, outcome).or_else(|| decoder.explain_implausible_time().map(Into::into))?;
         let partition = decoder.partition().number();
         let example =
@@ -140,12 +161,13 @@ impl InputProblems {
         Some(text)
     }
 
-    /// Adds the numbers that `decoder` has read since the last call.
+    /// Adds the rounding statistics of the numbers that `decoder` has read since the last call.
     pub fn add_rounding(&self, decoder: &RecordDecoder, tally: &RoundingTally) {
         let source = decoder.source_plan();
         for (field, count) in tally.rounded(source) {
             of(&self.rounded, &names::FIELDS_ROUNDED, &[source.name.as_str(), field.name.as_str()]).inc_by(count);
         }
+
         if let Some(problems) = SourceProblems::current(&mut self.state.lock().sources, decoder) {
             problems.rounding.add(tally);
             let lines = problems.rounding.lines(source).into_iter();
@@ -157,7 +179,9 @@ impl InputProblems {
     #[must_use]
     pub fn lines(&self, index: ControlIndex, is_wanted: impl Fn(SourceId) -> bool) -> Vec<InputQuotation> {
         let mut lines = Vec::new();
-        for (_, problems) in self.state.lock().sources.iter().filter(|(id, it)| it.index >= index && is_wanted(**id)) {
+        for (_, problems) in
+            self.state.lock().sources.iter().filter(|(id, source)| source.index >= index && is_wanted(**id))
+        {
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
             lines.extend(problems.schemas.lines().chain(&problems.rounding_lines).cloned().map(InputQuotation::from));
@@ -167,7 +191,7 @@ impl InputProblems {
 }
 
 impl SourceProblems {
-    /// `None` if the decoder has an earlier plan than another one of its source.
+    /// The problems of the decoder's source, or `None` if another decoder of the source already uses a newer plan.
     fn current<'s>(sources: &'s mut BTreeMap<SourceId, Self>, decoder: &RecordDecoder) -> Option<&'s mut Self> {
         let index = decoder.plan().index;
         let problems = sources.entry(decoder.partition().source()).or_default();
@@ -177,10 +201,12 @@ impl SourceProblems {
         (index == problems.index).then_some(problems)
     }
 
+    /// Explains the fields that are missing from the first event, and removes each one as soon as an event contains it.
     fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
         let slots = decoder.unseen_slots();
         let source = &decoder.source_plan().name;
         let explain = |slot: &FieldSlot| (*slot, decoder.explain_unseen(record, *slot).after(&format!("{source}: ")));
-        self.unseen.get_or_insert_with(|| slots.iter().map(explain).collect()).retain(|(slot, _)| slots.contains(slot));
+        let unseen = self.unseen.get_or_insert_with(|| slots.iter().map(explain).collect());
+        unseen.retain(|(slot, _)| slots.contains(slot));
     }
 }

@@ -1,4 +1,4 @@
-//! The metrics of the janitor.
+//! The metrics of the janitor, the task that deletes unneeded objects from the object store in periodic sweeps.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -12,7 +12,8 @@ const FILTER: &str = "warn,featuregrid=info";
 /// No filter may silence the audit log.
 const AUDIT: &str = "featuregrid_access::audit=info";
 
-/// The targets of log lines are module paths. Filters may name these paths of earlier releases.
+/// The old and new paths of moved modules. Log targets are module paths, and existing filters may still use the old
+/// ones.
 const MOVED_TARGETS: [(&str, &str); 8] = [
     ("featuregrid_server::ingest::kafka", "featuregrid_kafka"),
     ("featuregrid_server::object_store", "featuregrid_object_store"),
@@ -48,42 +49,47 @@ pub fn start(format: LogFormat, quiet: bool) {
     let filter = configured.and_then(|filter| EnvFilter::try_new(with_moved_targets(&filter)).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(default_filter));
     let filter = AUDIT.parse().into_iter().fold(filter, EnvFilter::add_directive);
+
     let on_terminal = std::io::stderr().is_terminal();
-    let lines = tracing_subscriber::fmt()
+    let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         // On a full disk, the report of a failed write would panic.
         .log_internal_errors(false)
         .with_span_events(FmtSpan::CLOSE)
         .with_target(false);
-    let done = match (format, on_terminal) {
+    let initialized = match (format, on_terminal) {
         (LogFormat::Json, _) | (LogFormat::Auto, false) => {
-            lines.json().flatten_event(true).with_current_span(true).with_span_list(false).try_init()
+            subscriber.json().flatten_event(true).with_current_span(true).with_span_list(false).try_init()
         }
-        (LogFormat::Text, _) | (LogFormat::Auto, true) => lines.with_ansi(on_terminal).try_init(),
+        (LogFormat::Text, _) | (LogFormat::Auto, true) => subscriber.with_ansi(on_terminal).try_init(),
     };
-    if let Err(error) = done {
+    if let Err(error) = initialized {
         tracing::debug!(%error, "logging is already initialized");
     }
-    // A panic is printed in pieces, between which the line of another thread would be spoiled.
+
+    // A panic is printed in several writes. Lock stderr, so that log lines of other threads do not interleave with
+    // them.
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        let _whole = std::io::stderr().lock();
+        let _stderr_lock = std::io::stderr().lock();
         print_panic(panic);
     }));
 }
 
-/// The filter, with a copy for the new path of each directive that selects a moved module.
+/// Extends the filter: each directive that selects a moved module is repeated for the module's new path.
 fn with_moved_targets(filter: &str) -> String {
     let directives = filter.split(',').map(|text| text.split_at(text.find(['[', '=']).unwrap_or(text.len())));
     let mut directives: Vec<_> = directives.filter(|(target, _)| !target.is_empty()).collect();
-    // Of two copies with the same target the later one counts, which must be that of the more specific directive.
+    // If two added directives have the same target, the later one wins. So the more specific must come last.
     directives.sort_by_key(|(target, _)| target.len());
+
     let mut copies = String::new();
     for (target, rest) in directives {
         for (old, new) in MOVED_TARGETS.into_iter().filter(|(_, new)| !new.starts_with(target)) {
-            if let Some(below) = target.strip_prefix(old).or(old.starts_with(target).then_some("")) {
-                copies += &format!("{new}{below}{rest},");
+            // The target is either the moved module or one of its submodules, or else one of its ancestors.
+            if let Some(submodule) = target.strip_prefix(old).or(old.starts_with(target).then_some("")) {
+                copies += &format!("{new}{submodule}{rest},");
             }
         }
     }

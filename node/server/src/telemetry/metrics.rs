@@ -56,13 +56,13 @@ pub enum PipelineStage {
     Queue,
     /// From the first record of a poll to the end of its batch.
     Decode,
-    /// From a chunk to its frames at every shard, permits included.
+    /// From a decoded chunk until every shard has received its frames, including the wait for permits.
     Route,
-    /// One frame in one shard.
+    /// Applying one frame in one shard.
     Fold,
     /// From the hand-over until every shard has applied the frame.
     Visible,
-    /// Until the shards have answered.
+    /// From the start of a read until the shards have answered.
     Read,
     /// One slice of a snapshot in one shard.
     Snapshot,
@@ -140,7 +140,8 @@ pub struct NodeMetrics {
     pub(crate) sampled: SampledMetrics,
 }
 
-/// Set by [`crate::serve::monitoring`].
+/// The metrics that [`crate::serve::monitoring`] sets at scrape time. An array holds one series for each label value,
+/// in the order in which `NodeMetrics::new` lists the values.
 #[derive(Debug)]
 pub(crate) struct SampledMetrics {
     pub(crate) rows: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
@@ -205,23 +206,27 @@ impl NodeMetrics {
         let sources = SourceMeters::new(to, plan);
         let input_problems = InputProblems::new(to);
         let rows = family(to, &names::VIEW_ROWS, IntCounter::default as fn() -> IntCounter);
+
         let event_to_feature = AtomicHistogram::new(&FRESHNESS_EDGES);
         register(to, &names::EVENT_TO_FEATURE, event_to_feature.clone());
-        let stages = family(to, &names::STAGE, stage as fn() -> AtomicHistogram);
-        let reads = family(to, &names::READ, read as fn() -> AtomicHistogram);
-        let pushes = family(to, &names::PUSH, read as fn() -> AtomicHistogram);
+        let stages = family(to, &names::STAGE, stage_histogram as fn() -> AtomicHistogram);
+        let reads = family(to, &names::READ, read_histogram as fn() -> AtomicHistogram);
+        let pushes = family(to, &names::PUSH, read_histogram as fn() -> AtomicHistogram);
         let requests = series(to, &names::REQUESTS, ClientLibrary::LABELS);
         let feature_status = FeatureStatusMeter::new(to, plan);
+
         let freshness = Family::default();
         register(to, &names::FEATURE_FRESHNESS, freshness.clone());
         let lag = Family::default();
         register(to, &names::CONSUMER_LAG, lag.clone());
         let halted = gauge(to, &names::PARTITIONS_HALTED, &[]);
         let backpressure = family(to, &names::BACKPRESSURE, SecondsCounter::default as fn() -> SecondsCounter);
+
         let snapshot_age = SecondsGauge::default();
         let snapshot_bytes = IntCounter::default();
         register(to, &names::SNAPSHOT_AGE, snapshot_age.clone());
         register(to, &names::SNAPSHOT_BYTES, snapshot_bytes.clone());
+
         let [history_events, history_bytes, history_missing] =
             [IntCounter::default(), IntCounter::default(), IntCounter::default()];
         register(to, &names::HISTORY_EVENTS, history_events.clone());
@@ -229,6 +234,7 @@ impl NodeMetrics {
         register(to, &names::HISTORY_MISSING, history_missing.clone());
         let history_lag = Family::default();
         register(to, &names::HISTORY_LAG, history_lag.clone());
+
         let staleness = Family::default();
         let recovery_time = SecondsGauge::default();
         let refused_effects = IntCounter::default();
@@ -249,6 +255,7 @@ impl NodeMetrics {
         register(to, &names::LOG_UNVERIFIED, unverified_starts.clone());
         let local_log_deleted = IntCounter::default();
         register(to, &names::LOCAL_LOG_DELETED, local_log_deleted.clone());
+
         let feed_events = FeedStatistics::default().by_name().map(|(name, _)| name);
         let feed = feed_events.into_iter().zip(series(to, &names::FEED_EVENTS, feed_events)).collect();
         let move_pause = SecondsGauge::default();
@@ -258,6 +265,7 @@ impl NodeMetrics {
         let clock_offset = SecondsGauge::default();
         register(to, &names::CLOCK_OFFSET, clock_offset.clone());
         gauge(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(pending_upload_bytes_max() as u64);
+
         let sampled = SampledMetrics {
             rows,
             freshness,
@@ -314,10 +322,12 @@ impl NodeMetrics {
             backfill_records: series(to, &names::BACKFILL_RECORDS, ["done", "left"]),
             lifetime_limits: series(to, &names::LIFETIME_LIMIT_USED, LifetimeLimit::ALL.map(LifetimeLimit::name)),
         };
+
         let started = SecondsGauge::default();
         started.set(seconds(Span(clock::wall().0)));
         register(to, &names::START_TIME, started);
         register(to, &names::BUILD_INFO, Info::new(labels(&names::BUILD_INFO, &[env!("CARGO_PKG_VERSION")])));
+
         Self {
             sources,
             input_problems,
@@ -333,7 +343,7 @@ impl NodeMetrics {
             reads,
             read_series: Default::default(),
             requests,
-            pushes: REQUEST_OUTCOMES.map(|ended| of(&pushes, &names::PUSH, &[ended])),
+            pushes: REQUEST_OUTCOMES.map(|outcome| of(&pushes, &names::PUSH, &[outcome])),
             backpressure: CAUSES.map(|cause| of(&backpressure, &names::BACKPRESSURE, &[cause])),
             feed,
             unverified_starts,
@@ -356,8 +366,8 @@ impl NodeMetrics {
     ) -> Option<Arc<PartitionMeter>> {
         let source = self.sources.get(partition)?;
         let mut partitions = self.partitions.lock();
-        let begin = || Arc::new(PartitionMeter::new(source, next, counters.clone()));
-        let meter = Arc::clone(partitions.entry(partition).or_insert_with(begin));
+        let new_meter = || Arc::new(PartitionMeter::new(source, next, counters.clone()));
+        let meter = Arc::clone(partitions.entry(partition).or_insert_with(new_meter));
         meter.begin(next, counters);
         Some(meter)
     }
@@ -393,7 +403,7 @@ impl NodeMetrics {
         self.read_series[api as usize][outcome as usize].get_or_init(series).observe(took);
     }
 
-    /// The durations of the reads of all APIs that have ended in this way.
+    /// The durations of all reads with this outcome, summed over the APIs.
     #[must_use]
     pub fn reads(&self, outcome: RequestOutcome) -> HistogramCounts {
         HistogramCounts::sum(&READ_EDGES, self.read_series.iter().filter_map(|of_api| of_api[outcome as usize].get()))
@@ -421,27 +431,30 @@ impl NodeMetrics {
     }
 }
 
-/// The end of every page of metrics, and the whole page of a node that cannot start.
+/// Encodes the metrics of obstacles and task failures. These end every metrics page, and are the whole page of a node
+/// that cannot start.
 pub(crate) fn encode_obstacles() -> Result<String, std::fmt::Error> {
     let mut registry = Registry::default();
     let gauges: [IntGauge; _] = series(&mut registry, &names::OBSTACLE, ObstacleCause::NAMES);
     for obstacle in obstacles::active() {
         gauges[obstacle.cause as usize].set(1);
     }
+
     let failures = family(&mut registry, &names::TASK_FAILURES, IntCounter::default);
     for kind in TaskKind::ALL {
         of(&failures, &names::TASK_FAILURES, &[kind.name()]).inc_by(tasks::failure_count(*kind));
     }
+
     let mut text = String::new();
     text::encode(&mut text, &registry)?;
     Ok(text)
 }
 
-fn read() -> AtomicHistogram {
+fn read_histogram() -> AtomicHistogram {
     AtomicHistogram::new(&READ_EDGES)
 }
 
-fn stage() -> AtomicHistogram {
+fn stage_histogram() -> AtomicHistogram {
     AtomicHistogram::new(&STAGE_EDGES)
 }
 
@@ -454,7 +467,7 @@ pub(crate) fn raise(counter: &IntCounter, to: u64) {
     counter.inner().fetch_max(to, Ordering::Relaxed);
 }
 
-/// The label names of a metric with these values.
+/// Pairs the label names of a metric with `values`.
 pub(crate) fn labels(name: &MetricDescriptor, values: &[&str]) -> MetricLabels {
     debug_assert_eq!(name.labels.len(), values.len(), "{}", name.name);
     name.labels.iter().copied().zip(values.iter().map(|value| (*value).to_owned())).collect()
@@ -488,7 +501,7 @@ pub(crate) fn of<M: Clone>(family: &Family<MetricLabels, M, fn() -> M>, name: &M
     family.get_or_create_owned(&labels(name, values))
 }
 
-/// The series of a metric with one label.
+/// Registers a metric with one label, and returns its series for each of `values`.
 fn series<M, const N: usize>(registry: &mut Registry, name: &MetricDescriptor, values: [&str; N]) -> [M; N]
 where
     M: EncodeMetric + TypedMetric + Debug + Default + Clone + Send + Sync + 'static,

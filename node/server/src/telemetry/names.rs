@@ -1,7 +1,7 @@
 //! Names, types, labels and help texts of all metrics. The manual has them as a table.
 //!
-//! Label values are names from the definitions (sources, views) or the access file, topics, partitions, or the words listed in the help
-//! text; never an entity's key.
+//! Label values are names from the definitions (sources, views) or the access file, topics, partitions, or the words
+//! listed in the help text; never an entity's key.
 
 /// Type of a metric, as in OpenMetrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +142,7 @@ pub const READ: MetricDescriptor = seconds(
     &["api", "outcome"],
     "Time of a read by API (grpc or feast) and outcome: ok, invalid, deadline, unavailable or error",
 );
-/// Reads that admission has ended.
+/// Reads rejected by admission control.
 pub const READS_REFUSED: MetricDescriptor = counter(
     "featuregrid_reads_refused_total",
     &["reason"],
@@ -610,7 +610,7 @@ pub const ACCESS_FILE_VALID: MetricDescriptor = gauge(
     "0 while access.file is missing or has a mistake, so that earlier rules are in force; else 1",
 );
 
-/// The table of the manual.
+/// Renders all metrics as the Markdown table in the manual.
 pub fn markdown() -> String {
     let row = |metric: &&MetricDescriptor| {
         let labels = metric.labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", ");

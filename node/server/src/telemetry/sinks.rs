@@ -1,4 +1,4 @@
-//! The metrics of sinks.
+//! The metrics of sinks, which export features to external destinations. Each series is labelled with a sink's name.
 
 use featuregrid_actors::sinks::{SinkCounts, SinkStatus};
 use featuregrid_protocol::time::Span;
@@ -46,11 +46,16 @@ impl SinkMeters {
         of(&self.model, &names::MODEL, &[sink]).observe(took);
     }
 
-    /// The series of removed sinks disappear, so that their alerts end.
+    /// Replaces the counters and gauges with `statuses`. The series of removed sinks disappear, so that their alerts
+    /// end.
     pub fn set(&self, statuses: &[SinkStatus]) {
-        [&self.records, &self.retries].into_iter().for_each(Family::clear);
-        [&self.buffer, &self.stopped, &self.holds_ingest].into_iter().for_each(Family::clear);
+        self.records.clear();
+        self.retries.clear();
+        self.buffer.clear();
+        self.stopped.clear();
+        self.holds_ingest.clear();
         self.lag.clear();
+
         for status in statuses {
             let sink = status.name.as_str();
             let SinkCounts { sent, filtered, dead, skipped, .. } = status.counts;

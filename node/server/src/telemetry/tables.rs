@@ -1,4 +1,4 @@
-//! The metrics of the loaders that a node runs.
+//! The metrics of the table loaders on this node. A loader copies the source of a table to the object store.
 
 use std::collections::BTreeMap;
 
@@ -28,10 +28,12 @@ impl TableMeters {
         }
     }
 
-    /// Takes the table, the state and the lag of each loader. The series of the others disappear, so that alerts end.
+    /// Sets the state and lag gauges. `states` lists all possible states, and `loaders` yields the table name, current
+    /// state and lag of each loader. The series of other tables disappear, so that their alerts end.
     pub fn set<'a>(&self, states: [&str; 4], loaders: impl Iterator<Item = (&'a str, &'a str, Span)>) {
         self.state.clear();
         self.lag.clear();
+
         for (table, current, lag) in loaders {
             for state in states {
                 of(&self.state, &names::TABLE_STATE, &[table, state]).set((state == current).into());
@@ -40,10 +42,11 @@ impl TableMeters {
         }
     }
 
-    /// Takes the ledgers of the same tables, by name.
+    /// Sets the row counts from each table's ledger, which is the loader's record of its loads.
     pub fn set_rows(&self, ledgers: &BTreeMap<String, TableLedger>) {
         self.load_rows.clear();
         self.stale_rows.clear();
+
         for (table, ledger) in ledgers {
             let LoadReport { loaded, changed, deleted, rejected, incomplete, .. } = ledger.report.unwrap_or_default();
             for (outcome, rows) in [

@@ -13,7 +13,7 @@ struct Traceparent<'h> {
     is_sampled: bool,
 }
 
-/// Fills the span's fields `trace_id` and `parent_id`, which it declares empty. A malformed header is ignored.
+/// Sets the fields `trace_id` and `parent_id`, which `span` must have declared. A malformed header is ignored.
 pub(crate) fn record_ids(span: &Span, header: Option<&[u8]>) {
     if let Some(Traceparent { trace_id, parent_id, .. }) = header.and_then(parse) {
         span.record("trace_id", trace_id).record("parent_id", parent_id);
@@ -22,7 +22,7 @@ pub(crate) fn record_ids(span: &Span, header: Option<&[u8]>) {
 
 /// The caller's span context, if its trace is sampled.
 pub(super) fn sampled(header: &[u8]) -> Option<SpanContext> {
-    let Traceparent { trace_id, parent_id, .. } = parse(header).filter(|it| it.is_sampled)?;
+    let Traceparent { trace_id, parent_id, .. } = parse(header).filter(|parsed| parsed.is_sampled)?;
     let trace = TraceId::from_hex(trace_id).ok()?;
     let parent = SpanId::from_hex(parent_id).ok()?;
     Some(SpanContext::new(trace, parent, TraceFlags::SAMPLED, true, TraceState::default()))
@@ -38,16 +38,21 @@ fn parse(header: &[u8]) -> Option<Traceparent<'_>> {
     let trace_id = part(32)?;
     let parent_id = part(16)?;
     let flags = part(2)?;
+
     // Later versions may append fields, version `00` may not, and `ff` is invalid.
-    let is_whole = match version {
+    let is_well_formed = match version {
         "ff" => false,
         "00" => parts.next().is_none(),
         _ => true,
     };
-    let is_some = |id: &str| id.bytes().any(|byte| byte != b'0');
+    let is_nonzero = |id: &str| id.bytes().any(|byte| byte != b'0');
     // Only the lowest bit means "sampled".
     let is_sampled = u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1);
-    (is_whole && is_some(trace_id) && is_some(parent_id)).then_some(Traceparent { trace_id, parent_id, is_sampled })
+    (is_well_formed && is_nonzero(trace_id) && is_nonzero(parent_id)).then_some(Traceparent {
+        trace_id,
+        parent_id,
+        is_sampled,
+    })
 }
 
 #[cfg(test)]

@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 pub use self::exporter::TraceExporter;
 use super::traceparent::{HEADER, sampled};
 
-/// The limit of traced records that are read but not visible yet. Beyond it, the first by partition and offset gets no
-/// spans.
+/// The maximum number of traced records that have been read but are not visible yet. At the limit, the record with the
+/// lowest partition and offset is dropped and gets no spans.
 const PENDING_MAX: usize = 1024;
 
 /// Starts a span in the caller's trace, if that is sampled. The span ends when dropped.
@@ -59,6 +59,7 @@ impl TracedRecords {
     ) {
         let traceparent = headers.iter().find(|(name, _)| name == HEADER).and_then(|(_, value)| value.as_deref());
         let Some(caller) = traceparent.and_then(sampled) else { return };
+
         let mut pending = self.0.lock();
         if pending.len() >= PENDING_MAX {
             pending.pop_first();
@@ -70,14 +71,17 @@ impl TracedRecords {
     /// `now`.
     pub(crate) fn visible(&self, partition: PartitionId, from: Offset, to: Offset, handed: Timestamp, now: Timestamp) {
         let mut pending = self.0.lock();
-        let mut later = pending.split_off(&(partition, from));
-        let after = later.split_off(&(partition, to));
+        let mut visible = pending.split_off(&(partition, from));
+        let after = visible.split_off(&(partition, to));
         pending.extend(after);
         drop(pending);
-        for ((_, offset), PendingRecord { caller, appended }) in later {
-            let place = [KeyValue::new("partition", partition.to_string()), KeyValue::new("offset", offset as i64)];
+
+        for ((_, offset), PendingRecord { caller, appended }) in visible {
+            let attributes =
+                [KeyValue::new("partition", partition.to_string()), KeyValue::new("offset", offset as i64)];
             for (name, since, until) in [("ingest", appended.min(handed), handed), ("apply", handed, now)] {
-                let span = SpanBuilder::from_name(name).with_start_time(system(since)).with_attributes(place.clone());
+                let span =
+                    SpanBuilder::from_name(name).with_start_time(system(since)).with_attributes(attributes.clone());
                 begin(span, caller.clone()).end_with_timestamp(system(until));
             }
         }

@@ -1,6 +1,7 @@
 //! Detects threads whose loop no longer iterates, for `/livez`.
 //!
-//! A loop that is blocked by a listed obstacle does not count: a restart mends neither a full disk nor a wrong password.
+//! A loop that waits for a known obstacle is not reported, because a restart fixes neither a full disk nor a wrong
+//! password.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -15,7 +16,7 @@ const STALLED_AFTER: Span = Span::seconds(60);
 
 static LOOPS: Mutex<Vec<Weak<WatchedLoop>>> = Mutex::new(Vec::new());
 
-/// The loop of one thread. It is watched until this is dropped.
+/// The loop of one thread, which is watched until this value is dropped.
 pub(crate) struct WatchedLoop {
     thread: String,
     blocked_by: &'static [ObstacleCause],
@@ -37,6 +38,7 @@ impl WatchedLoop {
         self.last_iteration.store(clock::monotonic().0, Ordering::Relaxed);
     }
 
+    /// Describes the stall, if the loop has been idle for too long and none of the active `obstacles` explains it.
     fn stall(&self, now: MonotonicTime, obstacles: &[ObstacleCause]) -> Option<String> {
         let idle = now - MonotonicTime(self.last_iteration.load(Ordering::Relaxed));
         let has_reason = self.blocked_by.iter().any(|cause| obstacles.contains(cause));

@@ -13,7 +13,7 @@ use tonic_health::pb::health_client::HealthClient;
 /// An alert that arrives before the request is queued shows only as a closed connection, so the probe is repeated. On a
 /// busy machine, attempts without a pause can all lose this race.
 const PROBE_ATTEMPTS: usize = 20;
-/// A failure may hide its cause, which the next probe shows. The pause does not grow, because a command waits.
+/// The pause before repeating a probe that failed without a cause. There is no backoff, because a user is waiting.
 const PROBE_PAUSE: Duration = Duration::from_millis(5);
 /// No further attempt begins after this time.
 const PROBE_TIME: Duration = Duration::from_secs(5);
@@ -59,15 +59,16 @@ pub async fn probe_endpoint(node: &Channel) -> Option<ProbeFailure> {
     let begin = Instant::now();
     for _ in 0..PROBE_ATTEMPTS {
         let status = node.check(HealthCheckRequest::default()).await.err()?;
-        return Some(match diagnose(&status) {
-            Some(failure) => failure,
-            None if is_unknown_service(&status) => ProbeFailure::NoHealthService,
-            None if begin.elapsed() >= PROBE_TIME => break,
-            None => {
-                tokio::time::sleep(PROBE_PAUSE).await;
-                continue;
-            }
-        });
+        if let Some(failure) = diagnose(&status) {
+            return Some(failure);
+        }
+        if is_unknown_service(&status) {
+            return Some(ProbeFailure::NoHealthService);
+        }
+        if begin.elapsed() >= PROBE_TIME {
+            break;
+        }
+        tokio::time::sleep(PROBE_PAUSE).await;
     }
     None
 }
@@ -84,6 +85,7 @@ pub fn explain_tls_error(error: &(dyn Error + 'static)) -> Option<String> {
     diagnose(error)?.of_tls()
 }
 
+/// Searches the error and its chain of sources for a known TLS failure.
 fn diagnose(error: &(dyn Error + 'static)) -> Option<ProbeFailure> {
     let mut next = Some(error);
     while let Some(error) = next {
@@ -93,6 +95,7 @@ fn diagnose(error: &(dyn Error + 'static)) -> Option<ProbeFailure> {
         } else if text.contains(INVALID_FRAME) {
             return Some(ProbeFailure::NotHttp2(REQUIRES_TLS.to_owned()));
         }
+
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         let inner = inner.and_then(|inner| inner.downcast_ref::<RustlsError>());
         if let Some(refused) = error.downcast_ref::<RustlsError>().or(inner) {

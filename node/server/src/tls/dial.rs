@@ -87,6 +87,7 @@ async fn connect(tls: Arc<TlsContext>, uri: Uri) -> io::Result<TokioIo<BufReader
     let port = uri.port_u16().ok_or_else(|| io::Error::other("an address without a port"))?;
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
+
     let connector = TlsConnector::from(tls.configs().client);
     let mut stream = BufReader::new(connector.connect(tls.name.clone(), stream).await?);
     // The client's handshake ends before the server has verified its certificate. Wait for the server's first bytes:

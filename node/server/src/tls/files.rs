@@ -16,7 +16,7 @@ const VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&version::TLS13];
 const ALPN_H2: &[u8] = b"h2";
 const ALPN_HTTP1: &[u8] = b"http/1.1";
 
-/// Whether a port accepts clients without a certificate. One that is presented must be valid in any case.
+/// Whether a port accepts clients without a certificate. A certificate that is presented must always be valid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientCertificates {
     #[default]
@@ -39,11 +39,11 @@ pub struct TlsSettings {
 pub struct TlsIdentity {
     /// The certificate, followed by its intermediates.
     pub certificate: PathBuf,
-    /// Its key.
+    /// The private key of the certificate.
     pub key: PathBuf,
 }
 
-/// Why files cannot be used.
+/// Why the TLS settings or files cannot be used.
 #[derive(Debug, Error)]
 pub enum TlsError {
     #[error("{}: {error}", path.display())]
@@ -54,7 +54,7 @@ pub enum TlsError {
     /// Usually only one of the two files was replaced.
     #[error("the key in {} does not belong to the certificate in {}", .0.key.display(), .0.certificate.display())]
     KeyMismatch(TlsIdentity),
-    /// The library refuses them.
+    /// rustls rejects the certificates.
     #[error("certificates: {0}")]
     Refused(#[from] rustls::Error),
     /// A node has no certificate.
@@ -65,9 +65,11 @@ pub enum TlsError {
     Name(String),
 }
 
+/// The contents of the PEM files.
 #[derive(PartialEq, Eq)]
 pub(super) struct PemFiles {
     ca: Vec<u8>,
+    /// The certificate chain and the private key.
     identity: Option<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -75,7 +77,7 @@ pub(super) struct PemFiles {
 #[derive(Clone)]
 pub(super) struct TlsConfigs {
     pub(super) client: Arc<ClientConfig>,
-    /// By [`ClientCertificates`]; `None` without a certificate.
+    /// The server configurations, indexed by [`ClientCertificates`]. `None` if no certificate is configured.
     pub(super) server: Option<[Arc<ServerConfig>; 2]>,
 }
 
@@ -92,19 +94,23 @@ impl PemFiles {
     pub(super) fn configs(&self, settings: &TlsSettings) -> Result<TlsConfigs, TlsError> {
         let provider = Arc::new(default_provider());
         let mut trusted = RootCertStore::empty();
-        certificates(&self.ca, &settings.ca)?.into_iter().try_for_each(|ca| trusted.add(ca))?;
+        for authority in certificates(&self.ca, &settings.ca)? {
+            trusted.add(authority)?;
+        }
         let trusted = Arc::new(trusted);
+
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(VERSIONS)?;
         let client = client.with_root_certificates(Arc::clone(&trusted));
         let (mut client, server) = match (&self.identity, &settings.identity) {
             (Some((certificate, key)), Some(identity)) => {
                 let chain = certificates(certificate, &identity.certificate)?;
-                let lacks = |_| TlsError::MissingPemItem { path: identity.key.clone(), what: "private key" };
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(lacks)?;
+                let missing = |_| TlsError::MissingPemItem { path: identity.key.clone(), what: "private key" };
+                let key = PrivateKeyDer::from_pem_slice(key).map_err(missing)?;
                 let refused = |error| match error {
                     rustls::Error::InconsistentKeys(_) => TlsError::KeyMismatch(identity.clone()),
                     error => TlsError::Refused(error),
                 };
+
                 let server = |verifier: ClientCertVerifierBuilder| {
                     let verifier = verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
                     let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
@@ -113,12 +119,14 @@ impl PemFiles {
                     server.alpn_protocols = vec![ALPN_H2.to_vec(), ALPN_HTTP1.to_vec()];
                     Ok::<_, TlsError>(Arc::new(server))
                 };
+
                 let verifier = WebPkiClientVerifier::builder_with_provider(trusted, Arc::clone(&provider));
                 let servers = [server(verifier.clone())?, server(verifier.allow_unauthenticated())?];
                 (client.with_client_auth_cert(chain, key).map_err(refused)?, Some(servers))
             }
             _ => (client.with_no_client_auth(), None),
         };
+
         client.alpn_protocols = vec![ALPN_H2.to_vec()];
         Ok(TlsConfigs { client: Arc::new(client), server })
     }
@@ -126,6 +134,6 @@ impl PemFiles {
 
 fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let lacks = || TlsError::MissingPemItem { path: path.to_owned(), what: "certificate" };
-    found.ok().filter(|found| !found.is_empty()).ok_or_else(lacks)
+    let missing = || TlsError::MissingPemItem { path: path.to_owned(), what: "certificate" };
+    found.ok().filter(|found| !found.is_empty()).ok_or_else(missing)
 }

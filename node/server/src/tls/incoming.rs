@@ -55,6 +55,7 @@ async fn listen(tls: Arc<TlsContext>, certificates: ClientCertificates, port: Tc
             continue;
         };
         backoff.reset();
+
         let tls = Arc::clone(&tls);
         let accepted = accepted.clone();
         #[expect(clippy::disallowed_methods, reason = "the handshake of one connection")]
@@ -76,7 +77,7 @@ async fn handshake(
     stream: TcpStream,
     from: SocketAddr,
 ) -> Option<TlsStream<TcpStream>> {
-    // Without it each reply waits for the peer's delayed acknowledgement: 40 ms.
+    // Without TCP_NODELAY, each reply waits 40 ms for the peer's delayed acknowledgement.
     let _ = stream.set_nodelay(true);
     let acceptor = TlsAcceptor::from(Arc::clone(&tls.configs().server?[certificates as usize]));
     match acceptor.accept(stream).into_fallible().await {
@@ -84,6 +85,7 @@ async fn handshake(
         Err((error, mut stream)) => {
             let why = explain_tls_error(&error).unwrap_or_else(|| error.to_string());
             tracing::warn!(%from, why, "a connection was refused");
+
             // Closing a socket with unread data resets the connection and discards the alert, so drain it first.
             let _ = stream.shutdown().await;
             let mut rest = [0; 1024];

@@ -1,5 +1,5 @@
-//! The connection to the trace collector. A collector that is missing or wrongly configured is an obstacle, and never
-//! stops the node.
+//! The connection to the OpenTelemetry trace collector. An unreachable or misconfigured collector never stops the node;
+//! it is reported as an obstacle in `featuregrid status`.
 
 use std::time::Duration;
 
@@ -16,10 +16,11 @@ use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 /// Spans may be rare, so the collector is tested with an empty export.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A variable of the OTLP exporter. The one for traces precedes the general one, and an empty one is unset.
+/// Reads `OTEL_EXPORTER_OTLP_TRACES_{name}`, or else `OTEL_EXPORTER_OTLP_{name}`. An empty variable counts as unset.
 pub(super) fn setting(name: &str) -> Option<String> {
-    let of = |signal| std::env::var(format!("OTEL_EXPORTER_OTLP_{signal}{name}")).ok().filter(|it| !it.is_empty());
-    of("TRACES_").or_else(|| of(""))
+    let variable =
+        |signal| std::env::var(format!("OTEL_EXPORTER_OTLP_{signal}{name}")).ok().filter(|value| !value.is_empty());
+    variable("TRACES_").or_else(|| variable(""))
 }
 
 /// Sends the spans of this process to a collector.
@@ -33,14 +34,21 @@ impl TraceExporter {
     #[must_use]
     pub fn start(instance: Option<&str>) -> Option<Self> {
         let endpoint = setting("ENDPOINT")?;
-        let mut provider = None;
-        let for_probes = connect(&endpoint).and_then(|exporter| {
-            let builder = SdkTracerProvider::builder().with_resource(resource(instance)).with_batch_exporter(exporter);
-            global::set_tracer_provider(provider.insert(builder.build()).clone());
-            tracing::info!("sending spans of sampled traces to the OpenTelemetry collector");
-            connect(&endpoint)
+        let (provider, probe_exporter) = match connect(&endpoint) {
+            Ok(exporter) => {
+                let builder = SdkTracerProvider::builder().with_resource(resource(instance));
+                let provider = builder.with_batch_exporter(exporter).build();
+                global::set_tracer_provider(provider.clone());
+                tracing::info!("sending spans of sampled traces to the OpenTelemetry collector");
+                // The provider has consumed the exporter, so the probe needs a second one.
+                (Some(provider), connect(&endpoint))
+            }
+            Err(error) => (None, Err(error)),
+        };
+
+        let probe = tasks::spawn(TaskKind::TraceProbe, Arc::new(probe_exporter), move |exporter| {
+            probe(endpoint.clone(), exporter)
         });
-        let probe = tasks::spawn(TaskKind::TraceProbe, Arc::new(for_probes), move |it| probe(endpoint.clone(), it));
         Some(Self { provider, probe })
     }
 
@@ -69,6 +77,7 @@ fn connect(endpoint: &str) -> anyhow::Result<SpanExporter> {
     if endpoint.starts_with("http://") {
         return Ok(builder.build()?);
     }
+
     // The library reads none of these variables, and trusts no authority by default.
     let file = |name| setting(name).map(|path| std::fs::read(&path).context(path)).transpose();
     let mut tls = match file("CERTIFICATE")? {
@@ -81,6 +90,7 @@ fn connect(endpoint: &str) -> anyhow::Result<SpanExporter> {
     Ok(builder.with_tls_config(tls).build()?)
 }
 
+/// Tests the collector periodically, and reports an obstacle for as long as the test fails.
 async fn probe(endpoint: String, exporter: Arc<anyhow::Result<SpanExporter>>) {
     let obstacle = ObstacleReporter::new(ObstacleCause::TraceCollector);
     let help = match setting("PROTOCOL").filter(|protocol| protocol != "grpc") {
@@ -89,6 +99,7 @@ async fn probe(endpoint: String, exporter: Arc<anyhow::Result<SpanExporter>>) {
     };
     // Credentials in the URL must not reach `status`.
     let collector = endpoint.rsplit('@').next().unwrap_or_default();
+
     loop {
         let result = match &*exporter {
             Ok(exporter) => exporter.export(Vec::new()).await.map_err(|error| error.to_string()),

@@ -202,8 +202,8 @@ enum CliCommand {
     Apply(apply::ApplyArguments),
     /// Add past events from files to a source of a running cluster.
     ///
-    /// The files count before --until and the topic from then on, so the two may overlap. The command returns when reads
-    /// include the events. A second import replaces the first.
+    /// The files count before --until and the topic from then on, so the two may overlap. The command returns when
+    /// reads include the events. A second import replaces the first.
     Import(import::ImportArguments),
     /// Print the definitions of a running cluster.
     Definitions(apply::DefinitionsArguments),
@@ -253,8 +253,8 @@ enum CliCommand {
     Load(load::LoadArguments),
     /// Run definitions on a local cluster through faults, and check every value.
     ///
-    /// Needs nothing but this program. Exit code 0 if all checks held, 1 if one failed or the cluster did not recover, 2 for
-    /// bad input, and 3 if the run is inconclusive.
+    /// Needs nothing but this program. Exit code 0 if all checks held, 1 if one failed or the cluster did not recover,
+    /// 2 for bad input, and 3 if the run is inconclusive.
     Chaos(chaos::ChaosArguments),
     /// Run a node of `featuregrid chaos`.
     #[command(hide = true)]
@@ -298,10 +298,12 @@ enum ReportFormat {
 pub fn main() -> ExitCode {
     let arguments = CliArguments::from_arg_matches(&help::with_groups(CliArguments::command()).get_matches())
         .unwrap_or_else(|error| error.exit());
+
     // Log lines would disturb the demo's screen.
     let quiet = matches!(&arguments.command, CliCommand::Demo(demo) if demo.draws());
     featuregrid_server::telemetry::logs::start(arguments.log_format, quiet);
-    let is_detailed = match &arguments.command {
+
+    let has_detailed_exit_code = match &arguments.command {
         CliCommand::Apply(apply) => apply.has_detailed_exit_code(),
         CliCommand::Import(import) => import.detailed_exit_code,
         CliCommand::Tables(tables) => tables.has_detailed_exit_code(),
@@ -311,7 +313,7 @@ pub fn main() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             remark!("{error:#}");
-            errors::exit_code(&error, is_detailed)
+            errors::exit_code(&error, has_detailed_exit_code)
         }
     }
 }
@@ -356,7 +358,7 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::State(command) => block_on(state::run(command)),
         CliCommand::Push(arguments) => block_on(push::run(arguments)),
         CliCommand::Load(arguments) => {
-            // Its own stalls would count as latency of the nodes.
+            // Huge pages can stall the load generator, which would be measured as latency of the nodes.
             HugePages::defer();
             block_on(load::run(arguments))
         }
@@ -390,7 +392,7 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
     done
 }
 
-/// Of the profiles, only `dev` has debug assertions.
+/// Warns if this is a `dev` build, the only profile with debug assertions.
 fn warn_if_unoptimized() {
     if cfg!(debug_assertions) {
         tracing::warn!(
@@ -419,13 +421,13 @@ async fn shutdown_signal() {
     }
 }
 
-/// `20s`, `5m`.
+/// Parses a duration such as `20s` or `5m`.
 fn duration(text: &str) -> Result<Duration, String> {
     let span = Span::parse(text).map_err(|error| error.to_string())?;
     Ok(Duration::from_micros(span.0.unsigned_abs()))
 }
 
-/// `250ms`, `1s`.
+/// Parses a duration that may be in milliseconds, such as `250ms` or `1s`.
 fn millis(text: &str) -> Result<Duration, String> {
     match text.strip_suffix("ms").map(str::parse) {
         Some(Ok(millis)) => Ok(Duration::from_millis(millis)),

@@ -70,13 +70,15 @@ pub(super) async fn run(command: AccessCommand) -> anyhow::Result<ExitCode> {
             let reply = client::connect(&address, Duration::ZERO).await?.get_identity(GetIdentityRequest {}).await;
             let reply = reply.map_err(needing("access control"))?;
             let GetIdentityResponse { identity, roles, only } = reply.into_inner();
+
             let mut report = json!({ "identity": identity, "roles": roles });
             if !only.is_empty() {
                 report["only"] = json!(only);
             }
-            let limited =
+            let with_scope =
                 |role: &String| only.get(role).map_or_else(|| role.clone(), |scope| format!("{role} (only {scope})"));
-            let roles: Vec<String> = roles.iter().map(limited).collect();
+            let roles: Vec<String> = roles.iter().map(with_scope).collect();
+
             match output {
                 OutputFormat::Json => say!("{report}"),
                 OutputFormat::Table if roles.is_empty() => say!("{} has no role", escaped(&identity)),

@@ -43,7 +43,8 @@ fn parse_view_and_keys(what: &[String]) -> anyhow::Result<(String, HashMap<Strin
     for word in what {
         match word.split_once('=') {
             Some((name, value)) => {
-                if keys.insert(name.to_owned(), value.to_owned()).is_some() {
+                let previous = keys.insert(name.to_owned(), value.to_owned());
+                if previous.is_some() {
                     bail!("`{name}` is set twice");
                 }
             }
@@ -51,6 +52,7 @@ fn parse_view_and_keys(what: &[String]) -> anyhow::Result<(String, HashMap<Strin
             None => bail!("`{word}` is not KEY=VALUE; write the entity, for example, as user_id=u1"),
         }
     }
+
     if keys.is_empty() && view.is_none() {
         bail!("the entity is missing; write it as KEY=VALUE, for example user_id=u1");
     }
@@ -69,6 +71,7 @@ pub(super) async fn run(command: ActorCommand) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Where the entity's state for `view` is. `view.resident` means that state exists, whether in memory or on disk.
 fn residency(reply: &GetActorResponse, view: &ActorView) -> &'static str {
     match (view.resident, reply.passivated) {
         (false, _) => "absent",
@@ -82,10 +85,10 @@ fn as_json(reply: &GetActorResponse) -> serde_json::Value {
         let levels = ladder.levels.iter().map(|level| {
             json!({"hop": Span(level.hop_micros).to_string(), "kept": Span(level.span_micros).to_string(), "tiles": level.tiles})
         });
-        let positions = ladder.positions.iter().map(|at| {
+        let positions = ladder.positions.iter().map(|position| {
             json!({
-                "source": at.source, "partition": at.partition, "offset": at.offset,
-                "newest_event": Timestamp(at.newest_event_micros).to_string(),
+                "source": position.source, "partition": position.partition, "offset": position.offset,
+                "newest_event": Timestamp(position.newest_event_micros).to_string(),
             })
         });
         json!({
@@ -93,6 +96,7 @@ fn as_json(reply: &GetActorResponse) -> serde_json::Value {
             "lifetime": ladder.lifetime, "positions": positions.collect::<Vec<_>>(),
         })
     };
+
     let views = reply.views.iter().map(|view| {
         json!({
             "view": view.view, "entity": view.entity, "state": residency(reply, view), "bytes": view.bytes,
@@ -100,6 +104,7 @@ fn as_json(reply: &GetActorResponse) -> serde_json::Value {
             "ladders": view.ladders.iter().map(ladder).collect::<Vec<_>>(),
         })
     });
+
     let token = reply.token.clone().unwrap_or_default().offsets;
     let token: std::collections::BTreeMap<String, u64> =
         token.into_iter().map(|(partition, next)| (partition.to_string(), next)).collect();
@@ -119,15 +124,19 @@ fn show(what: &[String], reply: &GetActorResponse) {
         reply.epoch,
         reply.control_index
     );
+
     for view in &reply.views {
         say!("");
         let newest =
             view.newest_event_micros.map_or_else(String::new, |at| format!(", newest event {}", Timestamp(at)));
         let residency = residency(reply, view).replace("passivated", "evicted to disk");
         say!("{} ({}): {residency}, {} bytes{newest}", view.view, view.entity, view.bytes);
+
+        // A ladder holds the tiles of an entity, in levels from fine and recent to coarse and old.
         for ladder in &view.ladders {
             let forever = if ladder.lifetime { "; older events are in one lifetime tile" } else { "" };
             say!("  {} events are not in tiles yet{forever}", ladder.raw_rows);
+
             let level = |level: &featuregrid_protocol::wire::v1::ActorLevel| {
                 let hop = Span(level.hop_micros).to_string();
                 // In a view without short windows, the finest level only covers the time that late events can still
@@ -137,6 +146,7 @@ fn show(what: &[String], reply: &GetActorResponse) {
                 vec![format!("  {hop}"), span, level.tiles.to_string()]
             };
             table(&["  tile size", "retention", "tiles"], &ladder.levels.iter().map(level).collect::<Vec<_>>());
+
             let position = |at: &featuregrid_protocol::wire::v1::ActorPosition| {
                 let newest = Timestamp(at.newest_event_micros).to_string();
                 vec![format!("  {} {}", at.source, at.partition), at.offset.to_string(), newest]

@@ -20,7 +20,8 @@ use super::confirm::ConfirmArguments;
 use super::output::{OutputFormat, print_warnings};
 use super::variables::OwnerArguments;
 
-/// The node gives up when a change stalls. Without any deadline, a node before release 0.4.0 would do so after 5 s.
+/// An effectively unlimited deadline, because the node itself aborts a change that stalls. Without any deadline, a node
+/// older than release 0.4.0 would abort after 5 s.
 const NO_DEADLINE: Duration = Duration::from_secs(86_400);
 
 /// `featuregrid apply`
@@ -53,7 +54,7 @@ pub(super) struct ApplyArguments {
 
 impl ApplyArguments {
     pub(super) fn has_detailed_exit_code(&self) -> bool {
-        self.detailed_exit_code || std::env::var("FEATUREGRID_DETAILED_EXIT_CODE").is_ok_and(|it| it == "true")
+        self.detailed_exit_code || std::env::var("FEATUREGRID_DETAILED_EXIT_CODE").is_ok_and(|value| value == "true")
     }
 }
 
@@ -75,6 +76,7 @@ pub(super) struct DefinitionsArguments {
 pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let ApplyArguments { definitions, owner, address, change, waiting, confirm, cancel, output, .. } = arguments;
     let definitions = (!cancel).then(|| owner.input(definitions).load_and_warn()).transpose()?;
+
     let mut client = client::admin(&address, Duration::ZERO).await?;
     let level = client
         .get_definitions(GetDefinitionsRequest::LATEST)
@@ -85,16 +87,19 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let level = FormatLevel(level).max(FormatLevel::ONE);
     let request = match &definitions {
         Some(definitions) => change.request(definitions, level)?,
-        None => level
-            .require(FormatLevel::THREE, "a backfill")
-            .map(|()| ApplyRequest { cancel, ..ApplyRequest::default() })?,
+        None => {
+            level.require(FormatLevel::THREE, "a backfill")?;
+            ApplyRequest { cancel, ..ApplyRequest::default() }
+        }
     };
+
+    // Start with a dry run, to show the changes and to ask for confirmation.
     let mut backfills = false;
-    // Below level 4, only a node that reports imports has a dry run for `--from-now`.
-    let is_planned = request.backfill
+    // Below level 4, only a node that reports imports supports a dry run with `--from-now`.
+    let needs_dry_run = request.backfill
         || !cancel && confirm.would_ask() && (level >= FormatLevel::FOUR || is_importing(&mut client).await);
-    let mut shown = Vec::new();
-    if is_planned {
+    let mut shown_warnings = Vec::new();
+    if needs_dry_run {
         let planned = client
             .apply(ApplyRequest { dry_run: true, ..request.clone() })
             .await
@@ -109,12 +114,15 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
             confirm.ask()?;
         }
         backfills = planned.backfills;
-        shown = planned.warnings;
+        shown_warnings = planned.warnings;
     }
+
     let request = ApplyRequest { stall_timeout_millis: waiting.stall_timeout_millis(), ..request };
     let begun = begin(&mut client, request, backfills, waiting.wait).await?;
     if output == OutputFormat::Table || begun.needs_confirmation {
-        print_warnings(&begun.warnings.iter().filter(|it| !shown.contains(it)).cloned().collect::<Vec<_>>());
+        let new_warnings: Vec<_> =
+            begun.warnings.iter().filter(|warning| !shown_warnings.contains(warning)).cloned().collect();
+        print_warnings(&new_warnings);
     }
     if cancel && output == OutputFormat::Table {
         say!("the backfill is cancelled");
@@ -122,7 +130,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     waiting.finish(&mut client, &address, begun, output, json!({})).await
 }
 
-/// With `--only`, waits for the changes of other owners.
+/// Submits the change. With `--only`, retries while a change by another owning team is in progress.
 async fn begin(
     client: &mut AdminClient<NodeChannel>,
     request: ApplyRequest,
@@ -132,13 +140,15 @@ async fn begin(
     let began = Instant::now();
     loop {
         let mut call = tonic::Request::new(request.clone());
-        // The start of a backfill ends only if it stalls, and --wait counts again from there.
+        // Starting a backfill has no deadline and fails only if it stalls. --wait is counted anew after the start.
         if !backfills {
             call.set_timeout(wait.unwrap_or(NO_DEADLINE));
         }
         match client.apply(call).await {
             Err(status)
-                if request.only && status.code() == Code::Aborted && wait.is_none_or(|it| began.elapsed() < it) =>
+                if request.only
+                    && status.code() == Code::Aborted
+                    && wait.is_none_or(|limit| began.elapsed() < limit) =>
             {
                 remark!("waiting for a change of another owner; `featuregrid status` shows its progress");
             }
@@ -156,7 +166,9 @@ pub(super) async fn definitions(arguments: DefinitionsArguments) -> anyhow::Resu
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     if arguments.output == OutputFormat::Table {
         let reply = client.get_definitions(GetDefinitionsRequest::LATEST).await.map_err(ClassifiedError::from)?;
-        reply.get_ref().versions.last().into_iter().for_each(|latest| say!("{}", latest.text.trim_end()));
+        if let Some(latest) = reply.get_ref().versions.last() {
+            say!("{}", latest.text.trim_end());
+        }
         return Ok(ExitCode::SUCCESS);
     }
 

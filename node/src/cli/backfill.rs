@@ -1,5 +1,8 @@
-//! What `plan`, `apply`, `import` and `status` share: the flags of a backfill, its changes, its progress and its end.
-//! `repair` waits for the lookups of the events that have arrived meanwhile.
+//! Backfill support shared by `plan`, `apply`, `import` and `status`: the flags, and the output of changes, progress
+//! and results.
+//!
+//! A backfill computes new features from past events, and ends with the switch to the new definitions. After the
+//! switch, `repair` waits until the lookups of the events that arrived during the backfill are exact.
 
 mod repair;
 
@@ -25,11 +28,11 @@ use self::repair::RepairOutcome;
 use super::output::{OutputFormat, print_warnings, table};
 use super::progress::ProgressLine;
 
-/// The exit code if `--wait` ends before the backfill does, or the repair that completes it.
+/// The exit code if `--wait` expires while the backfill, or the repair that completes it, is still running.
 const STILL_RUNNING: u8 = 3;
 /// The progress line is drawn at this pace. Each poll asks all nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Long enough for the node to restart.
+/// How long polls may fail before the command stops waiting. Long enough for the node to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 const BAR_WIDTH: u64 = 24;
 
@@ -50,7 +53,7 @@ pub(super) struct ChangeArguments {
 }
 
 impl ChangeArguments {
-    /// The request for a cluster at `level`. Below level 3, a node may be one that ignores the fields for backfills.
+    /// Builds the request for a cluster at format `level`. Below level 3, some nodes may ignore the backfill fields.
     pub(super) fn request(&self, definitions: &LoadedDefinitions, level: FormatLevel) -> anyhow::Result<ApplyRequest> {
         if definitions.set.owner().is_some() {
             level.require(FormatLevel::FOUR, "--only")?;
@@ -61,11 +64,14 @@ impl ChangeArguments {
         if !self.refill.is_empty() {
             level.require(FormatLevel::FOUR, "--refill")?;
         }
+
         let request = definitions.request();
-        // A node of an earlier release would report the lines of the merged text.
+        // Compile locally, because a node of an earlier release would report errors with line numbers of the merged
+        // text.
         if level < FormatLevel::FOUR && !request.files.is_empty() {
             definitions.set.plan_at(level)?;
         }
+
         let backfill = level >= FormatLevel::THREE && !self.from_now;
         let allow_gap = backfill && self.allow_gap;
         Ok(ApplyRequest { backfill, rebuild: self.rebuild.clone(), refill: self.refill.clone(), allow_gap, ..request })
@@ -88,7 +94,8 @@ impl WaitArguments {
         self.wait.unwrap_or_default().max(ACTIVATION_TIMEOUT).as_millis() as u64
     }
 
-    /// Follows the backfill that `begun` reports, if any, and prints the result with the members of `report`.
+    /// Follows the backfill that `begun` reports, if any, and prints the result. JSON output extends the object
+    /// `report`.
     pub(super) async fn finish(
         &self,
         client: &mut AdminClient<NodeChannel>,
@@ -106,18 +113,22 @@ impl WaitArguments {
             let status = follow(client, begun.control_index, wait).await?;
             match status.state.as_str() {
                 "running" => {}
-                "switched" => (begun.control_index, begun.at) = (status.end_index, status.at.clone()),
+                "switched" => {
+                    begun.control_index = status.end_index;
+                    begun.at = status.at.clone();
+                }
                 "failed" => bail!("the backfill has failed, and nothing has changed: {}", status.failure),
                 _ => bail!("the backfill was cancelled, or replaced by other definitions"),
             }
+
             if status.state == "switched" && !detaches {
-                repair =
-                    repair::follow(address, status.control_index, wait.map(|it| it.saturating_sub(began.elapsed())))
-                        .await;
+                let remaining_wait = wait.map(|wait| wait.saturating_sub(began.elapsed()));
+                repair = repair::follow(address, status.control_index, remaining_wait).await;
                 print_warnings(&repair.warnings);
             }
             backfill = Some(status);
         }
+
         let is_running = backfill.as_ref().is_some_and(|status| status.state == "running");
         let ApplyResponse { control_index, at, paused_micros, changes, partial_features, warnings, usage, .. } = begun;
         let paused_ms = paused_micros as f64 / 1000.0;
@@ -134,7 +145,9 @@ impl WaitArguments {
         } else if is_running {
             say!("backfill {control_index} continues; `featuregrid status` shows its progress");
         } else {
-            backfill.iter().filter_map(summary).for_each(|line| say!("{line}"));
+            if let Some(line) = backfill.as_ref().and_then(summary) {
+                say!("{line}");
+            }
             // Only the call that began a change knows its pause.
             let pause =
                 if paused_micros > 0 { format!("; ingest was paused for {paused_ms} ms") } else { String::new() };
@@ -142,6 +155,7 @@ impl WaitArguments {
             let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
             table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
         }
+
         Ok(if (is_running || repair.is_running) && !detaches {
             ExitCode::from(STILL_RUNNING)
         } else {
@@ -150,7 +164,7 @@ impl WaitArguments {
     }
 }
 
-/// Returns the last status: that of the end, or the one after `wait`.
+/// Polls a backfill and shows its progress until it ends or `wait` expires. Returns the last status.
 async fn follow(
     client: &mut AdminClient<NodeChannel>,
     index: u64,
@@ -168,10 +182,11 @@ async fn follow(
             }
             Err(_) if answered.elapsed() < SILENCE_MAX => {}
             Err(status) => {
-                // Not with the kind of the status: the change itself was not refused.
+                // Drop the status code, which would suggest that the change itself was refused.
                 bail!("{}; the backfill continues, and the same command waits for it again", status.message())
             }
         }
+
         if last.state != "running" || wait.is_some_and(|wait| began.elapsed() >= wait) {
             return Ok(last);
         }
@@ -182,7 +197,7 @@ async fn follow(
     }
 }
 
-/// All nodes wait for the one that runs a fill.
+/// The node that holds up the backfill. If a node runs a fill (the lookups of past events), all others wait for it.
 fn slowest(nodes: &[NodeBackfill]) -> Option<&NodeBackfill> {
     let filling = nodes.iter().find(|node| node.waiting_for.starts_with("the lookups of"));
     filling.or_else(|| nodes.iter().max_by_key(|node| (node.records_left, node.waiting_for != "the switch")))
@@ -199,9 +214,14 @@ fn progress(node: &NodeBackfill) -> String {
     let all = node.records_done + node.records_left;
     let filled = (node.records_done * BAR_WIDTH).checked_div(all).unwrap_or(0) as usize;
     let bar = format!("{:<1$}", "#".repeat(filled), BAR_WIDTH as usize);
+
     let mut line = format!("[{bar}] {} of {} records", thousands(node.records_done), thousands(all));
-    line.extend(time_left(node).map(|left| format!(", {left} left")));
-    line.extend((!node.waiting_for.is_empty()).then(|| format!("; {} waits for {}", node.name, node.waiting_for)));
+    if let Some(left) = time_left(node) {
+        line += &format!(", {left} left");
+    }
+    if !node.waiting_for.is_empty() {
+        line += &format!("; {} waits for {}", node.name, node.waiting_for);
+    }
     line
 }
 
@@ -219,6 +239,7 @@ pub(super) fn show_status(status: &BackfillStatus) {
     if status.state != "running" {
         return say!("{noun} {} has FAILED: {}", status.control_index, escaped(&status.failure));
     }
+
     let row = |node: &NodeBackfill| {
         let left = time_left(node).map_or_else(|| "-".to_owned(), |left| left.to_string());
         vec![
@@ -259,24 +280,26 @@ pub(super) fn offsets_json(at: &[ActivationOffset]) -> Value {
 }
 
 pub(super) fn changes_json(changes: &[DefinitionsChange]) -> Value {
-    let change = |it: &DefinitionsChange| {
-        let mut change = json!({ "change": it.change, "subject": it.subject, "effect": it.effect });
-        if it.effect == "backfill" {
-            change["from"] = it.from_micros.map(|from| Timestamp(from).to_string()).into();
+    let as_json = |change: &DefinitionsChange| {
+        let mut object = json!({ "change": change.change, "subject": change.subject, "effect": change.effect });
+        if change.effect == "backfill" {
+            object["from"] = change.from_micros.map(|from| Timestamp(from).to_string()).into();
         }
-        change
+        object
     };
-    changes.iter().map(change).collect()
+    changes.iter().map(as_json).collect()
 }
 
 /// Prints the changes, the features that will be partial, the last reads, and the warnings.
 pub(super) fn show_changes(planned: &ApplyResponse) {
-    let row = |it: &DefinitionsChange| vec![it.change.clone(), it.subject.clone(), it.description.clone()];
+    let row =
+        |change: &DefinitionsChange| vec![change.change.clone(), change.subject.clone(), change.description.clone()];
     match planned.changes.is_empty() {
         true if planned.backfills => say!("no feature is computed again"),
         true => say!("no changes"),
         false => table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>()),
     }
+
     show_partial(&planned.partial_features);
     if !planned.usage.is_empty() {
         say!("");
@@ -286,20 +309,27 @@ pub(super) fn show_changes(planned: &ApplyResponse) {
     say!("");
 }
 
+/// The time from which a partially covered feature will be complete, or `None` if it stays partial.
 fn whole_from(partial: &PartialFeature) -> Option<String> {
     partial.whole_from_micros.map(|at| Timestamp(at).to_string())
 }
 
 pub(super) fn partial_as_json(features: &[PartialFeature]) -> Value {
-    features.iter().map(|it| json!({ "view": it.view, "feature": it.feature, "whole_from": whole_from(it) })).collect()
+    features
+        .iter()
+        .map(|partial| json!({ "view": partial.view, "feature": partial.feature, "whole_from": whole_from(partial) }))
+        .collect()
 }
 
 pub(super) fn show_partial(features: &[PartialFeature]) {
     if features.is_empty() {
         return;
     }
-    let row = |it: &PartialFeature| {
-        vec![format!("{}:{}", it.view, it.feature), whole_from(it).unwrap_or_else(|| "the flag stays".to_owned())]
+    let row = |partial: &PartialFeature| {
+        vec![
+            format!("{}:{}", partial.view, partial.feature),
+            whole_from(partial).unwrap_or_else(|| "the flag stays".to_owned()),
+        ]
     };
     say!("");
     table(&["partial coverage", "whole from"], &features.iter().map(row).collect::<Vec<_>>());

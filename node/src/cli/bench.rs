@@ -155,6 +155,7 @@ pub(super) async fn run(command: BenchCommand) -> anyhow::Result<ExitCode> {
     if !matches!(command, BenchCommand::Ingest(IngestBenchArguments { stage: Some(_), .. })) {
         warn_if_unoptimized();
     }
+
     match command {
         BenchCommand::Memory(arguments) => memory::run(arguments)?,
         BenchCommand::Operators(arguments) => return operators::run(arguments),
@@ -185,20 +186,21 @@ async fn ingest(arguments: IngestBenchArguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A signal drops the benchmark, which stops its processes and removes its folders.
+/// Awaits a benchmark and prints its result. Ctrl-C or SIGTERM drops the benchmark, which stops its processes and
+/// removes its folders.
 async fn print_or_stop(
-    how: ReportFormat,
+    format: ReportFormat,
     result: impl Future<Output = anyhow::Result<Value>>,
 ) -> anyhow::Result<ExitCode> {
     tokio::select! {
-        result = result => print(how, &result?),
+        result = result => print(format, &result?),
         () = shutdown_signal() => return Ok(INTERRUPTED.into()),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print(how: ReportFormat, result: &Value) {
-    match (how, result) {
+fn print(format: ReportFormat, result: &Value) {
+    match (format, result) {
         (ReportFormat::Text, Value::Object(fields)) => {
             for (name, value) in fields {
                 say!("{name:<28} {value}");

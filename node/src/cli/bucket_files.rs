@@ -1,5 +1,5 @@
-//! Lets commands that work on local files take `s3://` and `s3a://` URLs, by means of a temporary folder. Everything
-//! here blocks.
+//! Lets commands that work on local files accept `s3://` and `s3a://` URLs. Inputs are downloaded to a temporary
+//! folder, and outputs are uploaded from there. All functions are blocking.
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use super::progress::ProgressLine;
 
-/// Has each object at BUCKET/KEY. Local files need no folder.
+/// A temporary folder that mirrors each object at the path BUCKET/KEY. The folder is only created for the first URL.
 #[derive(Default)]
 pub(super) struct BucketFiles(OnceCell<TempDir>);
 
@@ -29,7 +29,7 @@ struct BucketAddress<'u> {
 }
 
 impl<'u> BucketAddress<'u> {
-    /// `None` for a local file. `flag` is for messages.
+    /// Parses an S3 URL, or returns `None` for a local file. `flag` names the argument in error messages.
     fn of(file: &'u Path, flag: &'static str) -> anyhow::Result<Option<Self>> {
         let Some(rest) = file.to_str().and_then(strip_s3_scheme) else { return Ok(None) };
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -42,17 +42,17 @@ impl<'u> BucketAddress<'u> {
     }
 }
 
-/// Whether a URL has objects, of which none is one of a cluster.
+/// Whether a URL contains ordinary files only, as opposed to the object store of a cluster.
 pub(super) fn has_plain_files(url: &str, flag: &'static str) -> anyhow::Result<bool> {
     let Some(address) = BucketAddress::of(url.as_ref(), flag)? else { return Ok(false) };
     let tree = address.tree()?;
-    // The first request spares the listing of a whole store.
+    // Looking for the control log first avoids listing a whole store.
     Ok(tree.find("control/", 1)?.is_empty()
         && tree.files().is_ok_and(|files| files.iter().all(|file| ObjectKey::parse(&file.name).is_none())))
 }
 
 impl BucketFiles {
-    /// Runs a command. Its error has the URLs in place of their paths.
+    /// Runs a command, and replaces temporary paths in its error message with the original URLs.
     pub(super) fn with<T>(command: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let files = Self::default();
         command(&files).map_err(|error| {
@@ -70,12 +70,13 @@ impl BucketFiles {
         Ok(self.0.get_or_init(|| folder).path().join(bucket))
     }
 
-    /// The local path of a file, a folder or a URL. It saves the objects of a URL there.
+    /// Returns the local path of a file, a folder or a URL. The objects of a URL are downloaded to that path.
     pub(super) fn download(&self, file: impl AsRef<Path>, flag: &'static str) -> anyhow::Result<PathBuf> {
         let file = file.as_ref();
         let Some(address) = BucketAddress::of(file, flag)? else {
             return Ok(file.to_str().and_then(|url| url.strip_prefix("file://")).map_or(file, Path::new).to_owned());
         };
+
         let folder = self.folder_of(address.bucket)?;
         let path = folder.join(address.key.trim_end_matches('/'));
         let mut line = ProgressLine::default();
@@ -87,14 +88,15 @@ impl BucketFiles {
         Ok(path)
     }
 
-    /// For an argument of `--events` that names files: PATH, or SOURCE=PATH.
+    /// Like `download`, for an `--events` argument of the form PATH or SOURCE=PATH.
     pub(super) fn download_events(&self, argument: &str) -> anyhow::Result<EventInput> {
         let named = argument.split_once('=').filter(|(source, _)| !source.contains('/'));
         let (source, file) = argument.split_at(named.map_or(0, |(source, _)| source.len() + 1));
         Ok(EventInput::File(format!("{source}{}", self.download(file, "--events")?.display())))
     }
 
-    /// For a URL, checks the credentials before any work is done, and creates the folder of its path.
+    /// Prepares to upload an output file: checks the credentials before any work is done, and creates the local folder.
+    /// Returns `None` if `file` is not a URL.
     pub(super) fn prepare_upload<'u>(
         &self,
         file: &'u Path,
@@ -106,15 +108,18 @@ impl BucketFiles {
             "{flag} {}: it names no file; write s3://BUCKET/FOLDER/NAME.parquet",
             file.display()
         );
+
         let path = self.folder_of(bucket)?.join(key);
         std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))?;
         let bucket = background::handle().block_on(UserBucket::open(bucket, &options))?;
         Ok(Some(PendingUpload { bucket, key, path }))
     }
 
-    /// Puts the URLs in place of their paths.
+    /// Replaces temporary paths in `messages` with the original URLs.
     pub(super) fn restore_urls(&self, messages: &mut [String]) {
-        messages.iter_mut().for_each(|message| *message = self.with_urls(message));
+        for message in messages {
+            *message = self.with_urls(message);
+        }
     }
 
     fn with_urls(&self, text: &str) -> String {

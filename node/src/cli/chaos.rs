@@ -1,4 +1,5 @@
-//! `featuregrid chaos`: checks its input, starts the run, and writes its report. Also the command of its nodes.
+//! `featuregrid chaos`: runs a local cluster through injected faults. This file validates the input, starts the run and
+//! writes the report. It also contains `chaos-node`, the hidden command that runs each node.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -34,9 +35,10 @@ use super::{duration, find_mutation, millis, shutdown_signal};
 
 const BAD_INPUT: u8 = 2;
 const INCONCLUSIVE: u8 = 3;
-/// A write takes twice as long, and must end within the deadline of a lease renewal.
+/// The limit of `--store-latency`. A write is delayed twice as long, and must meet the deadline of a lease renewal.
 const STORE_LATENCY_MS_MAX: u64 = 400;
-/// The settings that the nodes get from `--config` and the environment, or their beginnings. The run sets the others.
+/// Names or name prefixes of the settings that the nodes get from `--config` and the environment. The run chooses all
+/// other settings.
 const NODE_SETTINGS: [&str; 10] = [
     "node.shards",
     "node.memory_",
@@ -146,6 +148,7 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
     if !settings.plan.events.is_empty() {
         print_warnings(&sample.warnings);
     }
+
     let mut result = run::run(&settings, sample, shutdown_signal()).await?;
     result.timeline.command = command_line();
     if let Some(millis) = settings.plan.store_latency_ms {
@@ -155,6 +158,7 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
     if !sinks.is_empty() {
         result.timeline.notes.insert(1, format!("Sinks are left out: {}.", sinks.join(", ")));
     }
+
     let report = out.join("report.html");
     write(&report, &result.timeline.to_html())?;
     write(&out.join("result.json"), &serde_json::to_string_pretty(&result)?)?;
@@ -171,7 +175,7 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
 }
 
 impl ChaosArguments {
-    /// Writes nothing outside of `work` unless all input is valid.
+    /// Validates the arguments and prepares the run. Writes nothing outside of `work` unless all input is valid.
     fn check(&self, work: &Path) -> anyhow::Result<CheckedInput> {
         if let Some(out) = self.out.as_ref().filter(|out| out.exists()) {
             ensure!(
@@ -180,17 +184,22 @@ impl ChaosArguments {
                 out.display()
             );
         }
-        self.mutation.as_deref().map(find_mutation).transpose()?;
+        if let Some(name) = &self.mutation {
+            find_mutation(name)?;
+        }
+
         let effective = self.effective()?;
         let node_settings = self.node_settings(&effective);
         let variables = node_settings.iter().cloned();
         let config = NodeConfig::of(&EffectiveSettings::resolve(None, variables, &self.server_flags())?)?;
+
         let plan = self.plan(&effective)?;
         let definitions = match &plan.definitions {
             Some(path) => self.variables.input(vec![path.clone()]).read()?,
             None => DefinitionSet::of_text(SimulatedWorkload::Payments.definitions(), "the fraud demo"),
         };
         let compiled = Arc::new(definitions.plan()?);
+
         let registry = config.schema_registry.map(RegistryClient::new).transpose()?;
         let mut events = plan.events.clone();
         if events.is_empty() && plan.definitions.is_none() {
@@ -202,6 +211,7 @@ impl ChaosArguments {
         if self.brokers.is_none() {
             sample.check_fits_mock(&compiled)?;
         }
+
         let brokers = config.brokers.map(|brokers| KafkaCluster::new(&brokers, config.kafka_settings)).transpose()?;
         let store = config.store.map(|location| StoreSettings { location, s3: config.bucket, prices: None });
 
@@ -212,6 +222,7 @@ impl ChaosArguments {
         let log_folder = out.join("logs");
         std::fs::create_dir_all(&log_folder).with_context(|| format!("--out {}", out.display()))?;
         write(&out.join("plan.json"), &serde_json::to_string_pretty(&plan)?)?;
+
         let Self { reads, deadline, recover, max_failed_reads, max_recovery, .. } = *self;
         let settings = ChaosSettings {
             plan,
@@ -248,18 +259,23 @@ impl ChaosArguments {
         effective(self.config.as_deref(), &self.server_flags())
     }
 
-    /// As variables. The settings of a server count only if a flag names it.
+    /// The settings for the nodes, as environment variables. Settings of Kafka, the object store and the schema
+    /// registry are only included if a flag names that server.
     fn node_settings(&self, effective: &EffectiveSettings) -> Vec<(String, String)> {
-        let servers =
+        let server_prefixes =
             [self.store.as_ref().map(|_| "store."), self.schema_registry.as_ref().map(|_| "schema_registry.")];
         let is_passed = |name: &str| {
-            NODE_SETTINGS.into_iter().chain(servers.into_iter().flatten()).any(|start| name.starts_with(start))
+            NODE_SETTINGS
+                .into_iter()
+                .chain(server_prefixes.into_iter().flatten())
+                .any(|prefix| name.starts_with(prefix))
         };
-        let set =
+        let passed =
             effective.iter().filter(|(name, setting)| is_passed(name) && setting.origin != SettingOrigin::Default);
         let variable = |name: &str| format!("FEATUREGRID_{}", name.replace('.', "__").to_uppercase());
         let mut variables: Vec<_> =
-            set.filter_map(|(name, setting)| Some((variable(&name), setting.value.clone()?))).collect();
+            passed.filter_map(|(name, setting)| Some((variable(&name), setting.value.clone()?))).collect();
+
         let kafka: Vec<String> = effective
             .kafka()
             .filter_map(|(name, setting)| Some(format!("{name}={}", setting.value.as_ref()?)))
@@ -291,6 +307,7 @@ impl ChaosArguments {
                 }
             }
         };
+
         plan.definitions = self.definitions.clone().or(plan.definitions);
         if let Some(latency) = self.store_latency {
             plan.store_latency_ms = Some(latency.as_millis() as u64);
@@ -310,14 +327,21 @@ fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     std::fs::write(path, text).with_context(|| path.display().to_string())
 }
 
-/// That of this process, without `--out` and without passwords in URLs.
+/// The command line of this process, quoted for a shell, without `--out` and without passwords in URLs.
 fn command_line() -> String {
     let mut words = vec!["featuregrid".to_owned()];
     let mut arguments = std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned());
     while let Some(mut word) = arguments.next() {
-        if word == "--out" && arguments.next().is_some() || word.starts_with("--out=") {
+        if word.starts_with("--out=") {
             continue;
         }
+        if word == "--out" {
+            let folder = arguments.next();
+            if folder.is_some() {
+                continue;
+            }
+        }
+
         if let Some((scheme, at)) = word.find("://").zip(word.rfind('@')).filter(|(scheme, at)| scheme < at) {
             word.replace_range(scheme + 3..=at, "");
         }
@@ -328,24 +352,31 @@ fn command_line() -> String {
 }
 
 fn print_result(ChaosResult { verdict, events, reads, failed_reads, timeline, .. }: &ChaosResult) {
-    let row = |it: &FaultSpan| {
+    let row = |span: &FaultSpan| {
         vec![
-            it.fault.to_owned(),
-            it.target.clone(),
-            it.recovery_ms.map_or("none".to_owned(), seconds),
-            it.failed_reads.to_string(),
+            span.fault.to_owned(),
+            span.target.clone(),
+            span.recovery_ms.map_or("none".to_owned(), seconds),
+            span.failed_reads.to_string(),
         ]
     };
     table(&["fault", "target", "recovery", "failed reads"], &timeline.faults.iter().map(row).collect::<Vec<_>>());
     say!("");
-    let checks =
-        timeline.checks.iter().map(|it| vec![it.name.to_owned(), it.verdict.name().to_owned(), it.detail.clone()]);
+
+    let checks = timeline
+        .checks
+        .iter()
+        .map(|check| vec![check.name.to_owned(), check.verdict.name().to_owned(), check.detail.clone()]);
     table(&["check", "verdict", ""], &checks.collect::<Vec<_>>());
     say!("");
-    timeline.notes.iter().for_each(|note| say!("{}", escaped(note)));
-    if let Some(it) = &timeline.violation {
-        let [expected, served] = [&it.expected, &it.served].map(|value| value.as_deref().unwrap_or_default());
-        say!("{}", escaped(&format!("{}: expected {expected}, served {served}", it.description)));
+
+    for note in &timeline.notes {
+        say!("{}", escaped(note));
+    }
+    if let Some(violation) = &timeline.violation {
+        let [expected, served] =
+            [&violation.expected, &violation.served].map(|value| value.as_deref().unwrap_or_default());
+        say!("{}", escaped(&format!("{}: expected {expected}, served {served}", violation.description)));
     }
     say!(
         "{}: {} events, {} reads, {failed_reads} of them failed",
@@ -370,10 +401,11 @@ pub(super) struct ChaosNodeArguments {
 
 pub(super) async fn run_node(arguments: ChaosNodeArguments, huge_pages: HugePages) -> anyhow::Result<ExitCode> {
     ensure!(is_launched(), "only `featuregrid chaos` starts this command; run a node with `featuregrid serve`");
-    // A frozen node does not notice the end of its input.
+    // A frozen node cannot notice that its stdin was closed, so the kernel must kill it when the parent dies.
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
     exit_with_parent()?;
+
     let files =
         FaultFiles::beside(Path::new(arguments.serve.effective()?.get("node.data").context("--data is missing")?));
     let faults = NodeFaults::follow(files, arguments.mock_brokers, arguments.store_latency).await?;

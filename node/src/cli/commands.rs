@@ -24,7 +24,7 @@ pub(super) fn run(_: &CommandsArguments) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The page docs/reference/commands.md.
+/// Generates the page docs/reference/commands.md.
 fn markdown() -> String {
     let program = super::CliArguments::command();
     let mut page = String::from(
@@ -58,24 +58,25 @@ fn section(page: &mut String, name: &str, command: &Command, serve: Option<&Comm
     if !command.is_subcommand_required_set() {
         flags(page, name, command, serve);
     }
-    for part in command.get_subcommands().filter(|part| !part.is_hide_set()) {
-        section(page, &format!("{name} {}", part.get_name()), part, serve);
+    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        section(page, &format!("{name} {}", subcommand.get_name()), subcommand, serve);
     }
 }
 
 fn flags(page: &mut String, name: &str, command: &Command, serve: Option<&Command>) {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let _ = writeln!(page, "\n### {name}\n\n{about}.");
+
     let serve = serve.filter(|serve| serve.get_name() != name);
-    let known: Vec<&Arg> = serve.into_iter().flat_map(visible).collect();
-    let (shared, own): (Vec<&Arg>, Vec<&Arg>) =
-        visible(command).partition(|arg| known.iter().any(|it| is_same(arg, it)));
-    if !own.is_empty() {
+    let serve_flags: Vec<&Arg> = serve.into_iter().flat_map(visible).collect();
+    let (shared, specific): (Vec<&Arg>, Vec<&Arg>) =
+        visible(command).partition(|arg| serve_flags.iter().any(|flag| is_same(arg, flag)));
+    if !specific.is_empty() {
         page.push('\n');
-        table(page, own.into_iter());
+        table(page, specific.into_iter());
     }
     if !shared.is_empty() {
-        let names = match shared.len() == known.len() {
+        let names = match shared.len() == serve_flags.len() {
             true => "all flags".to_owned(),
             false => shared.into_iter().map(name_of).collect::<Vec<_>>().join(", "),
         };
@@ -108,25 +109,29 @@ fn name_of(arg: &Arg) -> String {
             arg.get_value_names().into_iter().flatten().next().map_or(arg.get_id().as_str(), |name| name.as_str());
         return format!("`{name}`");
     };
+
     let short = arg.get_short().map(|short| format!("`-{short}`"));
     let aliases = arg.get_visible_aliases().unwrap_or_default();
     let long = std::iter::once(long).chain(aliases).map(|name| format!("`--{name}`"));
     short.into_iter().chain(long).collect::<Vec<_>>().join(", ")
 }
 
-/// The help text with the possible values, and the default, which some help texts contain.
+/// Returns the table cells "meaning" (the help text and the possible values) and "default". Some help texts state the
+/// default themselves, as `[default: ...]`.
 fn meaning(arg: &Arg) -> (String, String) {
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     let (mut meaning, documented_default) = match help.split_once(" [default: ") {
         Some((meaning, default)) => (meaning.to_owned(), default.trim_end_matches(']').to_owned()),
         None => (help, String::new()),
     };
+
     let takes_value = arg.get_action().takes_values();
     let values = arg.get_possible_values();
     if takes_value && !values.is_empty() {
         let values: Vec<String> = values.iter().map(|value| format!("`{}`", value.get_name())).collect();
         let _ = write!(meaning, ": {}", values.join(", "));
     }
+
     let defaults = arg.get_default_values();
     if arg.is_required_set() {
         return (meaning, "required".to_owned());

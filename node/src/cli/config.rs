@@ -45,12 +45,13 @@ pub(super) fn run(command: &ConfigCommand) -> anyhow::Result<ExitCode> {
         say!("{}", reference().trim_end());
         return Ok(ExitCode::SUCCESS);
     }
+
     let effective = show.serve.effective()?;
     match show.output {
         OutputFormat::Json => say!("{}", as_json(&effective)),
         OutputFormat::Table => {
-            let row = |(name, layer): (String, &featuregrid_server::config::SettingValue)| {
-                vec![name, layer.display(), layer.origin.to_string()]
+            let row = |(name, setting): (String, &featuregrid_server::config::SettingValue)| {
+                vec![name, setting.display(), setting.origin.to_string()]
             };
             table(&["setting", "value", "from"], &effective.iter().map(row).collect::<Vec<_>>());
         }

@@ -1,4 +1,5 @@
-//! Asks a person before a change that loses something. A script is only warned, so that it works as it always has.
+//! Asks for confirmation on a terminal before a destructive change. Scripts only get the warnings, and are never
+//! blocked by a prompt.
 
 use std::io::{IsTerminal, Write};
 
@@ -21,6 +22,7 @@ impl ConfirmArguments {
         if !self.would_ask() {
             return Ok(());
         }
+
         write!(std::io::stderr(), "Continue? [y/N] ")?;
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer)?;

@@ -33,8 +33,9 @@ pub(super) async fn run(
     ConsoleArguments { address, listen, roles, hosts, no_open }: ConsoleArguments,
 ) -> anyhow::Result<ExitCode> {
     let stop = shutdown_signal();
-    // A wrong address or certificate is explained here, and not in a page.
+    // Connect first, so that a wrong address or certificate is reported on the terminal and not in a web page.
     client::admin(&address, Duration::ZERO).await?;
+
     let dial = client::dial()?;
     let node = ConsoleServer::channel_to(&dial, &address)?;
     let console =
@@ -44,6 +45,7 @@ pub(super) async fn run(
     if !no_open {
         terminal::open_browser(&url);
     }
+
     stop.await;
     console.stop().await;
     Ok(ExitCode::SUCCESS)

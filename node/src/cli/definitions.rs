@@ -48,6 +48,7 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
     if let Some(address) = arguments.preflight.clone().or_else(|| std::env::var("FEATUREGRID_PREFLIGHT").ok()) {
         return super::block_on(async { preflight::run(&input, &address).await.map(|()| ExitCode::SUCCESS) });
     }
+
     match input.read().and_then(|files| Ok((files.plan()?, files))) {
         Ok((plan, files)) => match arguments.output {
             OutputFormat::Json => {
@@ -83,14 +84,14 @@ async fn served(address: &str) -> anyhow::Result<ServedDefinitions> {
     ServedDefinitions::fetch(&mut client).await.map_err(|error| error.context(address.to_owned()))
 }
 
+/// Prints definition errors. In JSON output, the member named `result_key` is `false`.
 fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFormat) -> ExitCode {
     match output {
         OutputFormat::Table => remark!("{mistakes}"),
         OutputFormat::Json => {
-            let list = mistakes
-                .list
-                .iter()
-                .map(|it| json!({"file": it.file, "line": it.line, "column": it.column, "message": it.message}));
+            let list = mistakes.list.iter().map(|error| {
+                json!({"file": error.file, "line": error.line, "column": error.column, "message": error.message})
+            });
             let list: Vec<_> = list.collect();
             say!("{}", json!({result_key: false, "file": mistakes.file, "mistakes": list, "more": mistakes.more}));
         }
@@ -100,8 +101,8 @@ fn print_errors(mistakes: &DefinitionErrors, result_key: &str, output: OutputFor
 
 /// Name and largest entity size before and after, for each view of either plan.
 fn memory<'p>(old: &'p Plan, new: &'p Plan) -> Vec<(&'p str, Option<u64>, Option<u64>)> {
-    let gone = old.views.iter().filter(|view| new.view(&view.name).is_none());
-    let mut views: Vec<&ViewPlan> = new.views.iter().chain(gone).collect();
+    let removed = old.views.iter().filter(|view| new.view(&view.name).is_none());
+    let mut views: Vec<&ViewPlan> = new.views.iter().chain(removed).collect();
     views.sort_by(|left, right| left.name.cmp(&right.name));
     let bytes = |plan: &Plan, name: &str| plan.view(name).map(|view| plan.largest_entity(view).bytes());
     views.into_iter().map(|view| (view.name.as_str(), bytes(old, &view.name), bytes(new, &view.name))).collect()
@@ -122,6 +123,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
             "column_ids": view.measures.iter().map(|measure| format!("{:016x}", measure.id.0)).collect::<Vec<_>>(),
         })
     });
+
     let joined = plan
         .joined_views
         .iter()
@@ -144,11 +146,13 @@ fn show(plan: &Plan) {
     table(&["view", "entity", "keys", "source", "features"], &rows.collect::<Vec<_>>());
     say!("");
     largest_entity::show(plan);
+
     let lookups = lookup_rows(plan);
     if !lookups.is_empty() {
         say!("");
         table(&["derived source", "from", "lookup", "view", "results", "wait"], &lookups);
     }
+
     if !plan.joined_views.is_empty() {
         let rows = plan.joined_views.iter().map(|view| {
             let joins: Vec<&str> = view.joins.iter().map(|join| plan.views[join.view].name.as_str()).collect();
@@ -157,6 +161,7 @@ fn show(plan: &Plan) {
         say!("");
         table(&["joined view", "keys", "joins", "features"], &rows.collect::<Vec<_>>());
     }
+
     if !plan.services.is_empty() {
         let rows = plan.services.iter().map(|service| vec![service.name.clone(), service.results.len().to_string()]);
         say!("");
@@ -167,8 +172,9 @@ fn show(plan: &Plan) {
 fn lookup_rows(plan: &Plan) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for (source, derived) in plan.declared_derived() {
-        for (at, lookup) in derived.lookups.iter().enumerate() {
-            let results: Vec<&str> = derived.inputs.iter().filter(|it| it.lookup == at).map(|it| &*it.result).collect();
+        for (index, lookup) in derived.lookups.iter().enumerate() {
+            let results: Vec<&str> =
+                derived.inputs.iter().filter(|input| input.lookup == index).map(|input| &*input.result).collect();
             let wait = if lookup.wait.0 == 0 { "-".to_owned() } else { lookup.wait.to_string() };
             let names = [&source.name, &derived.parent_name, &lookup.name, &lookup.view];
             rows.push(names.into_iter().cloned().chain([results.join(", "), wait]).collect());

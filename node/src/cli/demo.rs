@@ -127,6 +127,7 @@ pub(super) async fn run(arguments: DemoArguments) -> anyhow::Result<ExitCode> {
         opens_browser: !arguments.no_open,
         drift_after: arguments.shift_after,
     };
+
     Ok(match demo::run(&settings, shutdown_signal()).await? {
         DemoEnd::Stopped => ExitCode::SUCCESS,
         DemoEnd::Interrupted => INTERRUPTED.into(),

@@ -20,7 +20,7 @@ use super::{definitions, sinks};
 
 /// Maximum number of records in table output.
 const TABLE_ROWS: u64 = 1000;
-/// The dead letters that are explained below a table.
+/// The number of dead letters that are explained below a table.
 const CAUSES_SHOWN: usize = 3;
 /// Bytes of a payload that a table shows.
 const EXCERPT: usize = 60;
@@ -99,15 +99,18 @@ pub(super) async fn run(command: DlqCommand) -> anyhow::Result<ExitCode> {
 }
 
 async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
+    // A limit of 0 means no limit.
     let limit = if arguments.output == OutputFormat::Table { TABLE_ROWS } else { 0 };
     let note_limit = || say!("... only the first {limit} are shown; add filters, or print all with -o json");
     if let Some(filter) = arguments.sink_filter() {
         let most = if limit == 0 { u64::MAX } else { limit };
-        if sinks::dead_letters::list(&arguments.address, filter, most, arguments.output).await? == most {
+        let listed = sinks::dead_letters::list(&arguments.address, filter, most, arguments.output).await?;
+        if listed == most {
             note_limit();
         }
         return Ok(ExitCode::SUCCESS);
     }
+
     let mut rows = Vec::new();
     let mut causes = Vec::new();
     for_each_dead_letter(arguments, limit, |dead_letter| {
@@ -128,12 +131,15 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         ]);
     })
     .await?;
+
     if arguments.output == OutputFormat::Table {
         table(&["partition", "offset", "reason", "appended", "replayed", "payload"], &rows);
         if rows.len() as u64 == limit {
             note_limit();
         }
-        causes.iter().for_each(|cause| remark!("{cause}"));
+        for cause in &causes {
+            remark!("{cause}");
+        }
         if rows.len() > causes.len() {
             remark!("`featuregrid dlq show --partition N --offset N` explains any of them");
         }
@@ -145,14 +151,14 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     if arguments.partition.is_none() || arguments.offset.is_none() {
         bail!("select the record with --partition N and --offset N, as printed by `featuregrid dlq ls`");
     }
+
     let missing = "there is no such dead-letter record; `featuregrid dlq ls` lists them";
     if let Some(filter) = arguments.sink_filter() {
-        anyhow::ensure!(
-            sinks::dead_letters::list(&arguments.address, filter, 1, OutputFormat::Json).await? > 0,
-            missing
-        );
+        let listed = sinks::dead_letters::list(&arguments.address, filter, 1, OutputFormat::Json).await?;
+        anyhow::ensure!(listed > 0, missing);
         return Ok(ExitCode::SUCCESS);
     }
+
     let mut found = false;
     for_each_dead_letter(arguments, 1, |dead_letter| {
         found = true;
@@ -200,6 +206,7 @@ async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitC
         }
         (reply.matched, reply.replayed)
     };
+
     match (arguments.output, dry_run) {
         (OutputFormat::Json, true) => say!("{}", json!({ "would_replay": matched })),
         (OutputFormat::Json, false) => say!("{}", json!({ "matched": matched, "replayed": replayed })),
@@ -209,18 +216,20 @@ async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-/// A source with `row_key` whose dead letters a replay of all sources has left out. That replay is done, so it is no
-/// error if the caller may not see the definitions or a source.
+/// Finds a source with `row_key` whose dead letters were skipped by a replay of all sources. The replay has already
+/// happened, so errors are ignored; for example, the caller may not be allowed to see the definitions or a source.
 async fn changing_source_with_matches(arguments: &DlqArguments) -> Option<String> {
     if arguments.source.is_some() {
         return None;
     }
+
     let (plan, _) = definitions::running(&arguments.address).await.ok()?;
     for source in plan.sources.iter().filter(|source| source.row_key().is_some()) {
-        let own = DlqArguments { source: Some(source.name.clone()), ..arguments.clone() };
+        let of_source = DlqArguments { source: Some(source.name.clone()), ..arguments.clone() };
         let mut has_match = false;
-        if for_each_dead_letter(&own, 1, |_| has_match = true).await.is_ok() && has_match {
-            return own.source;
+        let listing = for_each_dead_letter(&of_source, 1, |_| has_match = true).await;
+        if listing.is_ok() && has_match {
+            return of_source.source;
         }
     }
     None
@@ -229,13 +238,13 @@ async fn changing_source_with_matches(arguments: &DlqArguments) -> Option<String
 async fn for_each_dead_letter(
     arguments: &DlqArguments,
     limit: u64,
-    mut take: impl FnMut(DeadLetter),
+    mut visit: impl FnMut(DeadLetter),
 ) -> anyhow::Result<()> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let request = ListDeadLettersRequest { filter: Some(arguments.filter()), limit, newest_first: false };
     let mut dead_letters = client.list_dead_letters(request).await.map_err(at(&arguments.address))?.into_inner();
     while let Some(dead_letter) = dead_letters.message().await.with_context(|| arguments.address.clone())? {
-        take(dead_letter);
+        visit(dead_letter);
     }
     Ok(())
 }
@@ -255,7 +264,7 @@ fn as_json(dead_letter: &DeadLetter) -> serde_json::Value {
     })
 }
 
-/// `None` for a record without a timestamp.
+/// The time at which the record was appended to its topic, or `None` if it has no timestamp.
 fn appended_at(dead_letter: &DeadLetter) -> Option<String> {
     let at = Timestamp(dead_letter.timestamp_micros);
     (at != Timestamp::MAX).then(|| at.to_string())

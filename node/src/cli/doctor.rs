@@ -80,17 +80,22 @@ pub(super) async fn run(arguments: DoctorArguments) -> anyhow::Result<ExitCode> 
     if let Some(grid) = &config.grid {
         findings.extend(nodes(grid).await);
     }
+
     match arguments.output {
-        OutputFormat::Json => findings.iter().for_each(|it| {
-            say!("{}", json!({ "what": it.what, "verdict": it.verdict.name().to_lowercase(), "found": it.found }));
-        }),
+        OutputFormat::Json => {
+            for Finding { what, verdict, found } in &findings {
+                say!("{}", json!({ "what": what, "verdict": verdict.name().to_lowercase(), "found": found }));
+            }
+        }
         OutputFormat::Table => {
-            let row =
-                |it: &Finding| vec![it.verdict.name().to_owned(), it.what.to_owned(), it.found.replace('\n', "; ")];
+            let row = |finding: &Finding| {
+                vec![finding.verdict.name().to_owned(), finding.what.to_owned(), finding.found.replace('\n', "; ")]
+            };
             table(&["", "what", "found"], &findings.iter().map(row).collect::<Vec<_>>());
         }
     }
-    let passed = findings.iter().all(|it| it.verdict != Verdict::Bad);
+
+    let passed = findings.iter().all(|finding| finding.verdict != Verdict::Bad);
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -103,6 +108,7 @@ fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
         Ok(files) => files,
         Err(error) => return (finding(WHAT, Verdict::Bad, format!("{error:#}")), None),
     };
+
     match files.plan() {
         Err(errors) if input.is_only => {
             (finding(WHAT, Verdict::Doubtful, format!("not valid without those of the cluster: {errors}")), None)
@@ -140,6 +146,7 @@ async fn access(config: &NodeConfig) -> Vec<Finding> {
         Ok(issuers) => issuers,
         Err(error) => return vec![finding("access", Verdict::Bad, format!("{error:#}"))],
     };
+
     let issuers = issuers.into_iter().map(|(name, keys)| match keys {
         Ok(0) => finding("issuer", Verdict::Doubtful, format!("{name} has no key for signatures")),
         Ok(keys) => finding("issuer", Verdict::Good, format!("{name}, keys: {keys}")),
@@ -162,8 +169,9 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
         Ok(cluster) => cluster,
         Err(error) => return Some(finding(WHAT, Verdict::Bad, error.to_string())),
     };
-    let sources = plan.sources.iter().filter(|it| it.derived.is_none());
-    let topics: Vec<String> = sources.map(|it| it.topic.clone()).filter(|it| !it.is_empty()).collect();
+
+    let sources = plan.sources.iter().filter(|source| source.derived.is_none());
+    let topics: Vec<String> = sources.map(|source| source.topic.clone()).filter(|topic| !topic.is_empty()).collect();
     let asked = cluster.clone();
     let wanted = topics.clone();
     let missing = OutagePolicy::Fail.spawn_request(move || missing_topics(&asked, &wanted)).await;
@@ -175,6 +183,7 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
         let found = format!("missing topics: {}; the node waits until they are created", missing.join(", "));
         return Some(finding(WHAT, Verdict::Doubtful, found));
     }
+
     // Logs warnings about risky topic settings, as at startup.
     if let Err(error) = check_topics(&cluster, plan).await {
         return Some(finding(WHAT, Verdict::Bad, error.to_string()));
@@ -191,12 +200,13 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
     if !matches!(settings.location, StoreLocation::Bucket { .. }) {
         return Vec::new();
     }
+
     let begin = Instant::now();
     let store = match open(&settings).await {
         Ok(store) => store,
         Err(error) => return vec![finding(WHAT, Verdict::Bad, error.to_string())],
     };
-    let tried = match selftest::check(&store).await {
+    let writes = match selftest::check(&store).await {
         Ok(()) => {
             let found = format!(
                 "{} supports conditional writes (checked in {} ms)",
@@ -207,6 +217,7 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
         }
         Err(error) => finding(WHAT, Verdict::Bad, error.to_string()),
     };
+
     let clock = store.usage().clock_ahead.map(|ahead| {
         let seconds = ahead.0.unsigned_abs() as f64 / 1e6;
         if ahead.0.abs() <= CLOCK_SKEW_MAX.0 {
@@ -217,7 +228,7 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
             format!("{seconds:.0} s {side} the object store, so the evaluation time of reads is wrong; synchronize the clock with NTP");
         finding("clock", Verdict::Doubtful, found)
     });
-    [tried].into_iter().chain(clock).collect()
+    [writes].into_iter().chain(clock).collect()
 }
 
 /// Checks that the seeds resolve and accept connections.
@@ -233,7 +244,9 @@ async fn nodes(grid: &ClusterSettings) -> Vec<Finding> {
                 for address in &addresses {
                     let connected =
                         tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
-                    reachable += usize::from(matches!(connected, Ok(Ok(_))));
+                    if matches!(connected, Ok(Ok(_))) {
+                        reachable += 1;
+                    }
                 }
                 let verdict = if reachable == 0 { Verdict::Doubtful } else { Verdict::Good };
                 finding(WHAT, verdict, format!("{seed}: {reachable} of {} addresses answer", addresses.len()))
@@ -241,6 +254,7 @@ async fn nodes(grid: &ClusterSettings) -> Vec<Finding> {
         };
         findings.push(found);
     }
+
     if grid.seeds.is_empty() {
         findings.push(finding(WHAT, Verdict::Doubtful, "no seeds; only nodes with this one in their --seeds find it"));
     }

@@ -1,4 +1,5 @@
-//! `featuregrid erase`: removes the data of some `keys`, shows the `status` of erasures, and can `verify` them.
+//! `featuregrid erase`: removes all data of some entity keys. The subcommand `status` shows the progress of erasures,
+//! and `verify` searches for data that is left.
 
 mod key_file;
 mod keys;
@@ -105,22 +106,27 @@ async fn erase(address: &str, options: EraseOptions, output: OutputFormat) -> an
     let counts = keys::counts(&keys);
     let mut client = client::admin(address, Duration::ZERO).await?;
     let request = |dry_run| timed(EraseRequest { keys: keys::to_wire(&keys), dry_run }, timeout);
-    let mut shown = Vec::new();
+
+    let mut shown_warnings = Vec::new();
     if !dry_run && confirm.would_ask() {
         let planned = with_progress("checking the keys", client.erase(request(true))).await?;
         print_warnings(&planned.warnings);
         remark!("this erases {counts}, each by itself, and cannot be undone");
-        scope(&planned).iter().for_each(|line| remark!("{line}"));
+        for line in scope(&planned) {
+            remark!("{line}");
+        }
         confirm.ask()?;
-        shown = planned.warnings;
+        shown_warnings = planned.warnings;
     }
+
     let reply = with_progress("waiting for the cluster", client.erase(request(dry_run))).await.map_err(with_advice)?;
-    print_warnings(&Vec::from_iter(reply.warnings.iter().filter(|it| !shown.contains(it)).cloned()));
+    print_warnings(&Vec::from_iter(reply.warnings.iter().filter(|warning| !shown_warnings.contains(warning)).cloned()));
     show(&reply, &counts, output);
     Ok(())
 }
 
-/// The client reports its own timeout as a cancellation, and a broken connection as unknown.
+/// Advises a retry if the outcome is unknown. The gRPC client reports its own timeout as `Cancelled`, and a broken
+/// connection as `Unknown`.
 fn with_advice(error: ClassifiedError) -> ClassifiedError {
     match error.code() {
         Code::Cancelled | Code::Unknown => {
@@ -138,16 +144,20 @@ fn show(reply: &EraseResponse, counts: &str, output: OutputFormat) {
         });
         return say!("{report}");
     }
+
     match control_index {
         Some(index) => say!("erased {counts} at control index {index}"),
         None => say!("would erase {counts}; nothing has changed"),
     }
-    scope(reply).iter().for_each(|line| say!("{line}"));
+    for line in scope(reply) {
+        say!("{line}");
+    }
     if control_index.is_some() {
         say!("the stored records are removed in the background; `featuregrid erase status` shows how far that is");
     }
 }
 
+/// Two lines that list the affected views and sources.
 fn scope(reply: &EraseResponse) -> [String; 2] {
     let listed = |names: &[String]| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
     [format!("views: {}", listed(&reply.views)), format!("sources: {}", listed(&reply.sources))]

@@ -5,15 +5,15 @@ use std::process::ExitCode;
 use featuregrid_base::error::ClassifiedError;
 use tonic::{Code, Status};
 
-/// With `--detailed-exit-code`.
+/// The exit code for a refused request, with `--detailed-exit-code`.
 const REFUSED: u8 = 4;
 
-/// For `map_err`: the error of a call, after the address of its node.
+/// Returns a `map_err` adapter that prefixes the error of a call with the node's address.
 pub(super) fn at(address: &str) -> impl FnOnce(Status) -> ClassifiedError {
     move |status| ClassifiedError::from(status).context(address)
 }
 
-/// For `map_err`: the error of a call that an earlier release lacks, which is then a release without `feature`.
+/// Returns a `map_err` adapter that explains `Unimplemented`: the node runs an earlier release without `feature`.
 pub(super) fn needing(feature: &str) -> impl FnOnce(Status) -> ClassifiedError {
     move |status| {
         let error = ClassifiedError::from(status);
@@ -26,8 +26,8 @@ pub(super) fn needing(feature: &str) -> impl FnOnce(Status) -> ClassifiedError {
     }
 }
 
-/// Whether the cluster has judged the request itself, and would fail it again. Credentials and releases do not count,
-/// because they change while a deployment rolls out.
+/// Whether the cluster has rejected the request itself, and would reject it again. Errors about credentials or an old
+/// release are not refusals, because both change while a deployment rolls out.
 pub(super) fn is_refusal(error: &ClassifiedError) -> bool {
     error.is_permanent()
         && !matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented)

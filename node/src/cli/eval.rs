@@ -25,8 +25,8 @@ pub(super) struct EvalArguments {
     /// Definitions: files (YAML) or folders.
     #[arg(required = true)]
     definitions: Vec<PathBuf>,
-    /// Events: a file (JSON, CSV or Parquet) or a folder, local or s3://BUCKET/KEY; with several sources SOURCE=FILE. May
-    /// be repeated.
+    /// Events: a file (JSON, CSV or Parquet) or a folder, local or s3://BUCKET/KEY; with several sources SOURCE=FILE.
+    /// May be repeated.
     #[arg(long, required = true)]
     events: Vec<String>,
     /// What to evaluate, in the same formats: join keys, `as_of` (RFC 3339, or seconds or milliseconds since 1970), and
@@ -44,6 +44,7 @@ pub(super) struct EvalArguments {
 pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
     let plan = Arc::new(arguments.variables.input(arguments.definitions.clone()).plan()?);
     let options = arguments.files.options(&plan, TrainingMode::AsHappened)?;
+
     let set = BucketFiles::with(|files| {
         let spine = files.download(&arguments.spine, "--spine")?;
         let spine = Spine::read_without_cutoffs(&spine, &plan, options.memory, &options.notation)?;
@@ -54,8 +55,11 @@ pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
         files.restore_urls(&mut set.report.warnings);
         Ok(set)
     })?;
+
     write_text(stdout().lock(), stdout().is_terminal(), |out| output::print(&plan, &set, out))?;
     print_warnings(&set.report.warnings);
+
+    // Print the accounting of all records and rows.
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, views } = set.report.counters;
     remark!(
         "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \

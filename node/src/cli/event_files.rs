@@ -1,4 +1,4 @@
-//! The flags that `eval`, `training-set`, `import`, `push` and `init` share.
+//! Flags for reading event files, shared by `eval`, `training-set`, `import`, `push` and `init`.
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
@@ -102,7 +102,7 @@ impl FileFormatArguments {
         self.notation.notation()
     }
 
-    /// The flags that were set, for another command.
+    /// The names and values of the flags that were set, for passing them on to another command.
     pub(super) fn flags(&self) -> Vec<(&'static str, String)> {
         let name = |value: Option<PossibleValue>| value.map(|value| value.get_name().to_owned());
         let flags = [
@@ -117,6 +117,7 @@ impl FileFormatArguments {
         self.schema_registry.clone().map(|url| ("schema-registry", url))
     }
 
+    /// The configured schema registry, if a source of `plan` has a binary format.
     pub(super) fn registry(&self, plan: &Plan) -> anyhow::Result<Option<RegistryClient>> {
         if plan.sources.iter().any(|source| source.format.is_binary()) { self.any_registry() } else { Ok(None) }
     }

@@ -43,7 +43,7 @@ struct PrintedRecord<'r> {
     explanation: &'r str,
     payload: Option<String>,
     payload_bytes: u64,
-    /// Numbers keep all their digits. A missing field is left out.
+    /// The decoded fields of each event, as raw JSON so that numbers keep all their digits. Missing fields are omitted.
     events: Vec<BTreeMap<&'r str, &'r RawValue>>,
     event_count: u32,
 }
@@ -53,6 +53,7 @@ pub(super) async fn run(arguments: EventsArguments) -> anyhow::Result<ExitCode> 
     let mut request = tonic::Request::new(v1::ListEventsRequest { source: source.clone(), limit });
     request.set_timeout(CALL_TIMEOUT);
     let reply = client::activity(&address).await?.list_events(request).await.map_err(needing("this command"))?;
+
     let records = reply.into_inner().records;
     if records.is_empty() {
         remark!("the log of `{source}` has no records; none has arrived yet, or its retention has deleted them");
@@ -67,16 +68,19 @@ pub(super) async fn run(arguments: EventsArguments) -> anyhow::Result<ExitCode> 
 }
 
 fn print(record: &v1::RecentRecord) {
-    let place = record.partition.map_or_else(|| "import, row".to_owned(), |it| format!("partition {it}, offset"));
+    let place =
+        record.partition.map_or_else(|| "import, row".to_owned(), |partition| format!("partition {partition}, offset"));
     let time = record.timestamp_micros.map(|micros| format!(", {}", Timestamp(micros))).unwrap_or_default();
     say!("{place} {}{time}: {}", record.offset, record.outcome);
+
     let line = |label: &str, text: &str| say!("  {label:<8} {}", escaped_line(text));
     if let Some(payload) = &record.payload {
         let rest = if record.payload_bytes > payload.len() as u64 { "…" } else { "" };
         line("payload", &format!("{}{rest}", String::from_utf8_lossy(payload)));
     }
     for event in &record.events {
-        let fields = event.fields.iter().map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap_or("missing")));
+        let fields =
+            event.fields.iter().map(|field| format!("{}={}", field.name, field.value.as_deref().unwrap_or("missing")));
         line("fields", &fields.collect::<Vec<_>>().join("  "));
     }
     if record.event_count as usize > record.events.len() {

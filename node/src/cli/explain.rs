@@ -21,7 +21,7 @@ use super::exit_code;
 use super::get::request_values;
 use super::output::OutputFormat;
 
-/// The longest that a node accepts.
+/// The longest timeout that a node accepts.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// `featuregrid explain`
@@ -58,6 +58,7 @@ pub(super) struct ExplainArguments {
     output: OutputFormat,
 }
 
+/// Parses `--scan`. The request encodes `all` as 0.
 fn scan_limit(text: &str) -> Result<u64, &'static str> {
     if text == "all" {
         Ok(0)
@@ -75,11 +76,13 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
     let keys: HashMap<_, _> =
         pairs.collect::<Option<_>>().context("write the entity as KEY=VALUE, for example user_id=u1")?;
     ensure!(keys.len() == arguments.keys.len(), "a join key is named twice; remove one");
+
     let served = arguments
         .reply
         .as_deref()
         .map(|path| SavedReply::read(path, view, feature).with_context(|| format!("--reply {}", path.display())))
         .transpose()?;
+
     let mut request = tonic::Request::new(v1::ExplainRequest {
         view: view.to_owned(),
         feature: feature.to_owned(),
@@ -94,13 +97,16 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
     request.set_timeout(TIMEOUT);
     let reply = client::admin(&arguments.address, Duration::ZERO).await?.explain(request).await;
     let mut reply = reply.map_err(needing("`explain`"))?.into_inner();
-    // An incomplete replay may yield a value that was never served. Its check still names that one.
+
+    // An incomplete replay may yield a value that was never served, so show the saved value instead. The check still
+    // reports the replayed value.
     let is_incomplete = reply.check.as_ref().is_some_and(|check| check.verdict == "incomplete");
     if let Some(SavedReply { value: served, .. }) = served.filter(|_| is_incomplete)
         && let Some(shown) = reply.value.as_mut().filter(|shown| !is_same_json(&shown.value, &served.value))
     {
         *shown = served;
     }
+
     match arguments.output {
         OutputFormat::Table => output::print_text(&reply, arguments.tile.is_some()),
         OutputFormat::Json => output::print_json(view, &reply)?,
@@ -121,6 +127,7 @@ impl SavedReply {
         let text = text.trim_start_matches('\u{feff}');
         let reply: Json =
             serde_json::from_str(text).with_context(|| format!("this is not one JSON object; {advice}"))?;
+
         let position = |position: &Json| {
             let as_of_micros = Timestamp::parse(position["as_of"].as_str()?).ok()?.0;
             let sources = position["offsets"].as_object()?.values().map(Json::as_object).collect::<Option<Vec<_>>>()?;
@@ -130,16 +137,18 @@ impl SavedReply {
         };
         let views = reply["tokens"]
             .as_object()
-            .and_then(|views| views.iter().map(|(name, it)| Some((name.clone(), position(it)?))).collect());
+            .and_then(|views| views.iter().map(|(name, token)| Some((name.clone(), position(token)?))).collect());
         let (views, control_index): (HashMap<_, _>, _) = views
             .zip(reply["control_index"].as_u64())
             .with_context(|| format!("it has no offsets (`tokens`, `control_index`); {advice}"))?;
-        // Numbers keep their digits.
+
+        // Parse the value as raw JSON, so that numbers keep all their digits.
         let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok();
         let value = members(text).and_then(|reply| members(reply.get("features")?.get())?.get(feature).copied());
         let value = value.filter(|_| views.contains_key(view));
         let value = value
             .with_context(|| format!("it has no value of `{view}:{feature}`, so it is of another view or feature"))?;
+
         let status = reply["status"][feature].as_str().and_then(v1::Status::from_str_name);
         let flags = reply["flags"][feature].as_array().into_iter().flatten().filter_map(Json::as_str);
         let value = v1::ExplainedValue {

@@ -78,11 +78,13 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let mut target = ReadTarget::parse(&words, &arguments.selection)?;
     let request = request_values(&arguments.request)?;
     let as_of = arguments.as_of.as_deref().map(Timestamp::parse).transpose()?;
+
     let mut client = client::connect(&arguments.address, Duration::ZERO).await?;
-    // Nodes of the first release have no description. Any other failure shows in the read.
+    // Errors are ignored: the first release cannot describe itself, and any other failure recurs in the read.
     let description = client.describe(DescribeRequest {}).await.ok().and_then(|reply| reply.into_inner().description);
     let description = description.unwrap_or_default();
     target.match_keys(&description)?;
+
     let request = GetFeaturesRequest {
         as_of_micros: as_of.map(|at| at.0),
         request,
@@ -98,10 +100,12 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     }
     let response = client.get_features(request).await.map_err(at(&arguments.address))?.into_inner();
     print_deprecations(&response.deprecations);
+
     let names: Vec<_> =
-        response.features.iter().map(|it| QualifiedName { view: &it.view, feature: &it.feature }).collect();
+        response.features.iter().map(|column| QualifiedName { view: &column.view, feature: &column.feature }).collect();
+    // Report the latest evaluation time and the largest staleness among the requested views.
     let is_requested =
-        |view: &&ViewColumn| target.view() == Some(&view.view) || names.iter().any(|it| it.view == view.view);
+        |view: &&ViewColumn| target.view() == Some(&view.view) || names.iter().any(|name| name.view == view.view);
     let views = response.views.iter().filter(is_requested);
     let view = views.clone().max_by_key(|view| view.effective_instants_micros.first()).context("the reply is empty")?;
     let evaluation_time =
@@ -109,13 +113,20 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let staleness = views.filter_map(|view| view.staleness_micros.first()).max();
     // `i64::MAX` means unknown.
     let staleness_ms = staleness.filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
+
     let mut seen = BTreeSet::new();
-    if let Some(twice) = names.iter().find(|name| !seen.insert((name.view, name.feature))) {
-        bail!("`{}` is listed twice; remove one of them", twice.feature);
+    for name in &names {
+        let is_new = seen.insert((name.view, name.feature));
+        if !is_new {
+            bail!("`{}` is listed twice; remove one of them", name.feature);
+        }
     }
     let names = QualifiedName::column_names(&names, false);
     let mut features = first_entity(&response);
-    features.iter_mut().zip(&names).for_each(|(shown, name)| shown.feature = name);
+    for (shown, name) in features.iter_mut().zip(&names) {
+        shown.feature = name;
+    }
+
     match arguments.output {
         OutputFormat::Table => {
             let title = featuregrid_base::terminal::escaped(&target.title);
@@ -140,7 +151,8 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
                 "tokens": spine_tokens(&description, &response),
                 "staleness_ms": staleness_ms,
             });
-            // With the keys and the request values, the line is a row of a spine.
+
+            // Add the keys and the request values, so that the output can be used as a row of a training set's spine.
             let sent = arguments.request.iter().filter_map(|pair| pair.split_once('='));
             for (name, value) in target.keys.iter().map(|key| (&*key.name, key.value)).chain(sent) {
                 if report.get(name).is_none() {
@@ -154,7 +166,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A token that covers all reads of the reply.
+/// The highest next offset of each partition among all tokens of the reply.
 fn furthest_offsets(response: &GetFeaturesResponse) -> BTreeMap<u32, u64> {
     let mut furthest = BTreeMap::new();
     for (partition, next) in response.tokens.iter().flat_map(|token| &token.offsets) {
@@ -163,20 +175,22 @@ fn furthest_offsets(response: &GetFeaturesResponse) -> BTreeMap<u32, u64> {
     furthest
 }
 
-/// The cell `tokens` of a spine row that reproduces the read.
+/// The evaluation time and offsets of each view. As the `tokens` cell of a spine row, these reproduce the read.
 fn spine_tokens(description: &Description, response: &GetFeaturesResponse) -> Option<serde_json::Value> {
     let position = |column: &ViewColumn| {
         let as_of = Timestamp(*column.effective_instants_micros.first()?).to_string();
         if description.joined_views.iter().any(|view| view.name == column.view) {
             return Some(json!({"as_of": as_of, "offsets": {}}));
         }
+
         let mut joins = description.joined_views.iter().flat_map(|view| &view.joins);
         let name = joins.find(|join| join.read == column.view).map_or(&column.view, |join| &join.view);
         let view = description.views.iter().find(|view| view.name == *name)?;
         let source = description.sources.iter().find(|source| source.name == view.source)?;
+
         let token = &response.tokens.get(*column.tokens.first()? as usize)?.offsets;
-        let own = token.iter().filter(|(id, _)| u32::from(PartitionId(**id).source().0) == source.id);
-        let offsets: BTreeMap<u32, u64> = own.map(|(id, next)| (PartitionId(*id).number(), *next)).collect();
+        let of_source = token.iter().filter(|(id, _)| u32::from(PartitionId(**id).source().0) == source.id);
+        let offsets: BTreeMap<u32, u64> = of_source.map(|(id, next)| (PartitionId(*id).number(), *next)).collect();
         Some(json!({"as_of": as_of, "offsets": {&source.name: offsets}}))
     };
     let views = response.views.iter().map(|column| Some((column.view.clone(), position(column)?)));

@@ -1,4 +1,5 @@
-//! `featuregrid health`: the distributions of served values and their drift, and the reference for that.
+//! `featuregrid health`: shows the distributions of served values and their drift, measured as the population stability
+//! index (PSI). `health reference` sets the training set that they are compared with.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -73,6 +74,8 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
         }
         return Ok(exit_code(!check || !report.features.iter().any(|feature| feature.has_drifted)));
     };
+
+    // `health reference`: profile the file locally, and send the profiles to the cluster.
     let described = client::connect(&address, Duration::ZERO).await?.describe(v1::DescribeRequest {}).await;
     let description = described.map_err(needing("feature health"))?.into_inner().description.unwrap_or_default();
     let notation = TableNotation { decimal_mark, ..TableNotation::default() };
@@ -80,16 +83,20 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
         BucketFiles::with(|files| reference::profile(&description, &files.download(file, "FILE")?, &views, &notation))
     };
     let profiled = tokio::task::block_in_place(|| file.map(profile)).transpose()?;
+
     let status = admin.get_status(v1::GetStatusRequest {}).await.map_err(needing("feature health"))?.into_inner();
-    let profiles =
-        profiled.as_ref().map(|it| it.encode(FormatLevel(status.format_level)).context(reference::TOO_LARGE));
+    let level = FormatLevel(status.format_level);
+    let profiles = profiled.as_ref().map(|profiled| profiled.encode(level).context(reference::TOO_LARGE));
     let profiles = profiles.transpose()?.unwrap_or_default();
     admin
         .set_health_reference(v1::SetHealthReferenceRequest { profiles, clear })
         .await
         .map_err(needing("feature health"))?;
+
     let (rows, features): (_, Vec<_>) = profiled
-        .map(|it| (it.rows, it.features.into_keys().map(|(view, name)| format!("{view}:{name}")).collect()))
+        .map(|profiled| {
+            (profiled.rows, profiled.features.into_keys().map(|(view, name)| format!("{view}:{name}")).collect())
+        })
         .unwrap_or_default();
     match output {
         OutputFormat::Json => say!("{}", json!({ "rows": rows, "features": features })),
@@ -101,7 +108,7 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Buckets are not finer than three digits.
+/// Formats a fraction with three significant digits, which is the precision of the histogram buckets.
 fn number(number: f64) -> String {
     let decimals = (2.0 - number.abs().log10().floor()).clamp(0.0, 9.0) as usize;
     if number.fract() == 0.0 { format!("{number}") } else { format!("{number:.decimals$}") }
@@ -111,30 +118,32 @@ fn print(report: &v1::GetFeatureHealthResponse) {
     print_warnings(&report.warnings);
     let reference = report.reference.as_ref().map_or_else(
         || "the previous day".to_owned(),
-        |it| format!("{} ({} rows)", escaped(&it.file), thousands(it.rows)),
+        |reference| format!("{} ({} rows)", escaped(&reference.file), thousands(reference.rows)),
     );
     say!("served since {}, compared with {reference}", Timestamp(report.since_micros));
-    let row = |it: &v1::FeatureHealth| {
-        let served = it.served.clone().unwrap_or_default();
+
+    let row = |health: &v1::FeatureHealth| {
+        let served = health.served.clone().unwrap_or_default();
         let quantile = |percent| served.quantiles.get(&percent).copied().map(number).unwrap_or_default();
-        let remark = match it.psi {
-            Some(_) if it.has_drifted => "DRIFT",
-            None if it.reference.is_none() => "no reference",
+        let remark = match health.psi {
+            Some(_) if health.has_drifted => "DRIFT",
+            None if health.reference.is_none() => "no reference",
             None => "too few rows",
             Some(_) => "",
         };
         vec![
-            format!("{}:{}", it.view, it.feature),
+            format!("{}:{}", health.view, health.feature),
             served.rows.to_string(),
             served.missing_ratio.map(|share| format!("{:.1}%", share * 100.0)).unwrap_or_default(),
             quantile(5),
             quantile(50),
             quantile(95),
-            it.psi.map(|psi| format!("{psi:.2}")).unwrap_or_default(),
+            health.psi.map(|psi| format!("{psi:.2}")).unwrap_or_default(),
             remark.to_owned(),
         ]
     };
-    let served = report.features.iter().filter(|it| it.served.as_ref().is_some_and(|served| served.rows > 0));
+
+    let served = report.features.iter().filter(|health| health.served.as_ref().is_some_and(|served| served.rows > 0));
     let rows: Vec<_> = served.map(row).collect();
     if rows.is_empty() {
         return say!("nothing was served");
@@ -148,30 +157,32 @@ fn print(report: &v1::GetFeatureHealthResponse) {
 }
 
 fn as_json(report: &v1::GetFeatureHealthResponse) -> Json {
-    let quantiles = |it: &v1::ValueSummary| -> Json {
-        it.quantiles.iter().map(|(percent, value)| (format!("p{percent}"), *value)).collect()
+    let quantiles = |summary: &v1::ValueSummary| -> Json {
+        summary.quantiles.iter().map(|(percent, value)| (format!("p{percent}"), *value)).collect()
     };
     let millis = |micros: Option<i64>| micros.map(|micros| micros as f64 / 1000.0);
-    let feature = |it: &v1::FeatureHealth| {
-        let served = it.served.clone().unwrap_or_default();
-        let reference = it.reference.as_ref().map(|reference| {
+    let feature = |health: &v1::FeatureHealth| {
+        let served = health.served.clone().unwrap_or_default();
+        let reference = health.reference.as_ref().map(|reference| {
             json!({
-                "kind": it.reference_kind, "rows": reference.rows, "missing_ratio": reference.missing_ratio,
+                "kind": health.reference_kind, "rows": reference.rows, "missing_ratio": reference.missing_ratio,
                 "quantiles": quantiles(reference),
             })
         });
         json!({
-            "view": it.view, "feature": it.feature, "measure": it.measure, "rows": served.rows,
+            "view": health.view, "feature": health.feature, "measure": health.measure, "rows": served.rows,
             "sampled_rows": served.sampled_rows, "missing_ratio": served.missing_ratio, "statuses": served.statuses,
-            "flags": served.flags, "quantiles": quantiles(&served), "staleness_ms_p50": millis(it.staleness_micros_p50),
-            "staleness_ms_p99": millis(it.staleness_micros_p99), "psi": it.psi, "has_drifted": it.has_drifted,
-            "reference": reference,
+            "flags": served.flags, "quantiles": quantiles(&served),
+            "staleness_ms_p50": millis(health.staleness_micros_p50),
+            "staleness_ms_p99": millis(health.staleness_micros_p99), "psi": health.psi,
+            "has_drifted": health.has_drifted, "reference": reference,
         })
     };
-    let reference = report
-        .reference
-        .as_ref()
-        .map(|it| json!({ "file": it.file, "rows": it.rows, "stored": Timestamp(it.stored_micros).to_string() }));
+
+    let reference = report.reference.as_ref().map(|reference| {
+        let stored = Timestamp(reference.stored_micros).to_string();
+        json!({ "file": reference.file, "rows": reference.rows, "stored": stored })
+    });
     json!({
         "since": Timestamp(report.since_micros).to_string(), "drift_threshold": report.drift_threshold,
         "reference": reference, "warnings": report.warnings, "features": report.features.iter().map(feature).collect::<Vec<_>>(),

@@ -19,11 +19,12 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
     ("Testing", &["produce", "load", "chaos", "selftest", "bench", "sim"]),
 ];
 
-/// clap has only one list of commands.
+/// Installs a help template that lists the commands by group. clap itself supports only a single list.
 pub(super) fn with_groups(program: Command) -> Command {
     let heading = program.get_styles().get_header();
     let literal = program.get_styles().get_literal();
     let width = program.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();
+
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
     for (title, names) in GROUPS {
         let _ = writeln!(template, "\n{heading}{title}:{heading:#}"); // writing to a string cannot fail

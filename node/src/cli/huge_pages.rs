@@ -8,24 +8,25 @@ use std::time::Duration;
 
 use featuregrid_base::memory;
 
-/// Entity state from which fewer TLB misses are worth those stalls.
+/// The size of entity state at which fewer TLB misses outweigh the stalls.
 const LARGE_STATE_BYTES: usize = 256 << 20;
 /// State takes many seconds to become large, and a late switch only costs speed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
 pub(super) struct HugePages {
-    /// `false` if the operator had disabled them, or the system has no such setting.
+    /// Whether this process has disabled huge pages. `false` if the operator already had, or the system has no such
+    /// setting.
     is_deferred: bool,
 }
 
 impl HugePages {
-    /// Disables them for this process and its children. Call it before threads are started.
+    /// Disables huge pages for this process and its children. Call this before threads are started.
     pub(super) fn defer() -> Self {
         Self { is_deferred: set_disabled(true) }
     }
 
-    /// Enables them for good, as soon as the state is large.
+    /// Waits until the state is large, then enables huge pages permanently.
     pub(super) async fn enable_when_large(self, state_bytes: impl Fn() -> usize) {
         if !self.is_deferred {
             return;
@@ -40,15 +41,19 @@ impl HugePages {
 
     /// Like [`Self::enable_when_large`], for a command without a runtime whose whole memory is its state.
     pub(super) fn enable_when_process_is_large(self) {
+        if !self.is_deferred {
+            return;
+        }
+
         let watch = || {
             while memory::measure() < LARGE_STATE_BYTES {
                 std::thread::park_timeout(CHECK_INTERVAL / 10);
             }
             set_disabled(false)
         };
-        // Without the thread, the command is only slower.
+        // If the thread cannot be started, the command is only slower.
         #[expect(clippy::disallowed_methods, reason = "a helper of one command, which runs no node")]
-        let _ = self.is_deferred.then(|| std::thread::Builder::new().name("huge-pages".to_owned()).spawn(watch));
+        let _ = std::thread::Builder::new().name("huge-pages".to_owned()).spawn(watch);
     }
 }
 

@@ -1,4 +1,7 @@
 //! `featuregrid import`: adds past events from files to a source of a running cluster.
+//!
+//! The command reads and sorts the files locally, has the cluster check the import in a dry run, uploads the sorted
+//! files, and then waits for the backfill. The files replace the topic's events before `--until`.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -83,11 +86,12 @@ pub(super) struct ImportArguments {
     output: OutputFormat,
 }
 
-/// The exit code is 0 only if reads include the events, or a dry run found nothing against that.
+/// The exit code is 0 only if reads include the events, or if a dry run found no problem.
 pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> {
     let ImportArguments { source, dry_run, allow_gap, output, .. } = &arguments;
     let PreparedFiles { prepared, from, allowed_lateness } = prepare(&arguments).await?;
     print_warnings(&prepared.warnings);
+
     let request = ImportRequest {
         source: source.clone(),
         index: codec::encode(&prepared.index)?,
@@ -104,10 +108,15 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     };
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let checked = client.import(request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
+
     let request = ImportRequest { dry_run: *dry_run, last_erasure: checked.last_erasure, ..request };
-    let erased =
-        if *dry_run && request.last_erasure > 0 { upload(&mut client, &request, &prepared, &[]).await? } else { 0 };
+    // After an erasure, even a dry run sends the files, so that the cluster can count the rows of erased keys.
+    let mut erased = 0;
+    if *dry_run && request.last_erasure > 0 {
+        erased = upload(&mut client, &request, &prepared, &[]).await?;
+    }
     print_warnings(about_erased(erased).as_slice());
+
     let has_until = arguments.until.is_some();
     let warnings = checked.change.as_ref().filter(|_| has_until).map_or(&[][..], |change| &change.warnings);
     let mut report = report(&prepared.counts, &checked);
@@ -128,6 +137,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
             say!("{report}");
         }
     }
+
     ensure!(checked.refusal.is_empty() || !has_until, ClassifiedError::refused(checked.refusal));
     if *dry_run {
         return Ok(ExitCode::SUCCESS);
@@ -135,9 +145,11 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     if checked.change.as_ref().is_some_and(|change| change.needs_confirmation) {
         arguments.confirm.ask()?;
     }
+
     let erased = upload(&mut client, &request, &prepared, &checked.stored_files).await?;
     report["erased"] = erased.into();
     print_warnings(about_erased(erased).as_slice());
+
     let begun = client.import(request).await.map_err(ClassifiedError::from)?.into_inner();
     if begun.is_in_force && *output == OutputFormat::Table {
         say!("this import is in force already");
@@ -150,12 +162,12 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
 
 struct PreparedFiles {
     prepared: PreparedImport,
-    /// Where their interval begins.
+    /// The start of the time interval that the files cover.
     from: Timestamp,
     allowed_lateness: Span,
 }
 
-/// Reads and sorts the files, after the checks that need none.
+/// Validates the arguments against the cluster, then reads and sorts the files.
 async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let until = end_of_interval(arguments).map_err(ClassifiedError::invalid)?;
     let mut client = client::admin(&arguments.address, STARTUP_WAIT).await?;
@@ -163,10 +175,12 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let source = find_source(&plan, level, &arguments.source)?;
     let declared = &plan.sources[usize::from(source.0)];
     let allowed_lateness = declared.allowed_lateness;
-    // With limited rights, the plan has no imports.
+
+    // Take earlier imports from the status, because the plan lacks them if the caller has limited rights.
     let mut earlier = client.get_status(GetStatusRequest {}).await.map_err(ClassifiedError::from)?.into_inner().imports;
     earlier.retain(|interval| interval.source == arguments.source);
     let from = start_of_interval(arguments, level, &earlier, until).map_err(ClassifiedError::refused)?;
+
     let options = ImportOptions {
         from,
         until,
@@ -221,7 +235,8 @@ fn start_of_interval(
     Ok(from)
 }
 
-/// A scheduler may repeat an append that has succeeded. That one begins where it did, so that the node recognizes it.
+/// The start of the interval for `--append`, usually the end of the last import. A scheduler may repeat a successful
+/// append; the repetition gets the original start, so that the node recognizes it.
 fn start_of_append(earlier: &[ImportedInterval], until: Timestamp) -> anyhow::Result<Timestamp> {
     let end = earlier.last().map_or(Timestamp::MIN, |last| Timestamp(last.until_micros));
     match earlier.iter().find(|interval| until.0 <= interval.until_micros) {
@@ -235,7 +250,8 @@ fn start_of_append(earlier: &[ImportedInterval], until: Timestamp) -> anyhow::Re
     }
 }
 
-/// Returns the number of erased rows. Only the cluster can recognize them, so after an erasure it gets all files.
+/// Uploads the files, except those whose first row is listed in `stored`, and returns the number of rows with erased
+/// keys. Only the cluster can recognize such rows, so after an erasure all files are sent.
 async fn upload(
     client: &mut AdminClient<NodeChannel>,
     request: &ImportRequest,
@@ -250,10 +266,12 @@ async fn upload(
         dry_run: request.dry_run,
         ..PutImportFileRequest::default()
     };
+
     let has_erasures = request.last_erasure > 0;
     if has_erasures && !request.dry_run {
         put(client, PutImportFileRequest { is_index: true, content: request.index.clone(), ..common.clone() }).await?;
     }
+
     let stored = if has_erasures { &[] } else { stored };
     let done = if request.dry_run { "checked" } else { "stored" };
     let mut erased = 0;
@@ -298,7 +316,8 @@ fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportRes
     }
 }
 
-/// Delayed events from the last `lateness` of the files may have arrived after the export.
+/// Prints which values of `--until` are safe. The last `lateness` of the files is uncertain, because delayed events of
+/// that period may have arrived after the export.
 fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Span) {
     let Some((oldest, newest)) = counts.times else { return };
     let after = checked.safe_after_micros.map_or(oldest, Timestamp);

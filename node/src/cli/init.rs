@@ -19,7 +19,8 @@ use super::bucket_files::BucketFiles;
 use super::event_files::FileFormatArguments;
 use super::output::print_warnings;
 
-/// Half of the shortest window that `init` writes, so that its commands still show values some hours later.
+/// If the newest event is older than this, the suggested `get` command has `--as-of`. The age is half of the shortest
+/// window that `init` writes, so the command still shows values some hours later.
 const RECENT_AGE_MAX: Span = Span::seconds(12 * 3600);
 
 /// `featuregrid init`
@@ -81,6 +82,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         format!("{}: the file exists, and `init` replaces none; remove it, or name another with `-o`", output.display())
     };
     ensure!(to_stdout || output.symlink_metadata().is_err(), exists());
+
     let options = InferenceOptions {
         name: arguments.name.clone(),
         keys: arguments.key.clone(),
@@ -93,6 +95,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         message: arguments.message.clone(),
         columns: arguments.columns.clone(),
     };
+
     let mut newest = None;
     let inferred = if let Some(brokers) = &arguments.brokers {
         let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
@@ -109,10 +112,12 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             Ok(inferred)
         })?
     };
+
     print_warnings(&inferred.warnings);
     if !to_stdout {
         write_new(output, &inferred.text)?;
     }
+
     match report {
         ReportFormat::Json => {
             let definitions = YamlFile::parse(&inferred.text).documents.first().map(as_json).unwrap_or_default();
@@ -146,6 +151,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             }
         }
     }
+
     if !to_stdout {
         write_first_case(output, &inferred);
     }
@@ -154,11 +160,14 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
 
 fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
     let mut file = File::create_new(path).with_context(|| path.display().to_string())?;
-    let written = file.write_all(text.as_bytes()).inspect_err(|_| _ = std::fs::remove_file(path));
+    let written = file.write_all(text.as_bytes());
+    if written.is_err() {
+        let _ = std::fs::remove_file(path);
+    }
     written.with_context(|| path.display().to_string())
 }
 
-/// Definitions are of use without a case, so this changes neither stdout nor the exit code.
+/// Writes a first test case. Definitions are useful without one, so a failure changes neither stdout nor the exit code.
 fn write_first_case(definitions: &Path, inferred: &InferredDefinitions) {
     let path = featuregrid_cases::file_beside(definitions);
     let command = format!("featuregrid test {}", shell_word(&definitions.to_string_lossy()));
@@ -168,6 +177,7 @@ fn write_first_case(definitions: &Path, inferred: &InferredDefinitions) {
     }
 }
 
+/// The commands that are suggested as next steps, without the program name.
 fn next_commands(
     arguments: &InitArguments,
     InferredDefinitions { source, view, .. }: &InferredDefinitions,
@@ -178,6 +188,7 @@ fn next_commands(
     let flags = |flags: Vec<(&str, String)>| {
         flags.iter().map(|(name, value)| format!(" --{name} {}", shell_word(value))).collect::<Vec<_>>().concat()
     };
+
     let mut serve = format!("serve --definitions {definitions} --data ./grid");
     let get = get_command(view, newest, clock::wall());
     if let Some(brokers) = &arguments.brokers {
@@ -185,11 +196,12 @@ fn next_commands(
         let sync = (view.kind == InferredKind::ChangingRows).then(|| format!("tables sync {source}"));
         return [format!("{serve} &")].into_iter().chain(sync).chain([get]).collect();
     }
+
     let notation = flags(arguments.format.flags());
     let spine = view
         .as_of_column
         .as_ref()
-        .map_or_else(|| "labels.csv".to_owned(), |it| format!("{input} --as-of-column {}", shell_word(it)));
+        .map_or_else(|| "labels.csv".to_owned(), |column| format!("{input} --as-of-column {}", shell_word(column)));
     let training = format!(
         "training-set {definitions} --known as-happened --events {input} --spine {spine}{notation} -o table.parquet"
     );
@@ -204,7 +216,7 @@ fn next_commands(
     ]
 }
 
-/// Reads the entity of the newest event, at a time when its windows have that event.
+/// A `get` command for the entity of the newest event, at a time when the windows contain that event.
 fn get_command(view: &InferredView, newest: Option<&NewestEvent>, now: Timestamp) -> String {
     let key = |(at, (name, example)): (usize, &(String, String))| {
         shell_word(&format!("{name}={}", newest.and_then(|event| event.keys.get(at)).unwrap_or(example)))
@@ -220,7 +232,7 @@ fn shell_word(text: &str) -> String {
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// In the order of the text, which is that of the features.
+/// Converts YAML to JSON text. Members keep their order, because it determines the order of the features.
 fn as_json(node: &YamlNode) -> String {
     match &node.value {
         YamlValue::Scalar(YamlScalar { text, style: YamlStyle::Plain, .. })

@@ -76,6 +76,7 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
     let workload = arguments.what;
     let dial = client::dial()?;
     let plan = Arc::clone(&definitions::fetch(&dial, &arguments.addresses).await?.latest().plan);
+
     if plan.view(workload.display().view).is_none() {
         bail!(
             "the cluster has no feature view `{}`; start it with the definitions of `featuregrid demo`",
@@ -88,12 +89,15 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
             first.name
         );
     }
-    if let Some(derived) = plan.sources.iter().find(|source| arguments.verify && source.derived.is_some()) {
+    if arguments.verify
+        && let Some(derived) = plan.sources.iter().find(|source| source.derived.is_some())
+    {
         bail!(
             "--verify cannot check a cluster with the derived source `{}`; leave it out, or use `featuregrid chaos`",
             derived.name
         );
     }
+
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
     let settings = LoadSettings {
@@ -111,6 +115,8 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
         seed: arguments.seed,
     };
     let test = LoadTest::new(settings, Arc::new(log))?;
+
+    // The first signal ends the test with a report, and a second signal exits immediately.
     let interrupted = SetOnce::new();
     let second_signal = async {
         shutdown_signal().await;
@@ -121,6 +127,7 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
         outcome = test.run(async { *interrupted.wait().await }) => outcome?,
         () = second_signal => return Ok(INTERRUPTED.into()),
     };
+
     output::report(arguments.output, &outcome.report);
     Ok(if interrupted.initialized() { INTERRUPTED.into() } else { exit_code(outcome.has_passed) })
 }

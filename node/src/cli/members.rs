@@ -162,6 +162,7 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
     let members = loop {
         let members = all_members(&mut client).await?;
         let Some(wanted) = arguments.wait_for else { break members };
+
         let serving = if members.is_empty() {
             ensure!(
                 wanted <= 1,
@@ -170,12 +171,14 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
             let status = client.get_status(GetStatusRequest::default()).await.map_err(ClassifiedError::from)?;
             usize::from(status.into_inner().recovery.is_some_and(|recovery| recovery.done))
         } else {
-            members.iter().filter(|it| it.state == "alive" && !it.address.is_empty()).count()
+            members.iter().filter(|member| member.state == "alive" && !member.address.is_empty()).count()
         };
-        let is_alive =
-            |name: &str| members.is_empty() || members.iter().any(|it| it.name == name && it.state == "alive");
-        let is_owned =
-            all_ranges(&mut client, false).await?.iter().all(|it| !it.owner.is_empty() && is_alive(&it.owner));
+        let is_alive = |name: &str| {
+            members.is_empty() || members.iter().any(|member| member.name == name && member.state == "alive")
+        };
+        let ranges = all_ranges(&mut client, false).await?;
+        let is_owned = ranges.iter().all(|range| !range.owner.is_empty() && is_alive(&range.owner));
+
         if serving >= wanted && is_owned {
             break members;
         }
@@ -187,13 +190,15 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
         }
         backoff.pause().await;
     };
+
     if arguments.query.output == OutputFormat::Json {
-        for it in &members {
+        for member in &members {
             say!(
                 "{}",
                 json!({
-                    "name": it.name, "state": it.state, "zone": it.zone, "weight": it.weight, "address": it.address,
-                    "gossip": it.gossip, "boot": it.boot, "ranges": it.ranges, "held": it.held, "control_index": it.control_index, "self": it.is_self,
+                    "name": member.name, "state": member.state, "zone": member.zone, "weight": member.weight,
+                    "address": member.address, "gossip": member.gossip, "boot": member.boot, "ranges": member.ranges,
+                    "held": member.held, "control_index": member.control_index, "self": member.is_self,
                 })
             );
         }
@@ -203,18 +208,19 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
         say!("this is a single node, without --gossip");
         return Ok(ExitCode::SUCCESS);
     }
-    let row = |it: &Member| {
+
+    let row = |member: &Member| {
         let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
-        let name = if it.is_self { format!("{} *", it.name) } else { it.name.clone() };
+        let name = if member.is_self { format!("{} *", member.name) } else { member.name.clone() };
         vec![
             name,
-            it.state.clone(),
-            it.ranges.to_string(),
-            it.held.to_string(),
-            or_dash(&it.zone),
-            it.weight.to_string(),
-            or_dash(&it.address),
-            it.boot.to_string(),
+            member.state.clone(),
+            member.ranges.to_string(),
+            member.held.to_string(),
+            or_dash(&member.zone),
+            member.weight.to_string(),
+            or_dash(&member.address),
+            member.boot.to_string(),
         ]
     };
     let heading = ["node", "state", "owns", "holds", "zone", "weight", "address", "incarnation"];
@@ -226,32 +232,42 @@ pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCod
     if let Some(RangesCommand::Split(arguments)) = arguments.command {
         return split(arguments).await;
     }
+
     let mut client = client::admin(&arguments.query.address, Duration::ZERO).await?;
     let request = GetRangesRequest { busy: arguments.busy, sizes: true };
     let mut ranges = client::described_ranges(&mut client, request).await?;
     ranges.retain(|range| !arguments.misplaced || range.is_misplaced());
+
     if arguments.query.output == OutputFormat::Json {
-        for it in &ranges {
+        for range in &ranges {
             let busy = |busy: &BusyKey| json!({ "key": busy.parts, "share": f64::from(busy.per_mille) / 1000.0 });
-            let mut line = json!({ "range": it.range, "owner": it.owner, "epoch": it.epoch, "placed": it.placed });
-            line["snapshot_bytes"] = it.snapshot_bytes.into();
+            let mut line =
+                json!({ "range": range.range, "owner": range.owner, "epoch": range.epoch, "placed": range.placed });
+            line["snapshot_bytes"] = range.snapshot_bytes.into();
             if arguments.busy {
-                line["busy"] = it.busy.iter().map(busy).collect();
+                line["busy"] = range.busy.iter().map(busy).collect();
             }
             say!("{line}");
         }
         return Ok(ExitCode::SUCCESS);
     }
+
     let busy = |busy: &BusyKey| format!("{} {}%", busy.parts.join(","), busy.per_mille / 10);
-    let row = |it: &Range| {
+    let row = |range: &Range| {
         let size =
-            it.snapshot_bytes.map_or("-".to_owned(), |bytes| format!("{:.1}", bytes as f64 / f64::from(1 << 20)));
-        let mut row = vec![it.range.clone(), it.owner.clone(), it.epoch.to_string(), it.placed.join(", "), size];
-        row.extend(arguments.busy.then(|| it.busy.iter().map(busy).collect::<Vec<_>>().join(", ")));
+            range.snapshot_bytes.map_or("-".to_owned(), |bytes| format!("{:.1}", bytes as f64 / f64::from(1 << 20)));
+        let mut row =
+            vec![range.range.clone(), range.owner.clone(), range.epoch.to_string(), range.placed.join(", "), size];
+        if arguments.busy {
+            row.push(range.busy.iter().map(busy).collect::<Vec<_>>().join(", "));
+        }
         row
     };
-    let heading = ["range", "owner", "epoch", "placed on", "snapshot MiB", "hot keys"];
-    table(&heading[..5 + usize::from(arguments.busy)], &ranges.iter().map(row).collect::<Vec<_>>());
+    let mut heading = vec!["range", "owner", "epoch", "placed on", "snapshot MiB"];
+    if arguments.busy {
+        heading.push("hot keys");
+    }
+    table(&heading, &ranges.iter().map(row).collect::<Vec<_>>());
     Ok(ExitCode::SUCCESS)
 }
 
@@ -259,10 +275,8 @@ async fn split(SplitArguments { to, wait, query }: SplitArguments) -> anyhow::Re
     let mut client = client::admin(&query.address, Duration::ZERO).await?;
     let mut request = tonic::Request::new(SplitRangesRequest { ranges: to });
     request.set_timeout(wait);
-    let SplitRangesResponse { ranges, previous_ranges, paused_micros, unowned_ranges } = match client
-        .split_ranges(request)
-        .await
-    {
+    let reply = client.split_ranges(request).await;
+    let SplitRangesResponse { ranges, previous_ranges, paused_micros, unowned_ranges } = match reply {
         Ok(reply) => reply.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => bail!(
             "the node at {} runs a release without splits; restart all nodes with this release, and run `featuregrid upgrade`",
@@ -273,6 +287,7 @@ async fn split(SplitArguments { to, wait, query }: SplitArguments) -> anyhow::Re
         }
         Err(status) => bail!(ClassifiedError::from(status)),
     };
+
     let paused_ms = paused_micros / 1000;
     match query.output {
         OutputFormat::Json => say!(
@@ -296,18 +311,20 @@ pub(super) async fn move_range(arguments: MoveArguments) -> anyhow::Result<ExitC
     let deadline = Instant::now() + wait.unwrap_or_default();
     loop {
         let reply = client.move_range(MoveRangeRequest { range: range.clone(), node: node.clone() }).await;
-        // The owner refuses a range that has arrived. Earlier releases also refuse one that is on its way.
+        // The request is refused if the range has already moved, and by earlier releases also while it is moving.
         let is_transient = |status: &Status| matches!(status.code(), Code::FailedPrecondition | Code::Unavailable);
         match &reply {
             Err(status) if wait.is_none() || !is_transient(status) => bail!(ClassifiedError::from(status.clone())),
             Ok(_) if wait.is_none() => return Ok(ExitCode::SUCCESS),
             _ => {}
         }
+
         let retry_at = deadline.min(Instant::now() + RETRY_INTERVAL);
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         while Instant::now() < retry_at {
             backoff.pause().await;
-            if all_ranges(&mut client, false).await?.iter().any(|it| it.range == range && it.owner == node) {
+            let ranges = all_ranges(&mut client, false).await?;
+            if ranges.iter().any(|listed| listed.range == range && listed.owner == node) {
                 say!("{range} is owned by {node}");
                 return Ok(ExitCode::SUCCESS);
             }
@@ -324,12 +341,14 @@ pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode>
     let mut client = client::admin(&address, Duration::ZERO).await?;
     let request = DrainRequest { node: node.clone().unwrap_or_default(), undo };
     client.drain(request).await.map_err(ClassifiedError::from)?;
+
     let (Some(wait), false) = (wait, undo) else { return Ok(ExitCode::SUCCESS) };
     let deadline = Instant::now() + wait;
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let members = all_members(&mut client).await?;
-        let found = members.into_iter().find(|it| node.as_ref().map_or(it.is_self, |node| it.name == *node));
+        let found =
+            members.into_iter().find(|member| node.as_ref().map_or(member.is_self, |node| member.name == *node));
         let Some(member) = found else { bail!("the node has left the cluster") };
         if member.ranges == 0 && member.state != "alive" {
             say!("{} owns no ranges and can be stopped", member.name);

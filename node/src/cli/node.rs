@@ -67,12 +67,13 @@ pub(super) struct PreparedNode<'c> {
     config: &'c NodeConfig,
     /// The name of the file or folder of definitions.
     file: String,
-    /// Only a node of a cluster gets this far with an error.
+    /// The definitions, or why they are unusable. An error is only tolerated for a cluster member, which may fall back
+    /// to the cluster's definitions.
     definitions: anyhow::Result<DefinitionSet>,
-    /// `None` with the embedded log.
+    /// The Kafka cluster, or `None` if the node uses the embedded log.
     cluster: Option<KafkaCluster>,
     pub(super) tls: Option<Arc<TlsContext>>,
-    /// Only in a chaos run.
+    /// The faults to inject, in a chaos run.
     faults: Option<Arc<NodeFaults>>,
 }
 
@@ -81,16 +82,21 @@ impl<'c> PreparedNode<'c> {
         let Some(definitions) = &config.definitions else {
             bail!("no definitions; set --definitions FILE, or node.definitions in the configuration file");
         };
-        config.memory_limit.into_iter().for_each(memory::set_limit);
+
+        if let Some(limit) = config.memory_limit {
+            memory::set_limit(limit);
+        }
         if memory::limit() < memory::LIMIT_MIN {
             let [limit_mib, smallest] = [memory::limit(), memory::LIMIT_MIN].map(|bytes| bytes >> 20);
             tracing::warn!(limit_mib, "the node may run out of memory; the smallest supported limit is {smallest}MiB");
         }
+
         let file = definitions.name();
         let definitions = match read_definitions(definitions) {
             Err(error) if config.grid.is_none() => return Err(error),
             read => read,
         };
+
         let connect = |brokers: &String| KafkaCluster::new(brokers, config.kafka_settings.clone());
         let cluster = config.brokers.as_ref().map(connect).transpose()?;
         let tls =
@@ -116,6 +122,7 @@ impl<'c> PreparedNode<'c> {
             Ok(files) => StartDefinitions::new(files, &store).await,
             Err(error) => Err(error),
         };
+
         let cluster_members = match &config.grid {
             None => None,
             Some(grid) => {
@@ -127,11 +134,14 @@ impl<'c> PreparedNode<'c> {
                 Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
             }
         };
+
         let outage = match cluster.as_ref().filter(|_| outage_policy == OutagePolicy::Wait) {
-            Some(cluster) => find_outage(config, cluster, definitions.as_ref().ok().map(|it| &it.plan), &store).await?,
+            Some(cluster) => {
+                find_outage(config, cluster, definitions.as_ref().ok().map(|start| &start.plan), &store).await?
+            }
             None => None,
         };
-        // After an outage, the node makes these requests itself.
+        // During a broker outage, skip the Kafka requests below. The node makes them itself when the outage ends.
         let brokers = cluster.as_ref().filter(|_| outage.is_none());
         let StartDefinitions { files, plan } = match &cluster_members {
             Some(members) if cluster.is_some() => {
@@ -144,10 +154,11 @@ impl<'c> PreparedNode<'c> {
         }
 
         let data = Arc::new(DataDir::open(data)?);
-        // A chaos run sets the timestamps of its records, whatever the lateness clock.
+        // A chaos run needs no topic checks: it sets its record timestamps regardless of the lateness clock.
         if let Some(cluster) = brokers.filter(|_| faults.is_none()) {
             check_topics(cluster, &plan).await?;
         }
+
         let mut objects = open(&store).await?;
         selftest::check(&objects).await?;
         tracing::info!(store = objects.location(), "the object store supports conditional writes");
@@ -162,6 +173,7 @@ impl<'c> PreparedNode<'c> {
         if mutations::AVAILABLE {
             objects = Arc::new(CrashingStore::new(objects));
         }
+
         let mut log: Box<OpenLog> = match &cluster {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),
             None => {
@@ -172,14 +184,16 @@ impl<'c> PreparedNode<'c> {
         if let Some(faults) = &faults {
             log = faults.wrap_log(log);
         }
+
         let dead_letters = cluster
             .clone()
             .zip(config.dead_letters.clone())
             .map(|(cluster, name)| DeadLetterTopicName { cluster, name });
-        // Before the node joins its cluster, because this may wait for the brokers.
+        // Create the topic before the node joins its cluster, because this may wait for the brokers.
         if let Some(topic) = dead_letters.as_ref().filter(|_| brokers.is_some()) {
             topic.create_if_missing(outage_policy).await?;
         }
+
         let settings = NodeSettings {
             cluster_members,
             definitions: files,
@@ -207,6 +221,7 @@ impl<'c> PreparedNode<'c> {
             s3: store.s3,
             health: config.health,
         };
+
         let node = Node::start(settings).await?;
         if config.has_explicit_ranges && config.ranges != node.router.ranges() {
             let advice = "remove the setting; `featuregrid ranges split` raises the number";
@@ -229,7 +244,8 @@ struct StartDefinitions {
 
 impl StartDefinitions {
     async fn new(files: DefinitionSet, store: &StoreSettings) -> anyhow::Result<Self> {
-        // The objects of one owner are applied after the start.
+        // Files with the objects of one owner (`--only`) are applied after the start, so begin with the stored
+        // definitions.
         let stored = match files.owner().is_some() && may_exist(store) {
             true => read_definitions_in_force(&*open(store).await?).await?,
             false => None,
@@ -240,22 +256,25 @@ impl StartDefinitions {
     }
 }
 
-/// Also compiles them, unless that may need the definitions of the cluster.
+/// Reads the definitions, and checks that they compile unless they may depend on those of the cluster.
 fn read_definitions(input: &DefinitionInput) -> anyhow::Result<DefinitionSet> {
     let loaded = input.load()?;
-    loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in &loaded.warnings {
+        tracing::warn!("{warning}");
+    }
     if !input.is_only {
         loaded.set.plan()?;
     }
     Ok(loaded.set)
 }
 
-/// Opening a folder would create it.
+/// Whether the store may exist. Checked before opening it, because opening a missing folder would create it.
 fn may_exist(store: &StoreSettings) -> bool {
     !matches!(&store.location, StoreLocation::Folder(path) if !path.exists())
 }
 
-/// `None` if the brokers answer, and for a new cluster, which has nothing to serve and waits for them.
+/// Detects a broker outage, during which the node serves from its snapshots. Returns `None` if the brokers answer, and
+/// also for a new cluster, which has nothing to serve and waits for the brokers.
 async fn find_outage(
     config: &NodeConfig,
     cluster: &KafkaCluster,
@@ -274,8 +293,8 @@ async fn find_outage(
     Ok(Some(LogOutage { brokers: cluster.brokers().to_owned(), staleness: config.outage_staleness }))
 }
 
-/// The definitions of the file; or those of the cluster, if other nodes run and the file is invalid or names a missing
-/// topic. The node would ignore the file in any case.
+/// Returns the definitions of the file. If the file is invalid or names a missing topic while other nodes are running,
+/// returns those of the cluster instead; a joining node would ignore the file in any case.
 async fn usable_definitions(
     file: &str,
     read: anyhow::Result<StartDefinitions>,
@@ -294,6 +313,7 @@ async fn usable_definitions(
         }
         Err(error) => format!("{error:#}"),
     };
+
     if members.joined_seed().await.is_none() {
         return read;
     }
@@ -301,6 +321,7 @@ async fn usable_definitions(
     let Some(text) = stored.filter(|stored| !read.as_ref().is_ok_and(|read| read.files.is_in(stored))) else {
         return read;
     };
+
     let advice = "correct the file before all nodes restart";
     tracing::warn!(file, reason, advice, "cannot use the definitions file; this node uses those of the cluster");
     StartDefinitions::new(DefinitionSet::of_text(text, file), store).await

@@ -34,10 +34,12 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
         say!("{}", markdown().trim_end());
         return Ok(ExitCode::SUCCESS);
     }
+
     let verified = verify(arguments.seed, arguments.events).await?;
     for mismatch in &verified.values.mismatches {
         remark!("{mismatch}");
     }
+
     let cells = combinations().count();
     let summary = [
         ("ops", Operator::ALL.len() as u64),
@@ -53,6 +55,7 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
         OutputFormat::Json => say!("{}", Json::from_iter(summary)),
         OutputFormat::Table => say!("{}", summary.map(|(name, count)| format!("{name}={count}")).join(" ")),
     }
+
     let passed = verified.tested == cells && verified.values.differing == 0 && verified.late > 0;
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

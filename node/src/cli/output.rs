@@ -46,7 +46,7 @@ pub(super) enum FeatureOrder {
     Reply,
 }
 
-/// The object `report` with a further member for each list of feature values. These do not pass through
+/// Serializes the object `report` with an additional member for each list of feature values. The values bypass
 /// [`serde_json::Value`], which would round large numbers to doubles.
 pub(super) fn with_values(
     report: &serde_json::Value,
@@ -57,10 +57,12 @@ pub(super) fn with_values(
     for (name, value) in report.as_object().into_iter().flatten() {
         object.insert(name.as_str(), to_raw_value(value)?);
     }
+
     for (name, features) in members {
         let mut values = BTreeMap::new();
         for (at, DisplayedFeature { feature, value, .. }) in features.iter().enumerate() {
             let value = RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?;
+            // Without a position, the map sorts by name.
             let position = (order == FeatureOrder::Reply).then_some(at);
             values.insert((position, feature), format!("{}:{value}", to_raw_value(feature)?));
         }
@@ -74,7 +76,9 @@ pub(super) fn with_values(
 pub(super) fn report(output: OutputFormat, report: &serde_json::Value) {
     match (output, report.as_object()) {
         (OutputFormat::Table, Some(fields)) => {
-            fields.iter().filter(|(_, value)| !value.is_null()).for_each(|(name, value)| say!("{name:<20} {value}"));
+            for (name, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
+                say!("{name:<20} {value}");
+            }
         }
         _ => say!("{report}"),
     }
@@ -96,13 +100,15 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     let cells = |column: usize| rows.iter().map(move |row| row[column].as_str());
     let width = |column: usize| cells(column).chain([heading[column]]).map(|cell| cell.chars().count()).max();
     let widths: Vec<usize> = (0..heading.len()).map(|column| width(column).unwrap_or(0)).collect();
+
     let is_number = |text: &str| {
         text.contains(|c: char| c.is_ascii_digit()) && text.chars().all(|c| c.is_ascii_digit() || "+-.%".contains(c))
     };
     // A column of numbers may have gaps.
     let is_numeric =
         |column| cells(column).any(is_number) && cells(column).all(|cell| is_number(cell) || matches!(cell, "" | "-"));
-    let numbers: Vec<bool> = (0..heading.len()).map(is_numeric).collect();
+    let right_aligned: Vec<bool> = (0..heading.len()).map(is_numeric).collect();
+
     let line = |cells: &mut dyn Iterator<Item = (&str, bool)>| {
         let cell = |((cell, right), width): ((&str, bool), &usize)| match right {
             true => format!("{cell:>width$}"),
@@ -110,8 +116,8 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
         };
         cells.zip(&widths).map(cell).collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
-    let first = line(&mut heading.iter().copied().zip(numbers.iter().copied()));
-    let rest = rows.iter().map(|row| line(&mut row.iter().map(String::as_str).zip(numbers.iter().copied())));
+    let first = line(&mut heading.iter().copied().zip(right_aligned.iter().copied()));
+    let rest = rows.iter().map(|row| line(&mut row.iter().map(String::as_str).zip(right_aligned.iter().copied())));
     [first].into_iter().chain(rest).collect()
 }
 
@@ -121,7 +127,7 @@ pub(super) fn print_warnings(warnings: &[String]) {
     }
 }
 
-/// Prints each of the `deprecations` of some replies one time.
+/// Prints the deprecation notices of some replies, without duplicates.
 pub(super) fn print_deprecations<'r>(sentences: impl IntoIterator<Item = &'r String>) {
     for sentence in BTreeSet::from_iter(sentences) {
         remark!("warning: {}", escaped_line(sentence));

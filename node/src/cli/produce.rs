@@ -61,7 +61,7 @@ pub(super) struct ProduceArguments {
     output: OutputFormat,
 }
 
-/// `500/s` or `500`.
+/// Parses a rate such as `500/s` or `500`.
 pub(super) fn rate(text: &str) -> Result<u64, String> {
     let number = text.strip_suffix("/s").unwrap_or(text).trim().parse::<u64>();
     let wrong = || format!("`{text}` is not a rate from 1/s to {RATE_MAX}/s; write, for example, 500/s");
@@ -93,6 +93,7 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
         opened = open(&arguments, topic) => opened?,
         () = &mut stop => return Ok(ExitCode::SUCCESS),
     };
+
     let (count, rate) = count_and_rate(arguments.count, arguments.rate, arguments.duration);
     let (generator, pace) = match rate {
         None => (GeneratorSettings::history(arguments.seed, count, partitions, clock::wall()), ProducerPace::FullSpeed),
@@ -101,6 +102,7 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
             ProducerPace::REAL_TIME,
         ),
     };
+
     let begin = Instant::now();
     let producer = WorkloadProducer::start(workload.records(generator), pace, log)?;
     let mut progress = ProgressLine::default();
@@ -111,6 +113,7 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
         }
     }
     drop(progress);
+
     let ended = producer.stop().await;
     let took = begin.elapsed();
     report(arguments.output, topic, ended.records, ended.bytes, took);
@@ -121,16 +124,18 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
 async fn open(arguments: &ProduceArguments, topic: &str) -> anyhow::Result<(Arc<dyn EventLog>, u32)> {
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let cluster = KafkaCluster::new(&arguments.brokers, settings)?;
-    if let Some(partitions) = arguments.create
-        && create_topic(&cluster, topic, partitions).await?
-    {
-        remark!("created topic `{topic}` with {partitions} partitions");
+    if let Some(partitions) = arguments.create {
+        let is_created = create_topic(&cluster, topic, partitions).await?;
+        if is_created {
+            remark!("created topic `{topic}` with {partitions} partitions");
+        }
     }
+
     let log = KafkaLog::new(&cluster, SourceTopics::one(topic))?;
     let shared = Arc::new(log);
-    let own = Arc::clone(&shared);
+    let for_task = Arc::clone(&shared);
     let partitions =
-        tokio::task::spawn_blocking(move || own.partitions()).await.context("cannot read the partitions")?;
+        tokio::task::spawn_blocking(move || for_task.partitions()).await.context("cannot read the partitions")?;
     match partitions {
         Ok(partitions) => Ok((shared, partitions.len() as u32)),
         Err(error) if arguments.create.is_none() => bail!("{error} (--create 4 creates a missing topic)"),

@@ -1,4 +1,4 @@
-//! The progress of a command.
+//! Shows the progress of a long-running command on stderr.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause between two lines of progress, unless they go to a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// One line on stderr that a terminal redraws. Without one, it is printed from time to time.
+/// A progress line that is redrawn in place on a terminal, and otherwise printed periodically.
 pub(super) struct ProgressLine {
     shown: Instant,
     is_drawn: bool,
@@ -25,7 +25,8 @@ impl Default for ProgressLine {
 impl ProgressLine {
     pub(super) fn show(&mut self, text: impl FnOnce() -> String) {
         let redraws = std::io::stderr().is_terminal();
-        if self.shown.elapsed() >= if redraws { REDRAW_INTERVAL } else { LINE_INTERVAL } {
+        let interval = if redraws { REDRAW_INTERVAL } else { LINE_INTERVAL };
+        if self.shown.elapsed() >= interval {
             self.shown = Instant::now();
             self.is_drawn = redraws;
             if redraws { redraw_line(&text()) } else { remark!("{}", text()) }

@@ -76,7 +76,8 @@ fn parse_header(text: &str) -> Result<Header, &'static str> {
     Ok(Header { name: name.to_owned(), value: Some(value.into()) })
 }
 
-/// Stops at the limit of a record: more is most likely a file of many events, which need not fit into memory.
+/// Reads one event, up to the size limit of a record. Larger input is most likely a file of many events, which may not
+/// fit into memory.
 fn read_event(input: impl Read) -> anyhow::Result<Vec<u8>> {
     let mut payload = Vec::new();
     input.take(RECORD_BYTES_MAX as u64 + 1).read_to_end(&mut payload)?;
@@ -94,6 +95,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     if !arguments.many.events.is_empty() {
         return many::run(&arguments).await;
     }
+
     let payload = match (arguments.file, arguments.event.unwrap_or_default()) {
         (Some(file), _) if file.as_os_str() != "-" => {
             let name = || file.display().to_string();
@@ -104,6 +106,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     };
     let looks_like_many =
         str::from_utf8(&payload).is_ok_and(|text| text.trim().contains('\n') || Path::new(text).exists());
+
     let values = request_values(&arguments.request)?;
     let mut client = client::connect(&arguments.address, STARTUP_WAIT).await?;
     let request = PushRequest {
@@ -120,6 +123,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     if let Some(deadline) = arguments.deadline {
         request.set_timeout(deadline);
     }
+
     let reply = client.push(request).await;
     let advised = |status: Status| match status.code() {
         Code::InvalidArgument if looks_like_many => {
@@ -131,11 +135,13 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     if !reply.warning.is_empty() {
         remark!("warning: {}", reply.warning);
     }
+
     let before = reply.before.unwrap_or_default();
     let after = reply.after.unwrap_or_default();
     print_deprecations(reply.deprecations.iter().chain(&before.deprecations).chain(&after.deprecations));
     let before = first_entity(&before);
     let after = first_entity(&after);
+
     match arguments.output {
         OutputFormat::Json => {
             let event_time = Timestamp(reply.event_micros).to_string();

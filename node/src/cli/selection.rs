@@ -1,4 +1,4 @@
-//! The flags by which `get`, `training-set` and `eval` take a feature service or single features.
+//! The flags with which `get`, `training-set` and `eval` select a feature service or single features.
 
 use clap::builder::NonEmptyStringValueParser;
 use featuregrid_training::selection::FeatureSelection;
@@ -18,7 +18,7 @@ impl SelectionArguments {
         self.service.is_none() && self.features.is_empty()
     }
 
-    /// `views` count if neither flag is set.
+    /// The selected features, or `views` if neither flag is set.
     pub(super) fn or_views<'a>(&'a self, views: &'a [String]) -> FeatureSelection<'a> {
         match &self.service {
             Some(service) => FeatureSelection::Service(service),

@@ -111,6 +111,7 @@ async fn check_tls(
     let outcome =
         tls::run(TlsSelftestSettings { brokers, duration, deadline, prints_refusals: report == ReportFormat::Text })
             .await?;
+
     let found = &outcome.report;
     match report {
         ReportFormat::Json => say!("{found}"),
@@ -132,6 +133,7 @@ async fn check_store(arguments: StoreSelftestArguments) -> anyhow::Result<ExitCo
     let begin = Instant::now();
     let found = run(&store, SelftestSettings { writers, rounds }).await?;
     let seconds = begin.elapsed().as_secs_f64();
+
     match report {
         ReportFormat::Text => {
             say!("absent: {}", as_text(found.absent));
@@ -152,7 +154,7 @@ async fn check_store(arguments: StoreSelftestArguments) -> anyhow::Result<ExitCo
     Ok(exit_code(found.hold()))
 }
 
-/// `winners_per_round=1 (1000/1000)`
+/// Formats a tally as, for example, `winners_per_round=1 (1000/1000)`.
 fn as_text(tally: RoundTally) -> String {
     let RoundTally { rounds, held, mismatched: astray, fewest, most } = tally;
     let winners = if fewest == most { most.to_string() } else { format!("{fewest}..{most}") };

@@ -24,7 +24,7 @@ use super::setting_flags::{HasFlagGroup, SettingFlags};
 use super::store::StoreArguments;
 use super::{child_process, enable_mutation, shutdown_signal, warn_if_unoptimized};
 
-/// Far below the period of a readiness probe.
+/// How often the node's readiness is re-evaluated. Far below the period of a readiness probe.
 const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `featuregrid serve`
@@ -66,6 +66,7 @@ pub(super) async fn run(
     if arguments.child {
         child_process::end_with_stdin()?;
     }
+
     let effective = arguments.effective()?;
     let config = NodeConfig::of(&effective)?;
     let Some(data) = &config.data else {
@@ -74,8 +75,9 @@ pub(super) async fn run(
     if config.brokers.is_some() && !is_launched() {
         warn_if_unoptimized();
     }
+
     let collector = TraceExporter::start(effective.get("node.name"));
-    // One listener for all stages, because a signal between two would be lost.
+    // Use one signal listener for startup and serving, because a signal between two listeners would be lost.
     let mut stop = std::pin::pin!(shutdown_signal());
     let prepared = PreparedNode::new(&config)?.with_faults(faults);
     let security = PortSecurity::start(prepared.tls.clone(), config.client_certificates, config.access.as_ref(), data)?;
@@ -83,6 +85,7 @@ pub(super) async fn run(
         None => None,
         Some(listen) => optional_server(listen, MonitoringServer::start(&listen.address, &security).await)?,
     };
+
     let starting = prepared.start(data, OutagePolicy::Wait);
     let node = tokio::select! {
         node = starting => Arc::new(node?),
@@ -92,17 +95,20 @@ pub(super) async fn run(
     if let Some(monitoring) = &monitoring {
         monitoring.attach(&node);
     }
+
     // The task must not keep the router alive after the node has stopped.
     let router = Arc::downgrade(&node.router);
     let _huge_pages = tasks::spawn(TaskKind::HugePages, router, move |router| {
         huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes()))
     });
+
     let served = serve(&config, &node, &security, monitoring.as_ref(), arguments.child, stop).await;
+
     if let Some(monitoring) = monitoring {
         monitoring.stop().await;
     }
     security.flush().await;
-    // After an error, too: the threads of the node use the runtime, which ends with this command.
+    // Stop the node even after an error: its threads use the runtime, which ends with this command.
     node.stop_shared().await;
     if let Some(collector) = collector {
         collector.stop().await;
@@ -129,7 +135,7 @@ async fn serve(
     served
 }
 
-/// Each holds the node until it is stopped.
+/// The servers that answer clients. Each holds a reference to the node until it is stopped.
 struct ClientServers {
     server: GrpcServer,
     feast: Option<FeastServer>,
@@ -169,6 +175,7 @@ impl ClientServers {
     }
 }
 
+/// Waits until the state is rebuilt, marks the servers as ready, and then keeps their health status up to date.
 async fn serve_until_stopped(
     node: &Arc<Node>,
     ClientServers { server, feast, console, prints_addresses }: &ClientServers,
@@ -182,17 +189,21 @@ async fn serve_until_stopped(
             feast.set_leaving(is_leaving);
         }
     };
+
     let serving = async {
-        // A halted partition is in the log and in GetStatus, and does not block the others.
+        // While the brokers are unreachable, the rebuild cannot finish, but the node may serve from its snapshots.
         let follow_outage = async {
             while node.progress.outage().is_some() {
                 let is_ready = node.is_ready_in_outage().await && !security.awaits_keys();
                 set_leaving(!is_ready).await;
-                monitoring.inspect(|monitoring| monitoring.set_serving(is_ready));
+                if let Some(monitoring) = monitoring {
+                    monitoring.set_serving(is_ready);
+                }
                 clock::next_tick(LEAVING_CHECK_INTERVAL).await;
             }
             std::future::pending().await
         };
+        // A halted partition does not block the rebuild of the others. The halt is logged and shown by GetStatus.
         tokio::select! {
             () = node.rebuilt() => {}
             () = follow_outage => {}
@@ -200,6 +211,7 @@ async fn serve_until_stopped(
         node.progress.rebuild.end(clock::monotonic());
         tracing::info!("the state is rebuilt; the node answers reads");
         node.freshness.reset();
+
         while security.awaits_keys() {
             clock::next_tick(LEAVING_CHECK_INTERVAL).await;
         }
@@ -218,19 +230,22 @@ async fn serve_until_stopped(
             let console = console.as_ref().map(ConsoleServer::address);
             say!("{}", json!({"address": server.address(), "feast": feast, "console": console}));
         }
+
         let Some(cluster_members) = &node.cluster_members else {
             return std::future::pending::<anyhow::Result<()>>().await;
         };
-        // Health follows `featuregrid drain` and its `--undo`, and the clock.
+        // Report the node as leaving while it is drained (until `featuregrid drain --undo`) or its clock is wrong.
         let mut is_leaving = false;
         loop {
             clock::next_tick(LEAVING_CHECK_INTERVAL).await;
-            if (cluster_members.is_leaving() || node.clock.require_right().is_err()) != is_leaving {
-                is_leaving = !is_leaving;
+            let should_leave = cluster_members.is_leaving() || node.clock.require_right().is_err();
+            if should_leave != is_leaving {
+                is_leaving = should_leave;
                 set_leaving(is_leaving).await;
             }
         }
     };
+
     tokio::select! {
         () = stop => {
             set_leaving(true).await;
@@ -246,7 +261,8 @@ async fn serve_until_stopped(
     }
 }
 
-/// An error for a configured address; for a default address that is in use, a warning and no server.
+/// Handles the result of starting an optional server. A failure is an error if the address was configured; with the
+/// default address, it only logs a warning and returns `None`.
 fn optional_server<S, E: std::fmt::Display>(listen: &ListenAddress, started: Result<S, E>) -> Result<Option<S>, E> {
     match started {
         Ok(server) => Ok(Some(server)),

@@ -10,7 +10,8 @@ pub(super) trait HasFlagGroup {
     const GROUP: FlagGroup;
 }
 
-/// The flags of the group of `A` that were used. Their values are checked later, with those of file and environment.
+/// The values given for the flags of `A`'s group. Validation happens later, together with the configuration file and
+/// the environment.
 #[derive(Debug)]
 pub(super) struct SettingFlags<A> {
     pub(super) values: Vec<FlagValue>,
@@ -26,12 +27,13 @@ fn id(flag: SettingFlag) -> &'static str {
 }
 
 fn argument(setting: &SettingSpec, flag: SettingFlag) -> Arg {
-    // Only in the text: a default of clap would override the file and the environment.
+    // The default appears only in the help text: a clap default would override the file and the environment.
     let default = setting.default.filter(|_| setting.kind != SettingKind::Switch);
     let default = default.map(|value| format!(" [default: {value}]")).unwrap_or_default();
     let help = format!("{}{default}", flag.help);
     let SettingSpec { name, meaning, range, .. } = setting;
     let long_help = format!("{meaning}\n\n[values: {range}]{default} [setting: {name}] [env: {}]", setting.variable());
+
     let argument = Arg::new(id(flag)).long(id(flag)).help(help).long_help(long_help);
     match setting.kind {
         SettingKind::Switch => argument.num_args(0).default_missing_value("true").action(ArgAction::Set),

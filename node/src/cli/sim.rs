@@ -41,11 +41,13 @@ pub(super) fn run(command: &SimulatorCommand) -> anyhow::Result<ExitCode> {
         SimulatorCommand::World(what) => return Ok(featuregrid_simulations::cli::execute(what)),
         SimulatorCommand::Served { seed, out, history, report } => (*seed, out, history, *report),
     };
+
     let run = served::run(seed)?;
     write(&run, out)?;
     if let Some(url) = history {
         write_history(&run, &HistoryReader::open(&super::store::settings_from_url(url, "--history")?)?)?;
     }
+
     let ServingCoverage { rounded, out_of_range, corrected } = run.marks();
     let served = run.reads.len();
     let restarts = run.restarts;

@@ -1,4 +1,5 @@
-//! `featuregrid sinks`, and in `dead_letters` the part of `featuregrid dlq` for sinks.
+//! `featuregrid sinks`: lists the sinks, and shows, verifies or resends their records. The module `dead_letters`
+//! implements `featuregrid dlq --sink`.
 
 pub(super) mod dead_letters;
 
@@ -100,13 +101,16 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
                     "warning: a crash or a move can lose this resend; after `featuregrid upgrade`, resends are stored"
                 );
             }
+
             let deadline = Instant::now() + wait;
             let mut backoff = RetryPolicy::TRANSITION.backoff();
-            while summary(&mut client, &name).await.map(|it| it.resending_ranges > 0 || it.offsets.is_empty())? {
-                ensure!(
-                    backoff.pause_before(deadline).await,
-                    "the resend has not finished, and continues; see `featuregrid sinks`"
-                );
+            loop {
+                let sink = summary(&mut client, &name).await?;
+                if sink.resending_ranges == 0 && !sink.offsets.is_empty() {
+                    break;
+                }
+                let has_time_left = backoff.pause_before(deadline).await;
+                ensure!(has_time_left, "the resend has not finished, and continues; see `featuregrid sinks`");
             }
             output::report(output, &serde_json::json!({ "resent": name }));
             true
@@ -127,18 +131,24 @@ async fn summary(client: &mut Client, name: &str) -> anyhow::Result<v1::SinkSumm
         .with_context(|| format!("there is no sink `{name}`; `featuregrid sinks` lists them"))
 }
 
+/// Prints all sinks. Returns `false` if one of them is stopped.
 async fn list(client: &mut Client, output: OutputFormat) -> anyhow::Result<bool> {
     let v1::ListSinksResponse { sinks, unreachable } = answer(client.list_sinks(v1::ListSinksRequest {}).await)?;
     if !unreachable.is_empty() {
         remark!("warning: no answer from {}; their records are not counted", unreachable.join(", "));
     }
+
     let row = |sink: &v1::SinkSummary| {
         let lag = format!("{:.1}s", sink.lag_micros as f64 / 1e6);
         let counts = [sink.sent, sink.filtered, sink.dead, sink.skipped, sink.waiting].map(|count| count.to_string());
         [&[sink.name.clone(), sink.destination.clone(), sink.state.clone(), lag][..], &counts].concat()
     };
     match output {
-        OutputFormat::Json => sinks.iter().for_each(|sink| say!("{}", serde_json::json!(sink))),
+        OutputFormat::Json => {
+            for sink in &sinks {
+                say!("{}", serde_json::json!(sink));
+            }
+        }
         OutputFormat::Table if sinks.is_empty() => say!("the definitions have no sinks"),
         OutputFormat::Table => {
             let heading = ["sink", "destination", "state", "lag", "sent", "filtered", "dead", "skipped", "waiting"];
@@ -146,15 +156,15 @@ async fn list(client: &mut Client, output: OutputFormat) -> anyhow::Result<bool>
             for sink in sinks.iter().filter(|sink| sink.resending_ranges > 0) {
                 say!("ranges left in the resend of {}: {}", sink.name, sink.resending_ranges);
             }
-            sinks
-                .iter()
-                .filter(|it| !it.last_error.is_empty())
-                .for_each(|it| say!("last error of {}: {}", it.name, it.last_error));
+            for sink in sinks.iter().filter(|sink| !sink.last_error.is_empty()) {
+                say!("last error of {}: {}", sink.name, sink.last_error);
+            }
         }
     }
     Ok(sinks.iter().all(|sink| sink.state != "stopped"))
 }
 
+/// Compares the topic of a sink with the reference implementation. Returns whether the check passed.
 async fn verify(
     client: &mut Client,
     address: String,
@@ -165,14 +175,18 @@ async fn verify(
     let summary = summary(client, &name).await?;
     let history = definitions::fetch(&client::dial()?, &[address]).await?;
     let is_transactional = history.latest().plan.sink(&name).is_some_and(|sink| sink.is_transactional());
+
     let mut dead = Vec::new();
     let filter = v1::SinkDeadLetterFilter { sink: name, ..Default::default() };
-    dead_letters::for_each(client, filter, u64::MAX, |it| {
-        dead.push(v1::UndeliveredRecord { record: String::new(), ..it })
+    dead_letters::for_each(client, filter, u64::MAX, |undelivered| {
+        dead.push(v1::UndeliveredRecord { record: String::new(), ..undelivered })
     })
     .await?;
+
     let report = tokio::task::spawn_blocking(move || sink_check::check(&cluster, &history, &summary, &dead)).await??;
-    report.examples.iter().for_each(|example| remark!("{example}"));
+    for example in &report.examples {
+        remark!("{example}");
+    }
     output::report(output, &serde_json::to_value(&report)?);
     Ok(report.missing.unwrap_or(0) + report.differing == 0 && !(is_transactional && report.repeated > 0))
 }

@@ -1,5 +1,5 @@
-//! `featuregrid state digest`: a hash over all canonical pages, from a running node or from a temporary node that reads
-//! the log.
+//! `featuregrid state digest`: prints a hash of all entity state (its pages, in canonical form), for comparing nodes.
+//! The digest comes from a running node, or from a temporary node that reads the log.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -60,17 +60,18 @@ pub(super) async fn run(command: StateCommand) -> anyhow::Result<ExitCode> {
 }
 
 async fn print_digest(arguments: &StateDigestArguments) -> anyhow::Result<ExitCode> {
-    let (sha256, pages, v) = match &arguments.address {
+    let (sha256, pages, offsets) = match &arguments.address {
         Some(address) => digest_from_node(address, arguments.wait).await?,
         None => digest_from_log(arguments).await?,
     };
     match arguments.output {
-        OutputFormat::Table => say!("{sha256}  {pages} pages at {}", serde_json::to_string(&v)?),
-        OutputFormat::Json => say!("{}", json!({"sha256": sha256, "pages": pages, "v": v})),
+        OutputFormat::Table => say!("{sha256}  {pages} pages at {}", serde_json::to_string(&offsets)?),
+        OutputFormat::Json => say!("{}", json!({"sha256": sha256, "pages": pages, "v": offsets})),
     }
     Ok(ExitCode::SUCCESS)
 }
 
+/// The SHA-256 digest, the number of pages, and the next offset of each partition.
 type DigestResult = (String, u64, std::collections::BTreeMap<String, u64>);
 
 async fn digest_from_node(address: &str, wait: Duration) -> anyhow::Result<DigestResult> {
@@ -84,8 +85,8 @@ async fn digest_from_node(address: &str, wait: Duration) -> anyhow::Result<Diges
             Ok(response) => {
                 let response = response.into_inner();
                 let offsets = response.token.unwrap_or_default().offsets;
-                let v = offsets.into_iter().map(|(partition, next)| (partition.to_string(), next)).collect();
-                return Ok((response.sha256, response.pages, v));
+                let by_partition = offsets.into_iter().map(|(partition, next)| (partition.to_string(), next)).collect();
+                return Ok((response.sha256, response.pages, by_partition));
             }
             Err(status) if status.code() == tonic::Code::Unavailable && begin.elapsed() < wait => {
                 backoff.pause().await;
@@ -106,6 +107,7 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
     if config.definitions.is_none() {
         bail!("set --address to ask a running node, or --definitions to read the log");
     }
+
     let folder = WorkFolder::open(config.data.as_deref())?;
     let deadline = Instant::now() + arguments.wait;
     let node = PreparedNode::new(&config)?.start(folder.path(), OutagePolicy::Fail).await?;
@@ -113,14 +115,16 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
     if plan.loaded_derived().next().is_some() {
         remark!("lookups that the object store lacks are read anew, so the digest may differ from that of a cluster");
     }
+
     let ends = plan.with_derived_ends(node.log_ends()?);
     let reached = node.reaches(&ends, deadline).await;
     let halted = node.progress.any_halted();
     if !reached || halted.is_some() {
         bail!("the log was not read to its end: {}", halted.unwrap_or_else(|| "timeout".to_owned()));
     }
+
     let digest = digest(&node, deadline).await?;
     node.stop().await;
-    let v = digest.v.0.iter().map(|(partition, next)| (partition.0.to_string(), *next)).collect();
-    Ok((digest.sha256, digest.pages, v))
+    let offsets = digest.v.0.iter().map(|(partition, next)| (partition.0.to_string(), *next)).collect();
+    Ok((digest.sha256, digest.pages, offsets))
 }

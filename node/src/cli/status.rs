@@ -44,6 +44,7 @@ pub(super) async fn run(arguments: StatusArguments) -> anyhow::Result<ExitCode> 
     Ok(if state.accounting_holds && !is_halted { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// The accounting holds if the outcome counters add up to the numbers of records and rows.
 fn accounting(state: &GetStatusResponse) -> &'static str {
     if state.accounting_holds { "holds" } else { "broken" }
 }
@@ -69,6 +70,7 @@ fn as_json(state: &GetStatusResponse) -> serde_json::Value {
         .lifetime_limits
         .iter()
         .map(|limit| json!({ "name": limit.name, "used": limit.used, "limit": limit.limit, "warning": limit.warning }));
+
     json!({
         "project": state.project, "control_index": state.control_index, "accounting": accounting(state),
         "partitions": partitions.collect::<Vec<_>>(), "views": views.collect::<Vec<_>>(), "ranges": state.ranges,
@@ -98,7 +100,8 @@ fn obstacle_as_json(obstacle: &Obstacle) -> serde_json::Value {
 }
 
 fn store_as_json(store: &StoreStatus) -> serde_json::Value {
-    let requests = store.requests.iter().map(|it| (format!("{}_{}", it.request, it.outcome), json!(it.count)));
+    let requests =
+        store.requests.iter().map(|tally| (format!("{}_{}", tally.request, tally.outcome), json!(tally.count)));
     json!({
         "place": store.place, "seconds": store.seconds, "requests": serde_json::Map::from_iter(requests),
         "requests_per_minute": store.requests_per_minute, "bytes_read": store.bytes_read,
@@ -189,7 +192,7 @@ fn snapshot_line(durability: &DurabilityStatus) -> String {
 
 /// The object store's requests, traffic and cost.
 fn store_line(store: &StoreStatus) -> String {
-    let requests: u64 = store.requests.iter().map(|it| it.count).sum();
+    let requests: u64 = store.requests.iter().map(|tally| tally.count).sum();
     let mib = |bytes: f64| bytes / f64::from(1 << 20);
     let mut line = format!(
         "object store {}: {requests} requests ({:.1} per minute), {:.2} MiB read and {:.2} MiB written ({:.3} MiB per minute)",
@@ -210,6 +213,12 @@ fn store_line(store: &StoreStatus) -> String {
 }
 
 fn show(state: &GetStatusResponse) {
+    show_overview(state);
+    show_partitions(state);
+    show_views(state);
+}
+
+fn show_overview(state: &GetStatusResponse) {
     let of_budget = 100.0 * state.state_bytes as f64 / state.memory_budget_bytes.max(1) as f64;
     say!("project {}, control index {}, accounting {}", state.project, state.control_index, accounting(state));
     say!(
@@ -220,7 +229,10 @@ fn show(state: &GetStatusResponse) {
         state.state_bytes as f64 / f64::from(1 << 20),
         if state.paused { ", consumption paused" } else { "" }
     );
-    state.memory.iter().for_each(|it| say!("{}", memory::line(it)));
+    if let Some(usage) = &state.memory {
+        say!("{}", memory::line(usage));
+    }
+
     for obstacle in &state.obstacles {
         say!("{}", obstacles::describe(obstacle));
     }
@@ -233,6 +245,7 @@ fn show(state: &GetStatusResponse) {
     for id in &state.schema_conflicts {
         say!("schema {id}: CONFLICT, the registry now has another schema for this id; the stored one stays in force");
     }
+
     if state.passivated_keys > 0 {
         let mib = state.passivated_bytes as f64 / f64::from(1 << 20);
         say!("{} of the keys are evicted to disk, {mib:.1} MiB", state.passivated_keys);
@@ -240,6 +253,7 @@ fn show(state: &GetStatusResponse) {
     if let (Some(p50), Some(p99)) = (state.freshness_micros_p50, state.freshness_micros_p99) {
         say!("freshness p50 {:.1} ms, p99 {:.1} ms", p50 as f64 / 1000.0, p99 as f64 / 1000.0);
     }
+
     say!("{}", definitions::level_line(state));
     if let Some(store) = &state.store {
         say!("{}", store_line(store));
@@ -253,6 +267,9 @@ fn show(state: &GetStatusResponse) {
     if let Some(recovery) = &state.recovery {
         say!("{}", recovery_line(recovery));
     }
+}
+
+fn show_partitions(state: &GetStatusResponse) {
     say!("");
     let heading =
         ["partition", "next", "lag", "records", "late", "dead", "tombstones", "unmatched", "routed", "newest event"];
@@ -275,6 +292,7 @@ fn show(state: &GetStatusResponse) {
         row
     };
     table(&heading, &state.partitions.iter().map(row).collect::<Vec<_>>());
+
     for partition in state.partitions.iter().filter(|partition| !partition.halted.is_empty()) {
         say!("{} {} is halted: {}", partition.source, partition.partition, partition.halted);
     }
@@ -282,6 +300,10 @@ fn show(state: &GetStatusResponse) {
         let records = partition.behind_transaction;
         say!("{} {}: {records} records behind an open transaction", partition.source, partition.partition);
     }
+}
+
+/// Prints the row counts of the views, followed by notes on derived sources, imports and backfills.
+fn show_views(state: &GetStatusResponse) {
     say!("");
     let row = |view: &featuregrid_protocol::wire::v1::ViewStatus| {
         let numbers = [view.rows, view.applied, view.duplicate, view.rejected];
@@ -291,14 +313,21 @@ fn show(state: &GetStatusResponse) {
         &["view", "rows", "applied", "duplicate", "rejected"],
         &state.views.iter().map(row).collect::<Vec<Vec<String>>>(),
     );
+
     for (name, derived) in &state.derived_sources {
         say!("");
-        derived_notes(derived).for_each(|line| say!("{name}: {line}"));
+        for line in derived_notes(derived) {
+            say!("{name}: {line}");
+        }
     }
     imports::show(&state.imports);
     backfill::show_partial(&state.partial_features);
-    state.truncated_sources.iter().for_each(|source| say!("{}", truncation_warning(source)));
-    state.backfill.iter().for_each(backfill::show_status);
+    for source in &state.truncated_sources {
+        say!("{}", truncation_warning(source));
+    }
+    if let Some(status) = &state.backfill {
+        backfill::show_status(status);
+    }
 }
 
 #[cfg(test)]

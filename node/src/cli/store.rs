@@ -46,6 +46,6 @@ fn required(settings: Option<StoreSettings>) -> anyhow::Result<StoreSettings> {
 }
 
 fn settings(given: &[FlagValue]) -> anyhow::Result<Option<StoreSettings>> {
-    let NodeConfig { store, bucket: bucketed, prices, .. } = NodeConfig::of(&effective(None, given)?)?;
-    Ok(store.map(|place| StoreSettings { location: place, s3: bucketed, prices }))
+    let NodeConfig { store, bucket, prices, .. } = NodeConfig::of(&effective(None, given)?)?;
+    Ok(store.map(|location| StoreSettings { location, s3: bucket, prices }))
 }

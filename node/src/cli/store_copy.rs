@@ -40,6 +40,7 @@ pub(super) enum StoreCommand {
 pub(super) async fn run(StoreCommand::Copy { from, to, output }: StoreCommand) -> anyhow::Result<ExitCode> {
     let source = settings_from_url(&from, "FROM")?;
     let target = settings_from_url(&to, "TO")?;
+
     let progress = CopyProgress::default();
     let is_terminal = std::io::stderr().is_terminal();
     let mut copy = std::pin::pin!(copy_store(&source, &target, &progress));
@@ -53,8 +54,11 @@ pub(super) async fn run(StoreCommand::Copy { from, to, output }: StoreCommand) -
     if is_terminal {
         redraw_line("");
     }
+
     let CopyReport { objects, deleted, damage } = report?;
-    damage.iter().for_each(|line| say!("damaged: {}", escaped(line)));
+    for line in &damage {
+        say!("damaged: {}", escaped(line));
+    }
     let damaged = damage.len();
     let copied = progress.objects();
     let bytes = progress.bytes();
@@ -67,6 +71,7 @@ pub(super) async fn run(StoreCommand::Copy { from, to, output }: StoreCommand) -
             json!({ "objects": objects, "copied": copied, "bytes": bytes, "deleted": deleted, "damaged": damaged })
         ),
     }
+
     if damaged > 0 {
         remark!(
             "the source or the copy is damaged, so nothing was deleted from the copy; run `featuregrid snapshot verify --store {from}`. If the source has lost an object, the copy may still have it. If the source passes, delete the damaged objects of the copy and run this command again"

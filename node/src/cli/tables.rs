@@ -1,4 +1,5 @@
-//! `featuregrid tables`: the state of the loaders, and waiting for one.
+//! `featuregrid tables`: shows the state of the loaders, which copy the source of each table to the object store.
+//! `tables sync` waits until a table has caught up with its source.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -18,10 +19,12 @@ use super::output::{OutputFormat, table};
 
 /// A script may sync directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
-/// Below the longest deadline that a node accepts.
+/// The timeout of one call, below the longest deadline that a node accepts. A longer wait uses several calls.
 const CALL_TIMEOUT: Duration = Duration::from_secs(500);
-/// For the load that counts the stale rows before a question. A table without files would wait for ever.
+/// The timeout of the load that counts stale rows before `--prune` asks for confirmation. A table without files would
+/// otherwise wait forever.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The exit code if `--wait` expires.
 const WAIT_ENDED: u8 = 3;
 
 /// `featuregrid tables`
@@ -76,18 +79,19 @@ impl TablesArguments {
 pub(super) async fn run(TablesArguments { command, address, output }: TablesArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::tables(&address, if command.is_some() { STARTUP_WAIT } else { Duration::ZERO }).await?;
     let Some(TablesCommand::Sync { name, compare, accept, prune, confirm, wait, .. }) = command else {
-        show(
-            &client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?.into_inner().tables,
-            output,
-        );
+        let reply = client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?;
+        show(&reply.into_inner().tables, output);
         return Ok(ExitCode::SUCCESS);
     };
+
     if prune && confirm.would_ask() {
         let mut request = tonic::Request::new(v1::SyncTableRequest { table: name.clone(), ..Default::default() });
         request.set_timeout(COUNT_TIMEOUT);
         let is_counted = client.sync_table(request).await.is_ok();
         let tables = client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?.into_inner().tables;
-        if let Some(table) = tables.iter().find(|it| it.name == name && (it.stale_rows > 0 || !is_counted)) {
+        if let Some(table) =
+            tables.iter().find(|summary| summary.name == name && (summary.stale_rows > 0 || !is_counted))
+        {
             let least = if is_counted { "" } else { "at least " };
             remark!(
                 "this withdraws {least}{} rows of `{name}` that its files no longer have, also from training sets as happened",
@@ -96,6 +100,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
             confirm.ask()?;
         }
     }
+
     let deadline = Instant::now() + wait;
     let mut sync = v1::SyncTableRequest { table: name, compare, accept, prune };
     loop {
@@ -125,7 +130,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
                 remark!("the wait has ended: {}", status.message());
                 return Ok(ExitCode::from(WAIT_ENDED));
             }
-            // The comparison has begun, and goes on.
+            // Only this call has timed out. The comparison continues, so keep waiting without requesting another.
             Err(_) => {
                 sync = v1::SyncTableRequest {
                     table: sync.table,
@@ -144,18 +149,22 @@ fn show(tables: &[v1::TableSummary], output: OutputFormat) {
     if tables.is_empty() {
         return say!("the definitions have no tables");
     }
-    let row = |it: &v1::TableSummary| {
-        let lag = format!("{:.1}s", it.lag_micros as f64 / 1e6);
+
+    let row = |summary: &v1::TableSummary| {
+        let lag = format!("{:.1}s", summary.lag_micros as f64 / 1e6);
         let arrival =
-            it.arrival_delay_micros.map_or_else(String::new, |micros| format!("{:.1}h", micros as f64 / 3.6e9));
-        vec![it.name.clone(), it.source.clone(), it.state.clone(), lag, it.loader.clone(), arrival]
+            summary.arrival_delay_micros.map_or_else(String::new, |micros| format!("{:.1}h", micros as f64 / 3.6e9));
+        vec![summary.name.clone(), summary.source.clone(), summary.state.clone(), lag, summary.loader.clone(), arrival]
     };
     table(
         &["table", "source", "state", "lag", "loader", "files came after"],
         &tables.iter().map(row).collect::<Vec<_>>(),
     );
-    for it in tables {
-        notes(it).for_each(|line| say!("{}: {}", it.name, featuregrid_base::terminal::escaped(&line)));
+
+    for summary in tables {
+        for line in notes(summary) {
+            say!("{}: {}", summary.name, featuregrid_base::terminal::escaped(&line));
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `featuregrid test`: runs the cases that stand beside the definitions.
+//! `featuregrid test`: runs the test cases in the `*.test.yaml` files next to the definitions.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -40,16 +40,22 @@ pub(super) fn run(arguments: &TestArguments) -> anyhow::Result<ExitCode> {
     if let Some(junit) = &arguments.junit {
         check_is_no_input(junit, definition_files(&input)?.iter().chain(&cases).map(PathBuf::as_path))?;
     }
+
     let reports: Vec<FileReport> = match input.plan().map(Arc::new) {
         Ok(plan) => cases.iter().map(|path| FileReport::new(path, run_file(&plan, path, arguments.update))).collect(),
         Err(mistakes) => vec![FileReport::new(&input.paths[0], Err(mistakes))],
     };
     for report in &reports {
         match &report.cases {
-            Ok(cases) => cases.iter().for_each(|case| say!("{}", case.text(&report.file))),
+            Ok(cases) => {
+                for case in cases {
+                    say!("{}", case.text(&report.file));
+                }
+            }
             Err(mistake) => remark!("{mistake}"),
         }
     }
+
     let totals = TestTotals::of(&reports);
     say!("{totals}");
     if let Some(junit) = &arguments.junit {
@@ -64,6 +70,7 @@ fn run_file(plan: &Arc<Plan>, path: &Path, updates: bool) -> anyhow::Result<Vec<
     if !updates {
         return featuregrid_cases::run(plan, &text).map_err(located);
     }
+
     let updated = featuregrid_cases::update(plan, &text).map_err(located)?;
     if updated.text != text {
         write(path, &updated.text)?;

@@ -1,4 +1,4 @@
-//! `featuregrid training-set`: adds point-in-time features to the rows of a spine.
+//! `featuregrid training-set`: adds point-in-time features to a spine, which is a table of entity keys and times.
 
 mod parent;
 mod steps;
@@ -29,7 +29,7 @@ use serde_json::json;
 
 use self::parent::{ParentProcessArguments, error_report};
 use self::steps::StepArguments;
-use super::bucket_files::{BucketFiles, PendingUpload, has_plain_files};
+use super::bucket_files::{BucketFiles, has_plain_files};
 use super::event_files::EventFileArguments;
 use super::output::print_warnings;
 use super::selection::SelectionArguments;
@@ -44,8 +44,9 @@ pub(super) struct TrainingSetArguments {
     definitions: Vec<PathBuf>,
     /// Event files (JSON, CSV or Parquet) or folders, or the object store of a cluster with its event history.
     ///
-    /// With several sources write SOURCE=FILE. Files are local or s3://BUCKET/KEY. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the
-    /// events of all sources; TABLE=FILE then takes the place of the history of that table.
+    /// With several sources write SOURCE=FILE. Files are local or s3://BUCKET/KEY. An object store is
+    /// s3://BUCKET/PREFIX or file:///FOLDER and has the events of all sources; TABLE=FILE then takes the place of the
+    /// history of that table.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
     /// Spine: a file or folder, local or s3://BUCKET/KEY, with the entities and times to compute features for.
@@ -111,11 +112,13 @@ enum KnownArgument {
 }
 
 pub(super) fn run(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
-    write_training_set(arguments).inspect_err(|error| {
-        if arguments.report == ReportFormat::Json {
-            say!("{}", error_report(error));
-        }
-    })
+    let result = write_training_set(arguments);
+    if let Err(error) = &result
+        && arguments.report == ReportFormat::Json
+    {
+        say!("{}", error_report(error));
+    }
+    result
 }
 
 fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCode> {
@@ -130,29 +133,39 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     if arguments.step.step.is_some() {
         return run_step(arguments, plan, options);
     }
+
     let (set, findings) = BucketFiles::with(|files| {
         let upload = files.prepare_upload(&arguments.output, "--output")?;
         let output = upload.as_ref().map_or(&*arguments.output, |upload| &upload.path);
         let spine = &*files.download(&arguments.spine, "--spine")?;
         let mut rows = arguments.read_spine(&plan, &options, spine, output)?;
         let events = arguments.events(Some(files))?;
-        let written = definition_files(&definitions)?;
-        let inputs = written.iter().chain(&arguments.compare).map(PathBuf::as_path);
-        output::check_is_no_input(output, inputs.chain([spine]).chain(events.iter().filter_map(|it| it.path(&plan))))?;
+
+        let definition_paths = definition_files(&definitions)?;
+        let inputs = definition_paths.iter().chain(&arguments.compare).map(PathBuf::as_path);
+        let event_paths = events.iter().filter_map(|input| input.path(&plan));
+        output::check_is_no_input(output, inputs.chain([spine]).chain(event_paths))?;
+
         let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
         print_warnings(&arguments.checks().judge(&findings, &events)?);
         let past = StoredPast::read(&plan, &events)?;
         past.limit_tokens(&mut rows, &findings.passes);
         let plan = Arc::new(past.apply(&plan, &events)?);
+
+        // Rows that were served under earlier definitions or imports are computed in additional passes.
         let earlier = findings.passes.drain(..).map(|pass| EarlierPlan::of(pass, &plan, &events));
         let earlier = earlier.collect::<anyhow::Result<Vec<_>>>()?;
         let mut set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
-        let formulas = output::write(&set, output)?;
-        set.report.warnings.extend(formulas);
+
+        let formula_warning = output::write(&set, output)?;
+        set.report.warnings.extend(formula_warning);
         files.restore_urls(&mut set.report.warnings);
-        upload.map(PendingUpload::run).transpose()?;
+        if let Some(upload) = upload {
+            upload.run()?;
+        }
         Ok((set, findings))
     })?;
+
     let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
     print(arguments.report, &set.report, found.as_ref(), &findings);
     // Freeing the values one by one would only delay the end of the process.
@@ -161,7 +174,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// With those of the variables and the cases. No output may replace one.
+/// All files of the definitions, including variable files and test cases. No output may overwrite one of them.
 pub(super) fn definition_files(input: &DefinitionInput) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = input.variable_files.clone();
     for path in &input.paths {
@@ -170,6 +183,7 @@ pub(super) fn definition_files(input: &DefinitionInput) -> anyhow::Result<Vec<Pa
     Ok(files)
 }
 
+/// Runs one task of a training set that is distributed with Spark.
 fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: TrainingOptions) -> anyhow::Result<ExitCode> {
     let StepArguments {
         step: Some(step),
@@ -183,6 +197,7 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
     else {
         unreachable!("clap requires these flags together")
     };
+
     let task = StepTask {
         plan,
         events: &arguments.events(None)?,
@@ -195,6 +210,7 @@ fn run_step(arguments: &TrainingSetArguments, plan: Arc<Plan>, options: Training
         buckets: *buckets,
         group_records: *group_records,
     };
+
     match task.run(*step, inbox, outbox)? {
         StepOutcome::Sent => say!("{}", json!({"done": true})),
         StepOutcome::Rounds(rounds) => say!("{}", json!({"rounds": rounds})),
@@ -226,7 +242,7 @@ impl TrainingSetArguments {
         output::check(plan, &spine, output).map(|()| spine)
     }
 
-    /// A step has no `files`, because each of its tasks would download them.
+    /// Resolves `--events`. A Spark step passes no `files`, because each of its tasks would download them.
     fn events(&self, files: Option<&BucketFiles>) -> anyhow::Result<Vec<EventInput>> {
         self.events.iter().map(|given| events(given, self.allow_gap, files)).collect()
     }
@@ -238,9 +254,11 @@ impl TrainingSetArguments {
     }
 }
 
+/// Resolves one `--events` argument to either event files or the event history in a cluster's object store.
 fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::Result<EventInput> {
     let has_folder = |name| Path::new(given).join(name).is_dir();
-    let as_files = || files.map_or_else(|| Ok(EventInput::File(given.to_owned())), |it| it.download_events(given));
+    let as_files =
+        || files.map_or_else(|| Ok(EventInput::File(given.to_owned())), |downloads| downloads.download_events(given));
     let url = match given {
         _ if strip_s3_scheme(given).is_some() || given.starts_with("file://") => given.to_owned(),
         _ if has_folder("control") && has_folder("lease") => {
@@ -248,9 +266,10 @@ fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::
         }
         _ => return as_files(),
     };
+
     let mut reader = match super::store::settings_from_url(&url, "--events") {
         Ok(settings) => HistoryReader::open(&settings)?,
-        // The key of a file may have characters that the prefix of a store may not have.
+        // The URL may still name a file, whose key can contain characters that are invalid in a store prefix.
         Err(_) if files.is_some() && has_plain_files(given, "--events")? => return as_files(),
         Err(error) => return Err(error),
     };
@@ -273,6 +292,7 @@ fn print(
     for line in found.iter().flat_map(|found| &found.shown) {
         remark!("{line}");
     }
+
     if format == ReportFormat::Text {
         say!("{} rows with {} results", summary.rows, summary.results);
         say!(
@@ -292,11 +312,12 @@ fn print(
         }
         return;
     }
+
     let mut result = json!({
         "rows": summary.rows, "results": summary.results, "records": records, "late": late,
         "dead_lettered": dead_lettered, "tombstones": tombstones, "unmatched": unmatched, "routed": routed,
         "applied": applied, "duplicate": duplicate, "spilled_bytes": spilled_bytes, "warnings": warnings,
-        // The passes over the events for lack of memory, of which older releases made several.
+        // The number of passes over the events. Older releases made several when memory was short.
         "parts": 1,
     });
     result["erased"] = (*erased).into();

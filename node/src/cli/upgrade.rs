@@ -40,6 +40,7 @@ pub(super) async fn run(arguments: UpgradeArguments) -> anyhow::Result<ExitCode>
         ),
         Err(status) => bail!(ClassifiedError::from(status)),
     };
+
     match output {
         OutputFormat::Json => say!("{}", json!({ "format_level": level, "previous_format_level": previous })),
         OutputFormat::Table if level == previous => say!("the cluster is already at format level {level}"),

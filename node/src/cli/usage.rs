@@ -36,12 +36,12 @@ pub(super) async fn run(UsageArguments { view, unread, address, output }: UsageA
     let GetUsageResponse { mut usage, warnings } = reply.map_err(needing("`featuregrid usage`"))?.into_inner();
     if let Some(name) = view {
         let known: BTreeSet<&str> =
-            usage.iter().map(|it| if it.view.is_empty() { &*it.service } else { &*it.view }).collect();
+            usage.iter().map(|entry| if entry.view.is_empty() { &*entry.service } else { &*entry.view }).collect();
         ensure!(known.contains(&*name), "there is no view or service `{name}`; {}", suggest::advice(&name, known));
-        usage.retain(|it| it.view == name || it.service == name);
+        usage.retain(|entry| entry.view == name || entry.service == name);
     }
 
-    usage.retain(|it| !unread || it.recent_readers(clock::wall()).is_empty());
+    usage.retain(|entry| !unread || entry.recent_readers(clock::wall()).is_empty());
     match output {
         OutputFormat::Json => say!("{}", json!({ "usage": as_json(&usage), "warnings": warnings })),
         OutputFormat::Table => {
@@ -52,21 +52,26 @@ pub(super) async fn run(UsageArguments { view, unread, address, output }: UsageA
     Ok(ExitCode::SUCCESS)
 }
 
-/// One line for each reader.
+/// Prints a table with one row for each reader of each feature or service.
 pub(super) fn show(heading: &str, usage: &[FeatureUsage]) {
-    let rows = usage.iter().flat_map(|it| {
-        let time = |read: &LastRead| Timestamp(read.time_micros).floor(Span::seconds(1)).to_string();
-        let reads = it.reads.iter().map(move |read| vec![subject(it), time(read), read.identity.clone()]);
-        reads.chain(it.reads.is_empty().then(|| vec![subject(it), "none recorded".to_owned(), "-".to_owned()]))
-    });
-    table(&[heading, "last read", "by"], &rows.collect::<Vec<_>>());
+    let mut rows = Vec::new();
+    for entry in usage {
+        for read in &entry.reads {
+            let time = Timestamp(read.time_micros).floor(Span::seconds(1));
+            rows.push(vec![subject(entry), time.to_string(), read.identity.clone()]);
+        }
+        if entry.reads.is_empty() {
+            rows.push(vec![subject(entry), "none recorded".to_owned(), "-".to_owned()]);
+        }
+    }
+    table(&[heading, "last read", "by"], &rows);
 }
 
 pub(super) fn as_json(usage: &[FeatureUsage]) -> Value {
     let read = |read: &LastRead| json!({ "identity": read.identity, "time": Timestamp(read.time_micros).to_string() });
     usage
         .iter()
-        .map(|it| json!({ "subject": subject(it), "reads": it.reads.iter().map(read).collect::<Value>() }))
+        .map(|entry| json!({ "subject": subject(entry), "reads": entry.reads.iter().map(read).collect::<Value>() }))
         .collect()
 }
 

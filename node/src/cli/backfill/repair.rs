@@ -1,5 +1,7 @@
-//! Waits for the repairs that complete a change. Events that arrive while a backfill computes what they look up get
-//! their exact values only after its switch.
+//! Waits for the repairs that complete a change of definitions.
+//!
+//! While a backfill computes a view, new events of a derived source cannot look up exact values in that view. After the
+//! switch to the new definitions, an automatic second backfill, the repair, replaces their approximate values.
 
 use std::time::{Duration, Instant};
 
@@ -16,30 +18,34 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct RepairOutcome {
-    /// Whether the wait has ended first.
+    /// Whether a repair was still running when the wait ended.
     pub(super) is_running: bool,
     pub(super) warnings: Vec<String>,
 }
 
-/// `backfill` is the entry that began the change. That is in force, so nothing here is an error.
+/// Polls until the repairs have ended or `wait` expires. `backfill` is the control index at which the change began. The
+/// change is already active, so failures here are not errors.
 pub(super) async fn follow(address: &str, backfill: u64, wait: Option<Duration>) -> RepairOutcome {
     let began = Instant::now();
     let Ok(mut client) = client::tables(address, Duration::ZERO).await else { return RepairOutcome::default() };
+
     let mut answered = began;
     let mut line = ProgressLine::default();
     let mut has_warned = false;
-    // It stays empty with a node of an earlier release, and for a caller without the right.
+    // The list stays empty if the node runs an earlier release, or if the caller may not list tables.
     let mut sources = Vec::new();
     loop {
         if let Ok(reply) = client.list_tables(ListTablesRequest {}).await {
             sources = reply.into_inner().tables;
-            sources.retain(|source| source.derived.as_ref().is_some_and(|it| it.fill_index >= backfill));
+            sources.retain(|source| source.derived.as_ref().is_some_and(|derived| derived.fill_index >= backfill));
             answered = Instant::now();
         }
-        let is_patient = answered.elapsed() < SILENCE_MAX && wait.is_none_or(|wait| began.elapsed() < wait);
-        let Some(source) = sources.iter().find(|source| is_patient && is_completing(source)) else {
+
+        let may_wait = answered.elapsed() < SILENCE_MAX && wait.is_none_or(|wait| began.elapsed() < wait);
+        let Some(source) = sources.iter().find(|source| may_wait && is_completing(source)) else {
             return outcome(&sources);
         };
+
         if !has_warned && let Some(warning) = obstacle(source) {
             line = ProgressLine::default();
             print_warnings(&[warning]);
@@ -53,6 +59,7 @@ pub(super) async fn follow(address: &str, backfill: u64, wait: Option<Duration>)
     }
 }
 
+/// Whether the source is working on a repair that the change needs.
 fn is_completing(source: &TableSummary) -> bool {
     source.state != "halted" && source.derived.as_ref().is_some_and(|derived| derived.completes_change)
 }
@@ -65,8 +72,8 @@ fn outcome(sources: &[TableSummary]) -> RepairOutcome {
     let mut warnings = Vec::new();
     for source in sources {
         let running = is_completing(source).then_some("its repair continues; `featuregrid status` shows the progress");
-        let own = source.warnings.iter().map(String::as_str).chain(running);
-        warnings.extend(own.map(|warning| format!("source `{}`: {warning}", source.name)).chain(obstacle(source)));
+        let messages = source.warnings.iter().map(String::as_str).chain(running);
+        warnings.extend(messages.map(|warning| format!("source `{}`: {warning}", source.name)).chain(obstacle(source)));
     }
     RepairOutcome { is_running: sources.iter().any(is_completing), warnings }
 }

@@ -38,7 +38,7 @@ pub(in crate::cli) struct DurableBenchArguments {
 }
 
 pub(super) async fn run(arguments: DurableBenchArguments) -> anyhow::Result<ExitCode> {
-    let plan = DurableBenchSettings {
+    let settings = DurableBenchSettings {
         store: arguments.store.settings()?,
         entities: arguments.entities,
         events: arguments.events,
@@ -47,5 +47,5 @@ pub(super) async fn run(arguments: DurableBenchArguments) -> anyhow::Result<Exit
         rounds: arguments.rounds as usize,
         duration: Duration::from_secs(arguments.seconds),
     };
-    print_or_stop(arguments.report, durable(&plan)).await
+    print_or_stop(arguments.report, durable(&settings)).await
 }

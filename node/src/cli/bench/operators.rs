@@ -32,6 +32,7 @@ pub(super) fn run(
         }
         cases.push(case);
     })?;
+
     let costs = || cases.iter().flat_map(|case| [case.quiet, case.busy]);
     let compared: usize = costs().map(|cost| cost.compared).sum();
     let differing: usize = costs().map(|cost| cost.differing).sum();

@@ -34,7 +34,7 @@ pub(in crate::cli) struct ReadBenchArguments {
 }
 
 pub(super) async fn run(arguments: ReadBenchArguments) -> anyhow::Result<ExitCode> {
-    let plan = ReadBenchSettings {
+    let settings = ReadBenchSettings {
         brokers: arguments.brokers,
         events: arguments.events,
         rounds: arguments.rounds as usize,
@@ -45,5 +45,5 @@ pub(super) async fn run(arguments: ReadBenchArguments) -> anyhow::Result<ExitCod
             (false, None) => Some(RedisTarget::Spawned),
         },
     };
-    print_or_stop(arguments.report, read(plan)).await
+    print_or_stop(arguments.report, read(settings)).await
 }

@@ -39,7 +39,9 @@ pub(super) async fn run(arguments: ScaleBenchArguments) -> anyhow::Result<ExitCo
         remark!("{entities} entities, {} on disk: {} CPU us per event", case.evicted, case.cpu_us_per_event);
         cases.push(case);
     }
-    let ratio = |of: fn(&ScaleBenchReport) -> f64| Some(round(of(cases.last()?) / of(cases.first()?), 2));
+
+    let ratio =
+        |measure: fn(&ScaleBenchReport) -> f64| Some(round(measure(cases.last()?) / measure(cases.first()?), 2));
     let differing: usize = cases.iter().map(|case| case.differing).sum();
     print(
         report,

@@ -1,4 +1,7 @@
 //! Prints the upper bound of an entity's size, part by part, together with the limit.
+//!
+//! An entity has one page of state for each ladder of its view. A page contains tiles (aggregates of time slices) at
+//! several resolutions, and the raw rows that are not in a tile yet.
 
 use featuregrid_protocol::limits::{ENTITY_BYTES_MAX, ID_BYTES_MAX, ID_OFFSETS_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::plan::{LargestPage, Plan, SourcePlan, ViewPlan};
@@ -20,6 +23,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
             "bytes_per_position": page.position_bytes, "bytes": page.bytes(),
         })
     };
+
     // Event ids are stored outside the entities and are bounded per partition.
     let ids = source.event_id.is_some().then(|| {
         let known_for = source.id_retention().to_string();
@@ -44,10 +48,11 @@ pub(super) fn show(plan: &Plan) {
 
 fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
     let largest = plan.largest_entity(view);
+    // Each part has a name, a maximum count, and the bytes of one item.
     let mut parts: Vec<(String, u64, u64)> = Vec::new();
-    for (at, page) in largest.pages.iter().enumerate() {
-        let ladder = if largest.pages.len() == 1 { String::new() } else { format!(", ladder {}", at + 1) };
-        let mut part = |name: &str, most, each| parts.push((format!("{name}{ladder}"), most, each));
+    for (index, page) in largest.pages.iter().enumerate() {
+        let ladder = if largest.pages.len() == 1 { String::new() } else { format!(", ladder {}", index + 1) };
+        let mut part = |name: &str, count, each| parts.push((format!("{name}{ladder}"), count, each));
         for (level, tiles) in &page.levels {
             part(&format!("tiles of {}", level.hop), *tiles, page.tile_bytes);
         }
@@ -58,11 +63,12 @@ fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
         part("header and key", 1, page.head_bytes);
         part("offsets of a partition", 1, page.position_bytes);
     }
-    let row = |part: &str, [most, each, bytes]: [Option<u64>; 3]| {
+
+    let row = |part: &str, [count, each, bytes]: [Option<u64>; 3]| {
         let number = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
-        vec![view.name.clone(), part.to_owned(), number(most), number(each), number(bytes)]
+        vec![view.name.clone(), part.to_owned(), number(count), number(each), number(bytes)]
     };
-    let of_part = |(name, most, each): &(String, u64, u64)| row(name, [Some(*most), Some(*each), Some(most * each)]);
+    let of_part = |(name, count, each): &(String, u64, u64)| row(name, [Some(*count), Some(*each), Some(count * each)]);
     let mut rows: Vec<Vec<String>> = parts.iter().map(of_part).collect();
     rows.push(row("total", [None, None, Some(largest.bytes())]));
     rows.push(row("limit", [None, None, Some(ENTITY_BYTES_MAX)]));

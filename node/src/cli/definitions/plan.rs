@@ -61,6 +61,7 @@ fn compare_files(
         clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why).exit();
     }
     ensure!(new.len() == 1, "`plan` compares two files or folders; put the files of each version into a folder");
+
     let new = owner.input(new.clone()).read()?;
     let old = owner.input(vec![first.clone()]).plan()?;
     let new = match change.from_now {
@@ -76,18 +77,21 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
     let files = owner.input([first].into_iter().chain(new).cloned().collect()).load_and_warn()?;
     let served = super::served(address).await?;
     let request = ApplyRequest { dry_run: true, ..change.request(&files, served.level)? };
+
+    // A caller who sees only some of the definitions cannot compile the new plan.
     let new = (!served.is_partial).then(|| target(&files.set, &served, &request)).transpose()?;
-    // Without a backfill, the cluster only adds the last reads.
-    let known = new.as_ref().filter(|_| !request.backfill).map(|new| differences(&served.plan, new));
-    let asked = match &known {
-        Some(known) if served.level < FormatLevel::FOUR => Ok(known.clone()),
+    // Without a backfill, the changes can be computed locally, and the cluster only adds usage information.
+    let local = new.as_ref().filter(|_| !request.backfill).map(|new| differences(&served.plan, new));
+    let reply = match &local {
+        Some(local) if served.level < FormatLevel::FOUR => Ok(local.clone()),
         _ => client::admin(address, Duration::ZERO).await?.apply(request).await.map(tonic::Response::into_inner),
     };
-    let planned = match (asked.map_err(ClassifiedError::from), known) {
+
+    let planned = match (reply.map_err(ClassifiedError::from), local) {
         (Ok(planned), _) => planned,
-        (Err(error), Some(mut known)) if [Code::PermissionDenied, Code::Unavailable].contains(&error.code()) => {
-            known.warnings.push(format!("the cluster has not checked this change: {error}"));
-            known
+        (Err(error), Some(mut local)) if [Code::PermissionDenied, Code::Unavailable].contains(&error.code()) => {
+            local.warnings.push(format!("the cluster has not checked this change: {error}"));
+            local
         }
         (Err(error), _) if *output == OutputFormat::Json && error.is_permanent() => {
             say!("{}", json!({"possible": false, "mistakes": [], "refusal": error.to_string()}));
@@ -99,6 +103,7 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
+/// Compiles the plan that the cluster would have after `request`.
 fn target(files: &DefinitionSet, served: &ServedDefinitions, request: &ApplyRequest) -> Result<Plan, DefinitionErrors> {
     let all = files.applied_to(&served.text)?;
     if !request.backfill {

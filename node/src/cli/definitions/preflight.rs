@@ -26,20 +26,22 @@ pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Resul
     if let Some(tls) = config.tls.filter(|tls| tls.ca.exists()) {
         TlsContext::of_node(tls).context("cannot load the certificates of `tls`")?;
     }
+
     let files = input.load_and_warn()?;
     // The files of one owner may name objects that only the cluster has.
-    let unchecked = match files.set.plan() {
+    let local_errors = match files.set.plan() {
         Err(errors) if !input.is_only => return Err(errors.into()),
         compiled => compiled.err(),
     };
-    let asked = tokio::select! {
-        asked = refusal(&files, address) => asked,
+
+    let verdict = tokio::select! {
+        verdict = refusal(&files, address) => verdict,
         () = until_silent(address) => Err(anyhow!("no reply from {address}")),
     };
-    match asked {
+    match verdict {
         Ok(Some(why)) => bail!("the running cluster refuses the definitions: {why}"),
         Ok(None) => say!("the settings and definitions are valid, and the cluster accepts them"),
-        Err(error) if let Some(errors) = unchecked => say!(
+        Err(error) if let Some(errors) = local_errors => say!(
             "the settings are valid; the cluster was not asked: {error:#}\nwithout it, the definitions are not valid: {errors}"
         ),
         Err(error) => say!("the settings and definitions are valid; the cluster was not asked: {error:#}"),
@@ -47,6 +49,7 @@ pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Resul
     Ok(())
 }
 
+/// Completes when the node at `address` stops answering probes.
 async fn until_silent(address: &str) {
     let probe = async || {
         let mut client = client::admin(address, Duration::ZERO).await?;
@@ -60,7 +63,8 @@ async fn until_silent(address: &str) {
     }
 }
 
-/// An error means that the cluster has not decided.
+/// Returns why the cluster would refuse the definitions, or `None` if it accepts them. An error means that the cluster
+/// gave no verdict.
 async fn refusal(files: &LoadedDefinitions, address: &str) -> anyhow::Result<Option<String>> {
     let (served, level) = super::running(address).await?;
     let request = match ChangeArguments::default().request(files, level) {

@@ -1,5 +1,5 @@
-//! Reads the keys in a file. It refuses empty and rounded values, because the key that they stand for would
-//! silently stay.
+//! Reads the keys to erase from a CSV, JSON or Parquet file. Empty and rounded values are rejected, because the
+//! intended key would otherwise silently not be erased.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,7 +11,7 @@ use featuregrid_files::input::{self, ExpectedRows, FileRows, ParquetTypes, RowLo
 use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::limits::ERASURE_KEYS_MAX;
 
-/// Only for CSV: a value of JSON that is cut off does not parse.
+/// The warning for a CSV file that may be truncated. JSON needs none, because a truncated value does not parse.
 const NO_LINE_END: &str =
     "the last line has no line end, so its value may be cut off and name another key; add one if the file is whole";
 
@@ -22,6 +22,7 @@ pub(super) struct KeyFile {
 }
 
 struct KeyColumn<'k> {
+    /// The index of the column in the file.
     at: usize,
     join_key: &'k str,
 }
@@ -31,11 +32,13 @@ impl KeyFile {
         let shown = path.display();
         ensure!(path != Path::new("-"), "--file does not take `-`; for a pipe, write --file /dev/stdin");
         ensure!(!path.is_dir(), "{shown} is a folder; name one file with the keys");
+
         let mut file = Self::default();
-        // The Parquet library panics on some damage.
+        // The Parquet library panics on some damaged files.
         catch_unwind(AssertUnwindSafe(|| file.add_rows(path, join_keys)))
             .map_err(|_| anyhow!("{shown}: the file is damaged; export it again"))??;
         ensure!(!file.keys.is_empty(), "{shown} has no keys; write one in each row, below the name of their join key");
+
         let padded = file.keys.iter().filter(|key| key.value.trim() != key.value).count();
         if padded > 0 {
             file.warnings.push(format!("{shown}: outer spaces count as part of the key in {padded} of the values"));
@@ -46,21 +49,30 @@ impl KeyFile {
     fn add_rows(&mut self, path: &Path, join_keys: &[String]) -> anyhow::Result<()> {
         let shown = || path.display().to_string();
         match input::open(path, &ExpectedRows { columns: join_keys, types: ParquetTypes::Plain, plain_lines: false })? {
-            FileRows::Json(mut rows) => rows.try_for_each(|row| {
-                let (line, text) = row?;
-                self.add_object(&text, join_keys).with_context(|| RowLocation::Line(path, line).to_string())
-            }),
+            FileRows::Json(rows) => {
+                for row in rows {
+                    let (line, text) = row?;
+                    self.add_object(&text, join_keys).with_context(|| RowLocation::Line(path, line).to_string())?;
+                }
+                Ok(())
+            }
             FileRows::Csv(mut table) => {
                 let columns = key_columns(table.names.iter(), join_keys).with_context(shown)?;
                 table.try_for_each(|batch| self.add_batch(&batch?, &columns, |line| RowLocation::Line(path, line)))?;
                 ensure!(!table.signs.has_nul.get(), "{}: the text has NUL characters; export it again", shown());
-                let cut = (table.signs.has_line_end.get() == Some(false)).then(|| NO_LINE_END.to_owned());
-                self.warnings.extend(table.warning().into_iter().chain(cut).map(|it| format!("{}: {it}", shown())));
+
+                if let Some(warning) = table.warning() {
+                    self.warnings.push(format!("{}: {warning}", shown()));
+                }
+                if table.signs.has_line_end.get() == Some(false) {
+                    self.warnings.push(format!("{}: {NO_LINE_END}", shown()));
+                }
                 Ok(())
             }
             FileRows::Parquet(table) => {
                 let schema = table.schema();
-                let columns = key_columns(schema.fields().iter().map(|it| it.name()), join_keys).with_context(shown)?;
+                let columns =
+                    key_columns(schema.fields().iter().map(|field| field.name()), join_keys).with_context(shown)?;
                 let mut batches = table.batches(path, (0..schema.fields().len()).collect())?;
                 batches.try_for_each(|batch| self.add_batch(&batch?, &columns, |row| RowLocation::Row(path, row)))
             }
@@ -70,8 +82,10 @@ impl KeyFile {
     fn add_object(&mut self, text: &str, join_keys: &[String]) -> anyhow::Result<()> {
         let members = input::members(text)?;
         let values = Vec::from_iter(members.values());
-        let columns = key_columns(members.keys(), join_keys)?;
-        columns.iter().try_for_each(|column| self.add(column.join_key, TableCell::of_json(values[column.at].get())))
+        for column in key_columns(members.keys(), join_keys)? {
+            self.add(column.join_key, TableCell::of_json(values[column.at].get()))?;
+        }
+        Ok(())
     }
 
     fn add_batch<'p>(
@@ -108,7 +122,8 @@ fn key_columns<'n, 'k>(
         names::find(join_keys.iter(), name).map(|key| KeyColumn { at, join_key: &join_keys[key] })
     });
     let found = Vec::from_iter(found);
-    // Without a header, the names that were found would be keys.
+
+    // The error does not list the file's column names: if the header is missing, these are the keys themselves.
     let wanted = || names::listed(join_keys.iter());
     ensure!(!found.is_empty(), "no column is named like a join key; name that of the keys as one of {}", wanted());
     Ok(found)
@@ -122,6 +137,7 @@ fn key_text(cell: TableCell<'_>) -> anyhow::Result<String> {
         TableCell::Number(digits) => without_trailing_zeros(&digits).to_owned(),
         other => other.into_text().into_owned(),
     };
+
     ensure!(!text.trim().is_empty(), "the value is empty; fill it in, or remove the row");
     ensure!(
         !is_rounded_number(text.trim()),
@@ -130,7 +146,8 @@ fn key_text(cell: TableCell<'_>) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Such as `1.23457E+18`. Without the sign, it may be a hexadecimal key.
+/// Whether `text` is in a spreadsheet's scientific notation, such as `1.23457E+18`. Without the plus sign, it could be
+/// a hexadecimal key.
 fn is_rounded_number(text: &str) -> bool {
     (text.contains("E+") || text.contains("e+")) && text.replace(',', ".").parse::<f64>().is_ok()
 }

@@ -1,4 +1,4 @@
-//! The keys that a command names, in its arguments and in a file.
+//! Collects the entity keys for `erase` and `erase verify` from the command line and from `--file`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ impl KeyArguments {
         self.values.is_empty() && self.file.is_none()
     }
 
-    /// The node at `address` tells which columns are join keys.
+    /// Reads all keys. For a file, asks the node at `address` which column names are join keys.
     pub(super) async fn read(&self, address: &str) -> anyhow::Result<BTreeSet<ErasureKey>> {
         let mut keys = BTreeSet::new();
         for (number, argument) in (1..).zip(&self.values) {
@@ -37,6 +37,7 @@ impl KeyArguments {
             print_warnings(&file.warnings);
             keys.extend(file.keys);
         }
+
         ensure!(!keys.is_empty(), "there are no keys; name them as NAME=VALUE, such as user_id=u1, or with --file");
         Ok(keys)
     }
@@ -53,10 +54,13 @@ pub(super) fn to_wire(keys: &BTreeSet<ErasureKey>) -> Vec<JoinKeyValue> {
     keys.iter().cloned().map(|ErasureKey { join_key, value }| JoinKeyValue { join_key, value }).collect()
 }
 
-/// By join key, so that a column which was not meant stands out.
+/// Describes how many values each join key has, so that an unintended column stands out.
 pub(super) fn counts(keys: &BTreeSet<ErasureKey>) -> String {
     let mut counts = BTreeMap::<&str, usize>::new();
-    keys.iter().for_each(|key| *counts.entry(&key.join_key).or_default() += 1);
+    for key in keys {
+        *counts.entry(&key.join_key).or_default() += 1;
+    }
+
     let noun = |count| if count == 1 { "value" } else { "values" };
     Vec::from_iter(counts.into_iter().map(|(name, count)| format!("{count} {} of `{name}`", noun(count)))).join(" and ")
 }

@@ -21,6 +21,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Each call reads from the object store, so the pause grows with the wait.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The exit code if an erasure is not complete.
 const INCOMPLETE: u8 = 3;
 
 pub(super) async fn fetch(address: &str) -> anyhow::Result<GetErasuresResponse> {
@@ -42,7 +43,8 @@ pub(super) async fn run(address: &str, wait: Duration, output: OutputFormat) -> 
     Ok(if complete { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
 }
 
-/// After the first answer, the node may restart.
+/// Polls until all erasures are complete or `wait` expires. After the first answer, transient errors are retried,
+/// because the node may restart.
 async fn wait_until_complete(address: &str, wait: Duration) -> anyhow::Result<GetErasuresResponse> {
     let began = Instant::now();
     let mut progress = ProgressLine::default();
@@ -50,12 +52,13 @@ async fn wait_until_complete(address: &str, wait: Duration) -> anyhow::Result<Ge
     while let Some(left) = wait.checked_sub(began.elapsed()) {
         match &last {
             Ok(status) if !status.complete => progress.show(|| {
-                let pending = status.erasures.iter().flat_map(|it| &it.pending).map(String::as_str);
+                let pending = status.erasures.iter().flat_map(|erasure| &erasure.pending).map(String::as_str);
                 format!("waiting for {}", Vec::from_iter(BTreeSet::from_iter(pending)).join(", "))
             }),
             Err(error) if !ClassifiedError::of(error).is_permanent() => progress.show(|| format!("{error:#}")),
             _ => break,
         }
+
         tokio::time::sleep((began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX).min(left)).await;
         last = fetch(address).await;
     }
@@ -75,16 +78,26 @@ fn to_json(erasure: &ErasureStatus) -> serde_json::Value {
 }
 
 fn show(erasures: &[ErasureStatus]) {
-    let row = |it: &ErasureStatus| {
-        let time = Timestamp(it.time_micros).floor(Span::seconds(1));
-        let state = if it.complete { "complete".to_owned() } else { format!("pending: {}", it.pending.join(", ")) };
-        vec![it.control_index.to_string(), time.to_string(), it.keys.to_string(), state, it.absent_nodes.join(", ")]
+    let row = |erasure: &ErasureStatus| {
+        let time = Timestamp(erasure.time_micros).floor(Span::seconds(1));
+        let state =
+            if erasure.complete { "complete".to_owned() } else { format!("pending: {}", erasure.pending.join(", ")) };
+        vec![
+            erasure.control_index.to_string(),
+            time.to_string(),
+            erasure.keys.to_string(),
+            state,
+            erasure.absent_nodes.join(", "),
+        ]
     };
     table(&["control index", "time", "keys", "state", "absent nodes"], &Vec::from_iter(erasures.iter().map(row)));
-    for it in erasures {
-        it.problems.iter().for_each(|problem| say!("erasure {}: {}", it.control_index, escaped_line(problem)));
+
+    for erasure in erasures {
+        for problem in &erasure.problems {
+            say!("erasure {}: {}", erasure.control_index, escaped_line(problem));
+        }
     }
-    if erasures.iter().any(|it| !it.absent_nodes.is_empty()) {
+    if erasures.iter().any(|erasure| !erasure.absent_nodes.is_empty()) {
         say!(
             "an absent node may still have the records; start it, or delete its data folder and run `featuregrid members forget`"
         );

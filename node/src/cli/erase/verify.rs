@@ -1,4 +1,4 @@
-//! `featuregrid erase verify`: where the cluster still has something of some keys.
+//! `featuregrid erase verify`: searches the object store and the live nodes for remaining data of some keys.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -27,6 +27,7 @@ pub(super) async fn run(
         None => tonic::Request::new(message),
     };
     let reply = with_progress("searching the store and the nodes", client.verify_erasure(request)).await?;
+
     match output {
         OutputFormat::Json => say!("{}", to_json(&reply)),
         OutputFormat::Table => show(&reply, &keys::counts(&keys)),
@@ -39,7 +40,7 @@ pub(super) async fn run(
 }
 
 fn to_json(reply: &VerifyErasureResponse) -> serde_json::Value {
-    let place = |it: &ErasurePlace| json!({ "place": it.place, "count": it.count });
+    let place = |hit: &ErasurePlace| json!({ "place": hit.place, "count": hit.count });
     json!({
         "found": Vec::from_iter(reply.found.iter().map(place)),
         "mentions": Vec::from_iter(reply.mentions.iter().map(place)),
@@ -51,13 +52,19 @@ fn to_json(reply: &VerifyErasureResponse) -> serde_json::Value {
 
 fn show(reply: &VerifyErasureResponse, counts: &str) {
     for (heading, places) in [("found in", &reply.found), ("mentioned in", &reply.mentions)] {
-        let rows = Vec::from_iter(places.iter().map(|it| vec![it.place.clone(), it.count.to_string()]));
+        let rows = Vec::from_iter(places.iter().map(|hit| vec![hit.place.clone(), hit.count.to_string()]));
         if !rows.is_empty() {
             table(&[heading, "count"], &rows);
         }
     }
-    reply.problems.iter().for_each(|problem| say!("not searched: {}", escaped_line(problem)));
-    reply.not_changed.iter().for_each(|place| say!("not changed: {}", escaped_line(place)));
+
+    for problem in &reply.problems {
+        say!("not searched: {}", escaped_line(problem));
+    }
+    for place in &reply.not_changed {
+        say!("not changed: {}", escaped_line(place));
+    }
+
     if !reply.found.is_empty() {
         say!("data is left of {counts}; if `featuregrid erase status` shows nothing pending, run `featuregrid erase`");
     } else if reply.problems.is_empty() {

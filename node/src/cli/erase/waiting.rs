@@ -1,4 +1,4 @@
-//! Waits for the long calls of `erase`.
+//! Timeouts and progress output for the long-running gRPC calls of `featuregrid erase`.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! Prints an explanation as text or as JSON.
+//! Prints the reply of `featuregrid explain` as text or as JSON: the value, the window's tiles (aggregates of time
+//! slices), the inputs, the events, and the result of checking the value against these events.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +20,7 @@ fn start(micros: Option<i64>) -> String {
     micros.map_or_else(|| "the first event".to_owned(), time)
 }
 
+/// `is_of_tile` means that `--tile` selected the events of one tile, so the table of tiles is omitted.
 pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
     let value = reply.value.clone().unwrap_or_default();
     let marks: Vec<_> =
@@ -30,6 +32,7 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         say!("inexact     {}", escaped(&reply.inexact_reason));
     }
     say!("definition  {}", escaped(&reply.definition));
+
     for (name, window) in [("window", &reply.window), ("baseline", &reply.baseline)] {
         let Some(v1::ExplainedWindow { start_micros, end_micros, note }) = window else { continue };
         let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
@@ -43,11 +46,13 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         let offsets: Vec<_> = offsets.into_iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
         say!("offsets     {} {}", reply.source, offsets.join(" "));
     }
+
     let tiles = reply.tiles.iter().filter(|tile| tile.in_window && !is_of_tile).map(|tile| {
         let end = if tile.kind == "event" { String::new() } else { time(tile.end_micros) };
         vec![tile.kind.clone(), start(tile.start_micros), end, tile.events.to_string(), tile.value.clone()]
     });
     section(&["", "from", "to", "events", "value"], tiles);
+
     let inputs = reply.inputs.iter().map(|input| {
         let keys: BTreeMap<_, _> = input.keys.iter().collect();
         let keys: String = keys.into_iter().map(|(name, value)| format!(" {name}={value}")).collect();
@@ -59,6 +64,7 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         vec![input.name.clone(), input.value.clone(), status.to_owned(), next]
     });
     section(&["input", "value", "status", "explain"], inputs);
+
     let has_rows = reply.events.iter().any(|event| !event.row_key.is_empty());
     let events = reply.events.iter().map(|event| {
         let partition = event.partition.map_or_else(|| "import".to_owned(), |partition| partition.to_string());
@@ -68,7 +74,9 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
             event.value.clone(),
             event.outcome.clone(),
         ];
-        cells.extend(has_rows.then(|| event.row_key.join(", ")));
+        if has_rows {
+            cells.push(event.row_key.join(", "));
+        }
         cells.extend(event.lookups.iter().map(|lookup| match lookup.mark.as_str() {
             "" => lookup.value.clone(),
             mark => format!("{} ({mark})", lookup.value),
@@ -78,6 +86,7 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
     let lookups = reply.events.iter().take(1).flat_map(|event| &event.lookups).map(|lookup| lookup.name.as_str());
     let heading = ["event", "partition/offset", "value", "outcome"].into_iter().chain(has_rows.then_some("row_key"));
     section(&Vec::from_iter(heading.chain(lookups)), events);
+
     let Some(check) = &reply.check else { return };
     let listed = if check.events > reply.events.len() as u64 {
         format!(", the newest {} listed", reply.events.len())
@@ -105,10 +114,11 @@ fn section(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) {
     }
 }
 
-/// `object` with a further member `value`. That does not pass through [`Json`], which would round large numbers.
+/// Returns `object` with the additional member `value`. The value bypasses [`Json`], which would round large numbers.
 fn with_value(object: &Json, value: &str) -> serde_json::Result<BTreeMap<String, Box<RawValue>>> {
     let value = RawValue::from_string(if value.is_empty() { "null" } else { value }.to_owned());
-    let members = object.as_object().into_iter().flatten().map(|(name, it)| Ok((name.clone(), to_raw_value(it)?)));
+    let members =
+        object.as_object().into_iter().flatten().map(|(name, member)| Ok((name.clone(), to_raw_value(member)?)));
     members.chain([value.map(|value| ("value".to_owned(), value))]).collect()
 }
 
@@ -116,13 +126,14 @@ fn event_json(event: &v1::ExplainedEvent) -> serde_json::Result<BTreeMap<String,
     let v1::ExplainedEvent { event_micros, partition, offset, outcome, value, lookups, row_key } = event;
     let head = json!({ "time": time(*event_micros), "partition": partition, "offset": offset, "outcome": outcome });
     let mut object = with_value(&head, value)?;
+
     if !row_key.is_empty() {
         object.insert("row_key".to_owned(), to_raw_value(row_key)?);
     }
     if !lookups.is_empty() {
-        let lookups = lookups.iter().map(|it| {
-            let mark = Some(&it.mark).filter(|mark| !mark.is_empty());
-            with_value(&json!({ "name": it.name, "mark": mark }), &it.value)
+        let lookups = lookups.iter().map(|lookup| {
+            let mark = Some(&lookup.mark).filter(|mark| !mark.is_empty());
+            with_value(&json!({ "name": lookup.name, "mark": mark }), &lookup.value)
         });
         object.insert("lookups".to_owned(), to_raw_value(&lookups.collect::<Result<Vec<_>, _>>()?)?);
     }
@@ -131,35 +142,44 @@ fn event_json(event: &v1::ExplainedEvent) -> serde_json::Result<BTreeMap<String,
 
 pub(super) fn print_json(view: &str, reply: &v1::ExplainResponse) -> serde_json::Result<()> {
     let value = reply.value.clone().unwrap_or_default();
-    let window = |it: &v1::ExplainedWindow| json!({ "start": it.start_micros.map(time), "end": time(it.end_micros), "note": it.note });
+    let window = |window: &v1::ExplainedWindow| {
+        let v1::ExplainedWindow { start_micros, end_micros, note } = window;
+        json!({ "start": start_micros.map(time), "end": time(*end_micros), "note": note })
+    };
     let head = json!({
         "view": view, "feature": value.feature, "status": value.status().as_str_name(), "flags": value.flags,
         "kind": reply.kind, "definition": reply.definition, "as_of": time(reply.as_of_micros),
         "control_index": reply.control_index, "is_replayed": reply.is_replayed, "range": reply.range,
         "source": reply.source, "offsets": reply.offsets, "newest_event": reply.newest_event_micros.map(time),
         "window": reply.window.as_ref().map(window), "baseline": reply.baseline.as_ref().map(window),
-        "version": reply.version.as_ref().map(|it| json!({ "since": time(it.since_micros), "offset": it.offset, "state": it.state })),
+        "version": reply.version.as_ref().map(|version| {
+            json!({ "since": time(version.since_micros), "offset": version.offset, "state": version.state })
+        }),
     });
-    let tiles = reply.tiles.iter().map(|it| {
-        let tile = json!({
-            "start": it.start_micros.map(time), "end": time(it.end_micros), "kind": it.kind, "events": it.events,
-            "in_window": it.in_window,
+
+    let tiles = reply.tiles.iter().map(|tile| {
+        let fields = json!({
+            "start": tile.start_micros.map(time), "end": time(tile.end_micros), "kind": tile.kind,
+            "events": tile.events, "in_window": tile.in_window,
         });
-        with_value(&tile, &it.value)
+        with_value(&fields, &tile.value)
     });
-    let inputs = reply.inputs.iter().map(|it| {
-        let status = (it.status() != v1::Status::Unspecified).then(|| it.status().as_str_name());
-        with_value(
-            &json!({ "name": it.name, "status": status, "view": it.view, "feature": it.feature, "keys": it.keys }),
-            &it.value,
-        )
+    let inputs = reply.inputs.iter().map(|input| {
+        let status = (input.status() != v1::Status::Unspecified).then(|| input.status().as_str_name());
+        let fields = json!({
+            "name": input.name, "status": status, "view": input.view, "feature": input.feature, "keys": input.keys,
+        });
+        with_value(&fields, &input.value)
     });
     let events = reply.events.iter().map(event_json);
-    let check = reply.check.as_ref().map(|it| {
-        let check =
-            json!({ "verdict": it.verdict, "reason": it.reason, "records_read": it.records_read, "events": it.events });
-        with_value(&check, &it.value)
+    let check = reply.check.as_ref().map(|check| {
+        let fields = json!({
+            "verdict": check.verdict, "reason": check.reason, "records_read": check.records_read,
+            "events": check.events,
+        });
+        with_value(&fields, &check.value)
     });
+
     let mut object = with_value(&head, &value.value)?;
     if !reply.inexact_reason.is_empty() {
         object.insert("inexact_reason".to_owned(), to_raw_value(&reply.inexact_reason)?);

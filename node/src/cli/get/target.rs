@@ -9,7 +9,7 @@ use crate::cli::selection::SelectionArguments;
 pub(super) struct ReadTarget<'a> {
     names: RequestedNames<'a>,
     pub(super) keys: Vec<KeyArgument<'a>>,
-    /// The entity as it was typed, or without one what is read.
+    /// The heading of the output: the entity as typed or, without an entity, the names of what is read.
     pub(super) title: String,
 }
 
@@ -27,6 +27,7 @@ pub(super) struct KeyArgument<'a> {
 impl<'a> ReadTarget<'a> {
     /// `words` are the positional arguments.
     pub(super) fn parse(words: &[&'a str], selection: &'a SelectionArguments) -> anyhow::Result<Self> {
+        // Without --service and --features, the first word names the view or the features.
         let (first, pairs) = words.split_at(usize::from(selection.is_empty()));
         let names = match (first, &selection.service) {
             ([list], _) if list.contains([':', ',']) => {
@@ -36,10 +37,12 @@ impl<'a> ReadTarget<'a> {
             (_, Some(service)) => RequestedNames::Service(service),
             (_, None) => RequestedNames::Features(selection.features.clone()),
         };
+
         let key = |pair: &&'a str| pair.split_once('=').map(|(name, value)| KeyArgument { name: name.into(), value });
         let advice = if selection.is_empty() { "" } else { ", and no view beside --service or --features" };
         let keys = pairs.iter().map(key).collect::<Option<_>>();
         let keys = keys.with_context(|| format!("write the entity as KEY=VALUE, for example user_id=u1{advice}"))?;
+
         let title = match &names {
             _ if !pairs.is_empty() => pairs.join(" "),
             RequestedNames::View(name) | RequestedNames::Service(name) => (*name).to_owned(),
@@ -48,12 +51,13 @@ impl<'a> ReadTarget<'a> {
         Ok(Self { names, keys, title })
     }
 
-    /// Its name, if one whole view is read.
+    /// The name of the view, if one whole view is read.
     pub(super) fn view(&self) -> Option<&str> {
         if let RequestedNames::View(view) = self.names { Some(view) } else { None }
     }
 
-    /// Compares the keys with the join keys of the views. What `description` lacks is left to the node.
+    /// Checks the keys against the join keys of the views. Names that are not in `description` are left for the node to
+    /// validate.
     pub(super) fn match_keys(&mut self, description: &Description) -> anyhow::Result<()> {
         let service = |name: &str| description.services.iter().find(|service| service.name == name);
         let entries = match &self.names {
@@ -65,6 +69,7 @@ impl<'a> ReadTarget<'a> {
             RequestedNames::Service(name) => service(name).map_or(&[][..], |service| &service.features),
             RequestedNames::Features(features) => features,
         };
+
         for view in entries.iter().filter_map(|entry| entry.split(':').next()) {
             for name in join_keys(description, view).unwrap_or_default() {
                 ensure!(self.keys.iter().any(|key| key.name == *name), "`{view}` needs an entity; add {name}=VALUE");
@@ -73,7 +78,7 @@ impl<'a> ReadTarget<'a> {
         Ok(())
     }
 
-    /// Sorts the keys like those of the view. With other names, they stay in the order of the arguments.
+    /// Sorts the keys into the order of the view's join keys. If the names do not match, keys are assigned by position.
     fn order_keys(&mut self, view: &str, join_keys: &[String]) -> anyhow::Result<()> {
         if self.keys.len() != join_keys.len() {
             ensure!(!self.keys.is_empty(), "`{view}` needs an entity; add {}=VALUE", join_keys.join("=VALUE "));
@@ -82,7 +87,9 @@ impl<'a> ReadTarget<'a> {
         } else {
             let listed = join_keys.join(", ");
             remark!("warning: `{view}` has the join keys {listed}; the values are taken in this order");
-            self.keys.iter_mut().zip(join_keys).for_each(|(key, name)| key.name.clone_from(name));
+            for (key, name) in self.keys.iter_mut().zip(join_keys) {
+                key.name.clone_from(name);
+            }
         }
         Ok(())
     }
@@ -95,6 +102,7 @@ impl<'a> ReadTarget<'a> {
             RequestedNames::Service(service) => request.service = (*service).to_owned(),
             RequestedNames::Features(features) => request.features.clone_from(features),
         }
+
         if self.view().is_some() {
             let parts = self.keys.iter().map(|key| key.value.to_owned()).collect();
             request.entities = vec![EntityKey { parts, as_of_micros: None }];
@@ -110,7 +118,7 @@ impl<'a> ReadTarget<'a> {
     }
 }
 
-fn join_keys<'d>(description: &'d Description, view: &str) -> Option<&'d [String]> {
-    let stored = description.views.iter().find(|it| it.name == view).map(|it| &*it.join_keys);
-    stored.or_else(|| description.joined_views.iter().find(|it| it.name == view).map(|it| &*it.join_keys))
+fn join_keys<'d>(description: &'d Description, name: &str) -> Option<&'d [String]> {
+    let stored = description.views.iter().find(|view| view.name == name).map(|view| &*view.join_keys);
+    stored.or_else(|| description.joined_views.iter().find(|view| view.name == name).map(|view| &*view.join_keys))
 }

@@ -51,11 +51,14 @@ pub(super) struct ManyEventsArguments {
 }
 
 pub(super) async fn run(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
-    push(arguments).await.inspect_err(|error| {
-        if arguments.output == OutputFormat::Json && ClassifiedError::of(error).code() == Code::PermissionDenied {
-            say!("{}", json!({"error": {"reason": "permission_denied"}}));
-        }
-    })
+    let result = push(arguments).await;
+    if let Err(error) = &result
+        && arguments.output == OutputFormat::Json
+        && ClassifiedError::of(error).code() == Code::PermissionDenied
+    {
+        say!("{}", json!({"error": {"reason": "permission_denied"}}));
+    }
+    result
 }
 
 async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
@@ -66,29 +69,36 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
     let mut client = client::connect(address, STARTUP_WAIT).await?;
     let prepared = prepare(arguments).await.context("no event was appended")?;
     print_warnings(&prepared.warnings);
+
     let mut tally = PushTally::default();
     let mut line = ProgressLine::default();
     let mut stop = std::pin::pin!(shutdown_signal());
     let mut to_skip = many.skip as usize;
     for batch in prepared.batches() {
         let mut batch = batch?;
-        to_skip -= batch.drain(..to_skip.min(batch.len())).count();
+        let skipped = to_skip.min(batch.len());
+        batch.drain(..skipped);
+        to_skip -= skipped;
         if batch.is_empty() {
             continue;
         }
+
         let done = many.skip + tally.events();
         if many.child {
             remark!("{}", json!({"progress": {"done": done, "events": prepared.events}}));
         } else {
             line.show(|| format!("{} of {} events are pushed", thousands(done), thousands(prepared.events)));
         }
-        // Ctrl-C waits for the batch in flight, so that its outcome is known.
-        if tokio::select! { biased; () = &mut stop => true, () = async {} => false } {
+
+        // Ctrl-C is only checked between batches, so that the outcome of each batch is known.
+        let is_interrupted = tokio::select! { biased; () = &mut stop => true, () = async {} => false };
+        if is_interrupted {
             drop(line);
             tally.print(*output);
             remark!("interrupted; to continue, repeat the push with --skip {done}");
             return Ok(ExitCode::from(INTERRUPTED));
         }
+
         match send(&mut client, source, &batch).await {
             Ok(reply) => tally.add(&batch, reply),
             Err(status) => {
@@ -98,6 +108,7 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
             }
         }
     }
+
     drop(line);
     tally.print(*output);
     ensure!(tally.appended > 0 || tally.events() == 0, "no event was appended, because none is valid");
@@ -114,6 +125,7 @@ async fn prepare(PushArguments { source: name, address, many, .. }: &PushArgumen
         !plan.source_id(name).is_some_and(|source| plan.is_table(source)),
         "`{name}` is a table; push its rows one by one, or let it read files"
     );
+
     let source = featuregrid_files::import::find_event_source(&plan, name)?;
     let read = |downloads: &BucketFiles| {
         let files = many.events.iter().map(|file| if file == "-" { "/dev/stdin" } else { file });
@@ -134,7 +146,8 @@ async fn prepare(PushArguments { source: name, address, many, .. }: &PushArgumen
     Ok(prepared)
 }
 
-/// Only a batch that a limit of the caller has refused is sent again. After other errors it may be in the log.
+/// Sends a batch, and retries only if the caller's rate limit rejected it. After any other error, the batch may already
+/// be in the log.
 async fn send(
     client: &mut FeatureGridClient<NodeChannel>,
     source: &str,
@@ -150,6 +163,7 @@ async fn send(
             .map(|(name, value)| Header { name, value })
             .collect(),
     };
+
     loop {
         let mut request =
             Request::new(PushManyRequest { source: source.to_owned(), events: batch.iter().map(event).collect() });
@@ -158,19 +172,21 @@ async fn send(
             Ok(reply) => return Ok(reply.into_inner()),
             Err(status) => status,
         };
+
         let seconds = status.metadata().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
         let pause = seconds.map(Duration::from_secs).filter(|pause| *pause <= BATCH_DEADLINE);
         tokio::time::sleep(pause.ok_or(status)?).await;
     }
 }
 
-/// Says how to continue after the `done` events before a failed batch.
+/// The error for a failed batch of `batch` events that followed `done` events, with advice on how to continue.
 fn failure(status: Status, done: u64, batch: u64, output: OutputFormat) -> anyhow::Error {
     let outcome = PushOutcome::of(&status);
     let cause: ClassifiedError = needing("`push --events`")(status);
     if outcome == PushOutcome::NotAppended && done == 0 {
         return anyhow!(cause).context("no event was appended");
     }
+
     let done = if outcome == PushOutcome::Appended { done + batch } else { done };
     let in_doubt = if outcome == PushOutcome::Unknown { batch } else { 0 };
     if output == OutputFormat::Json {

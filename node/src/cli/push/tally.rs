@@ -1,4 +1,4 @@
-//! What has become of the events of a push, over all its batches.
+//! Counts the outcomes of the events of `featuregrid push --events` over all batches, and prints the summary.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,9 @@ use serde_json::json;
 
 use crate::cli::output::{OutputFormat, print_warnings};
 
-/// Of each kind of problem.
+/// The number of examples that are shown for each kind of problem.
 const EXAMPLES_MAX: usize = 5;
-/// An id is remembered only while its event would be in time.
+/// Late events cannot be deduplicated, because an event id is only remembered while its event would not be late.
 const REPEATED_EVENTS: &str =
     "do not replay late events that were pushed before: they would count twice, also with an `event_id`";
 
@@ -25,13 +25,18 @@ struct ProblemTally {
 impl ProblemTally {
     fn add(&mut self, batch: &[FileEvent], problems: &[EventProblem]) {
         self.count += problems.len() as u64;
-        let example = |it: &EventProblem| Some(format!("{}: {}", batch.get(it.index as usize)?.place, it.message));
+        let example =
+            |problem: &EventProblem| Some(format!("{}: {}", batch.get(problem.index as usize)?.place, problem.message));
         self.examples.extend(problems.iter().filter_map(example).take(EXAMPLES_MAX - self.examples.len()));
     }
 
     fn lines(&self, what: &str) -> Vec<String> {
         let more = self.count - self.examples.len() as u64;
-        self.examples.iter().cloned().chain((more > 0).then(|| format!("{} more {what}", thousands(more)))).collect()
+        let mut lines = self.examples.clone();
+        if more > 0 {
+            lines.push(format!("{} more {what}", thousands(more)));
+        }
+        lines
     }
 }
 
@@ -42,8 +47,9 @@ pub(super) struct PushTally {
     late: ProblemTally,
     maybe_late: ProblemTally,
     partly_used: ProblemTally,
-    /// `None` before the first appended event.
+    /// The fields that no appended event has contained. `None` before the first appended event.
     missing_fields: Option<Vec<String>>,
+    /// The next offset of each partition after the appended events.
     token: BTreeMap<u32, u64>,
     deprecations: BTreeSet<String>,
 }
@@ -61,6 +67,7 @@ impl PushTally {
         self.partly_used.add(batch, &reply.warnings);
         self.token.extend(reply.token.unwrap_or_default().offsets);
         self.deprecations.extend(reply.deprecations);
+
         if reply.appended > 0 {
             let missing = self.missing_fields.get_or_insert_with(|| reply.missing_fields.clone());
             missing.retain(|field| reply.missing_fields.contains(field));
@@ -84,6 +91,7 @@ impl PushTally {
     pub(super) fn print(&self, output: OutputFormat) {
         let warnings = self.warnings();
         print_warnings(&warnings);
+
         let Self { appended, late, maybe_late, invalid, token, .. } = self;
         match output {
             OutputFormat::Json => say!(

@@ -1,4 +1,5 @@
-//! Lists and replays the dead letters of a sink.
+//! Lists and replays the dead letters of a sink. A dead letter is either one undelivered record, which has an id, or a
+//! range of offsets or times that the sink skipped.
 
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::{remark, say};
@@ -13,22 +14,22 @@ use crate::cli::output::{OutputFormat, table};
 pub(super) async fn for_each(
     client: &mut Client,
     filter: SinkDeadLetterFilter,
-    most: u64,
-    mut take: impl FnMut(UndeliveredRecord),
+    limit: u64,
+    mut visit: impl FnMut(UndeliveredRecord),
 ) -> anyhow::Result<()> {
     let mut stream = answer(client.list_sink_dead_letters(filter).await)?;
-    for _ in 0..most {
+    for _ in 0..limit {
         let Some(dead) = stream.message().await.map_err(ClassifiedError::from)? else { break };
-        take(dead);
+        visit(dead);
     }
     Ok(())
 }
 
-/// Returns how many were printed.
+/// Prints up to `limit` dead letters, and returns their number.
 pub(in crate::cli) async fn list(
     address: &str,
     filter: SinkDeadLetterFilter,
-    most: u64,
+    limit: u64,
     output: OutputFormat,
 ) -> anyhow::Result<u64> {
     let mut rows = Vec::new();
@@ -40,7 +41,8 @@ pub(in crate::cli) async fn list(
             OutputFormat::Table => rows.push(vec![subject(&dead), dead.reason, dead.explanation]),
         }
     };
-    for_each(&mut client::sinks(address).await?, filter, most, print).await?;
+    for_each(&mut client::sinks(address).await?, filter, limit, print).await?;
+
     if output == OutputFormat::Table {
         table(&["record", "reason", "explanation"], &rows);
     }
@@ -59,6 +61,7 @@ pub(in crate::cli) async fn replay(
         for_each(&mut client, filter, u64::MAX, |dead| records += u64::from(!dead.id.is_empty())).await?;
         return Ok((records, 0));
     }
+
     let reply = answer(client.replay_sink_dead_letters(filter).await)?;
     if reply.replayed < reply.matched {
         remark!(

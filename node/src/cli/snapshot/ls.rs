@@ -27,7 +27,11 @@ pub(super) async fn run(arguments: SnapshotListArguments) -> anyhow::Result<Exit
     let store = open(&arguments.store.settings()?).await?;
     let stored = inventory(&store).await?;
     match arguments.output {
-        OutputFormat::Json => stored.iter().for_each(|stored| say!("{}", as_json(stored))),
+        OutputFormat::Json => {
+            for range in &stored {
+                say!("{}", as_json(range));
+            }
+        }
         OutputFormat::Table => {
             let heading = ["range", "epoch", "owner", "index", "age", "bytes", "v", "parts"];
             table(&heading, &stored.iter().map(row).collect::<Vec<_>>());
@@ -37,27 +41,28 @@ pub(super) async fn run(arguments: SnapshotListArguments) -> anyhow::Result<Exit
 }
 
 /// The first part is the base, every other one a delta.
-fn kind(place: usize) -> &'static str {
-    if place == 0 { "base" } else { "delta" }
+fn kind(index: usize) -> &'static str {
+    if index == 0 { "base" } else { "delta" }
 }
 
 fn as_json(stored: &RangeInventory) -> serde_json::Value {
     let manifest = &stored.manifest;
     // Partition ids as in tokens: for the first source, the id is the partition number.
-    let v: BTreeMap<String, u64> =
+    let offsets: BTreeMap<String, u64> =
         stored.offsets().0.into_iter().map(|(partition, next)| (partition.0.to_string(), next)).collect();
     let parts = manifest.parts.iter().enumerate();
     let parts = parts.map(|(at, part)| json!({ "name": part.name, "kind": kind(at), "bytes": part.bytes }));
     json!({
         "range": manifest.range.to_string(), "epoch": manifest.epoch.0,
-        "owner": manifest.owner.map(|owner| owner.to_string()), "control_index": manifest.index.0, "v": v,
+        "owner": manifest.owner.map(|owner| owner.to_string()), "control_index": manifest.index.0, "v": offsets,
         "parts": parts.collect::<Vec<_>>(), "bytes": stored.bytes(), "age_ms": stored.age.0 / 1000,
     })
 }
 
 fn row(stored: &RangeInventory) -> Vec<String> {
     let manifest = &stored.manifest;
-    let v: Vec<String> = stored.offsets().0.iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
+    let offsets: Vec<String> =
+        stored.offsets().0.iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
     let parts = manifest.parts.iter().enumerate();
     let parts: Vec<String> = parts.map(|(at, part)| format!("{} {} {}", kind(at), part.name, part.bytes)).collect();
     vec![
@@ -67,7 +72,7 @@ fn row(stored: &RangeInventory) -> Vec<String> {
         manifest.index.0.to_string(),
         format!("{}s", stored.age.0 / 1_000_000),
         stored.bytes().to_string(),
-        v.join(" "),
+        offsets.join(" "),
         parts.join(", "),
     ]
 }

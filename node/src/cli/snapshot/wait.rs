@@ -29,6 +29,7 @@ pub(super) async fn run(arguments: SnapshotWaitArguments) -> anyhow::Result<Exit
     let SnapshotWaitArguments { address, wait } = arguments;
     let begin = Instant::now();
     let mut client = client::admin(&address, wait).await?;
+
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let mut request = tonic::Request::new(WaitDurableRequest::default());
@@ -36,8 +37,8 @@ pub(super) async fn run(arguments: SnapshotWaitArguments) -> anyhow::Result<Exit
         match client.wait_durable(request).await {
             Ok(reply) => {
                 let offsets = reply.into_inner().token.unwrap_or_default().offsets;
-                let v: std::collections::BTreeMap<u32, u64> = offsets.into_iter().collect();
-                say!("snapshots written up to {}", serde_json::to_string(&v)?);
+                let sorted: std::collections::BTreeMap<u32, u64> = offsets.into_iter().collect();
+                say!("snapshots written up to {}", serde_json::to_string(&sorted)?);
                 return Ok(ExitCode::SUCCESS);
             }
             Err(status) if status.code() == Code::Unavailable && begin.elapsed() < wait => {

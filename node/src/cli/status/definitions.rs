@@ -1,8 +1,8 @@
-//! The part of `featuregrid status` about the control log: the format level.
+//! The format level in `featuregrid status`: the version of the data that the nodes of a cluster may write.
 
 use featuregrid_protocol::wire::v1::GetStatusResponse;
 
-/// Nodes that only read level 1 do not send it.
+/// The cluster's format level. Nodes that support only level 1 do not report it, so 0 means 1.
 pub(super) fn format_level(state: &GetStatusResponse) -> u32 {
     state.format_level.max(1)
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::cli::output::table;
 
-/// A table has the latest intervals of each source: a quarter of daily appends.
+/// The number of latest intervals that are shown for each source: three months of daily appends.
 const SHOWN_MAX: usize = 92;
 
 fn time(micros: Option<i64>) -> Option<String> {
@@ -16,24 +16,33 @@ fn time(micros: Option<i64>) -> Option<String> {
 }
 
 pub(super) fn as_json(intervals: &[ImportedInterval]) -> Value {
-    let interval = |it: &ImportedInterval| {
+    let to_json = |interval: &ImportedInterval| {
         json!({
-            "source": it.source, "from": time(it.from_micros), "until": time(Some(it.until_micros)), "rows": it.rows,
-            "newest_event": time(it.newest_micros), "has_gap": it.has_gap, "files": ImportId(it.import).to_string(),
+            "source": interval.source, "from": time(interval.from_micros), "until": time(Some(interval.until_micros)),
+            "rows": interval.rows, "newest_event": time(interval.newest_micros), "has_gap": interval.has_gap,
+            "files": ImportId(interval.import).to_string(),
         })
     };
-    intervals.iter().map(interval).collect()
+    intervals.iter().map(to_json).collect()
 }
 
 pub(super) fn show(intervals: &[ImportedInterval]) {
-    let row = |it: &ImportedInterval| {
-        let times = [it.from_micros, Some(it.until_micros), it.newest_micros];
+    let row = |interval: &ImportedInterval| {
+        let times = [interval.from_micros, Some(interval.until_micros), interval.newest_micros];
         let [from, until, newest] = times.map(|micros| time(micros).unwrap_or_else(|| "-".to_owned()));
-        let until = if it.has_gap { format!("{until} (with a gap)") } else { until };
-        vec![it.source.clone(), from, until, it.rows.to_string(), newest, ImportId(it.import).to_string()]
+        let until = if interval.has_gap { format!("{until} (with a gap)") } else { until };
+        vec![
+            interval.source.clone(),
+            from,
+            until,
+            interval.rows.to_string(),
+            newest,
+            ImportId(interval.import).to_string(),
+        ]
     };
-    for own in intervals.chunk_by(|one, other| one.source == other.source) {
-        let (earlier, latest) = own.split_at(own.len().saturating_sub(SHOWN_MAX));
+
+    for of_source in intervals.chunk_by(|one, other| one.source == other.source) {
+        let (earlier, latest) = of_source.split_at(of_source.len().saturating_sub(SHOWN_MAX));
         say!("");
         table(
             &["import", "from", "until", "rows", "newest event", "files"],

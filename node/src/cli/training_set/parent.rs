@@ -1,4 +1,5 @@
-//! What a program that runs `training-set` as its child needs: progress, errors as JSON, and no orphan.
+//! Support for programs that run `training-set` as a child process: progress and errors as JSON, and exiting together
+//! with the parent.
 
 use std::io::Write as _;
 use std::sync::{Arc, Weak};
@@ -39,6 +40,7 @@ impl ParentProcessArguments {
         if self.end_with_stdin {
             end_with_stdin()?;
         }
+
         let progress = Arc::default();
         if self.progress.is_some() {
             let progress = Arc::downgrade(&progress);
@@ -47,7 +49,7 @@ impl ParentProcessArguments {
         Ok(progress)
     }
 
-    /// What announces a wait for the event history.
+    /// Returns the callback that reports a wait for the event history.
     pub(super) fn on_wait(&self) -> fn(&IncompleteRows) {
         match self.progress {
             Some(ProgressFormat::Json) => {
@@ -64,8 +66,13 @@ fn print_progress(progress: &Weak<TrainingProgress>) {
         let counts = json!({"records": records.get(), "queries": queries.get(), "evaluated": evaluated.get()});
         format!("{}\n", json!({"progress": counts}))
     };
-    // One write for a line, so that the end of the process does not cut it.
-    while progress.upgrade().is_some_and(|progress| std::io::stderr().write_all(line(progress).as_bytes()).is_ok()) {
+
+    while let Some(text) = progress.upgrade().map(line) {
+        // Write each line in one call, so that the end of the process cannot truncate it.
+        let written = std::io::stderr().write_all(text.as_bytes());
+        if written.is_err() {
+            return;
+        }
         std::thread::park_timeout(PROGRESS_INTERVAL);
     }
 }

@@ -8,17 +8,23 @@ use serde_json::{Value, json};
 pub(super) fn show(summary: &TrainingSummary) {
     let Some((first, last)) = summary.spine_times else { return };
     say!("the spine has times from {first} to {last}");
+
     for ViewSummary { name, missing, not_found, null_keys, event_times, before_first_applied } in &summary.views {
         let state = if *missing == MissingPolicy::Empty { "have no events" } else { "are NOT_FOUND" };
         let mut parts =
             vec![format!("{not_found} rows ({:.1}%) {state}", 100.0 * *not_found as f64 / summary.rows as f64)];
-        parts.extend((*null_keys > 0).then(|| format!("{null_keys} have a null key")));
-        parts.extend(
-            (*before_first_applied > 0).then(|| format!("{before_first_applied} precede the first applied_at")),
-        );
-        parts.extend(event_times.map(|(oldest, newest)| format!("its events are from {oldest} to {newest}")));
+        if *null_keys > 0 {
+            parts.push(format!("{null_keys} have a null key"));
+        }
+        if *before_first_applied > 0 {
+            parts.push(format!("{before_first_applied} precede the first applied_at"));
+        }
+        if let Some((oldest, newest)) = event_times {
+            parts.push(format!("its events are from {oldest} to {newest}"));
+        }
         say!("{name}: {}", parts.join("; "));
     }
+
     for (view, keys) in &summary.left_out {
         say!("{view}: left out, because the spine has no column {}", keys.join(", "));
     }
@@ -34,6 +40,7 @@ pub(super) fn add_to(report: &mut Value, summary: &TrainingSummary) {
             "before_first_applied": view.before_first_applied, "event_times": times(view.event_times),
         })
     };
+
     report["spine_times"] = times(summary.spine_times);
     report["views"] = summary.views.iter().map(view).collect();
     report["left_out"] =

@@ -1,5 +1,5 @@
-//! The data of tables, outside of a node's state. `featuregrid_actors::tables` decides what to load, and
-//! `featuregrid_server::tables` runs the loaders.
+//! Reads the input of tables, which hold the current row of each key. `featuregrid_actors::tables` decides what to
+//! load, and `featuregrid_server::tables` runs the loaders.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,5 +1,7 @@
-//! Turns the rows of a file into the records of a table. A payload is a JSON object with all columns, sorted by their
-//! folded names, so that the order of the columns changes no checksum. The `vectors` of Parquet stay binary.
+//! Converts the rows of a JSON, CSV or Parquet file into the records of a table.
+//!
+//! A record's payload is a JSON object with all columns. Column names are folded (normalized) and sorted, so that
+//! reordering the columns changes no checksum. Vectors from Parquet stay binary, and go into record headers.
 
 mod vectors;
 
@@ -17,15 +19,15 @@ use featuregrid_files::input::{
 use featuregrid_protocol::plan::{self, FieldKind, FieldPlan, SourcePlan, folded_name};
 use featuregrid_protocol::table_log::TableRecord;
 
-/// Takes the number and the record of each row.
+/// A callback that receives the number and the record of each row.
 pub type TakeRow<'a> = dyn FnMut(usize, TableRecord) -> anyhow::Result<()> + 'a;
 
 pub struct RowConverter<'a> {
     file: &'a InputFile,
     source: &'a SourcePlan,
-    /// [`SourcePlan::columns`].
+    /// The columns that the definitions declare, from [`SourcePlan::columns`].
     declared: Vec<&'a str>,
-    /// The columns of its folders, under their folded names.
+    /// The partition columns from the file's folder names (`name=value`), by folded name.
     constants: BTreeMap<String, TableCell<'a>>,
     /// Whether vectors become headers, which needs format level 4.
     pub(crate) has_binary_vectors: bool,
@@ -55,15 +57,17 @@ impl<'a> RowConverter<'a> {
         )
     }
 
-    /// The keys of the table go before `flags`. An error means that the file is damaged, and may come after any number
-    /// of rows.
+    /// Passes each row to `take`. The notation in the table's definition takes precedence over `flags`. An error means
+    /// that the file is damaged, and may come after any number of rows.
     pub fn read(&self, rows: FileRows, flags: &TableNotation, take: &mut TakeRow<'_>) -> anyhow::Result<FileShape> {
         let path = || self.file.path.display().to_string();
+        // While reading, the text readers record signs of damage in this shared value.
         let signs = match &rows {
             FileRows::Csv(table) => Rc::clone(&table.signs),
             FileRows::Json(rows) if rows.layout == JsonLayout::Lines => Rc::clone(&rows.signs),
             FileRows::Json(_) | FileRows::Parquet(_) => Rc::default(),
         };
+
         let shape = match rows {
             FileRows::Json(rows) => self.read_json(rows, take),
             FileRows::Csv(mut table) => {
@@ -77,6 +81,7 @@ impl<'a> RowConverter<'a> {
                 self.read_batches(&names, table.batches(&self.file.path, (0..names.len()).collect())?, take)
             }
         };
+
         if signs.has_nul.get() {
             bail!("{}: the text has NUL characters, as after a crash of its writer; export it again", path());
         }
@@ -92,7 +97,7 @@ impl<'a> RowConverter<'a> {
         rows: impl Iterator<Item = anyhow::Result<(usize, String)>>,
         take: &mut TakeRow<'_>,
     ) -> anyhow::Result<FileShape> {
-        // The names of the first row, and the declared ones of all.
+        // Collects all column names of the first row, and the declared columns of all rows.
         let mut seen = BTreeSet::new();
         let mut incomplete_rows = 0;
         for row in rows {
@@ -100,12 +105,16 @@ impl<'a> RowConverter<'a> {
             let place = || RowLocation::Line(&self.file.path, line).to_string();
             let members = members(&text).with_context(place)?;
             let names = self.folded(members.keys()).with_context(place)?;
-            let own = names.iter().zip(members.values().map(|value| TableCell::of_json(value.get())));
+
+            let row_cells = names.iter().zip(members.values().map(|value| TableCell::of_json(value.get())));
             let mut cells: BTreeMap<_, _> = self.constants.iter().map(|(name, cell)| (name, cell.clone())).collect();
-            cells.extend(own);
+            cells.extend(row_cells);
             let payload = json_object(cells.into_iter()).into_bytes();
             take(line, TableRecord { payload: Some(payload), ..TableRecord::default() })?;
-            incomplete_rows += u64::from(self.lacking(&names).next().is_some());
+
+            if self.lacking(&names).next().is_some() {
+                incomplete_rows += 1;
+            }
             let is_first = seen.is_empty();
             seen.extend(names.into_iter().filter(|name| is_first || self.declared.contains(&name.as_str())));
         }
@@ -124,6 +133,7 @@ impl<'a> RowConverter<'a> {
             let is_time = self.kind(name).is_some_and(|kind| kind != ColumnKind::Number);
             (name, MemberSource::Column { at, is_time, dimension: self.dimension(name) })
         }));
+
         let mut rows = 0;
         for batch in batches {
             let batch = batch?;
@@ -132,6 +142,7 @@ impl<'a> RowConverter<'a> {
                 take(*number, record(&members, &batch, row))?;
             }
         }
+
         let shape = self.shape(names);
         Ok(FileShape { incomplete_rows: if shape.lacking.is_empty() { 0 } else { rows }, has_schema: true, ..shape })
     }
@@ -145,6 +156,7 @@ impl<'a> RowConverter<'a> {
         Ok(names)
     }
 
+    /// The indexes of the declared columns that are neither in `names` nor partition columns.
     fn lacking(&self, names: &[String]) -> impl Iterator<Item = u16> {
         let has = move |column: &str| self.constants.contains_key(column) || names.iter().any(|name| name == column);
         (0..).zip(&self.declared).filter(move |(_, column)| !has(column)).map(|(index, _)| index)
@@ -173,14 +185,15 @@ impl<'a> RowConverter<'a> {
         }
     }
 
-    /// What all fields that read the column agree on.
-    fn of_all_fields<T>(&self, column: &str, of: impl Fn(&FieldPlan) -> Option<T>) -> Option<T> {
-        let fields = self.source.column_fields().filter(|(own, _)| *own == column);
+    /// A property of the fields that read `column`. `None` unless each of them has the property and reads the cell
+    /// directly, without a nested path or an encoding.
+    fn of_all_fields<T>(&self, column: &str, property: impl Fn(&FieldPlan) -> Option<T>) -> Option<T> {
+        let fields = self.source.column_fields().filter(|(name, _)| *name == column);
         let is_plain = |field: &FieldPlan| field.path.len() == 1 && field.rules.encoding.is_none();
-        fields.map(|(_, field)| of(field).filter(|_| is_plain(field))).reduce(Option::and)?
+        fields.map(|(_, field)| property(field).filter(|_| is_plain(field))).reduce(Option::and)?
     }
 
-    /// `None` if the cells of the column must stay as they are written.
+    /// How the cells of a column are interpreted, or `None` if they must stay as they are written.
     fn kind(&self, column: &str) -> Option<ColumnKind> {
         self.of_all_fields(column, |field| match field.kind? {
             _ if field.rules.pattern.is_some() => None,
@@ -191,7 +204,7 @@ impl<'a> RowConverter<'a> {
         })
     }
 
-    /// `None` unless the column has vectors that stay binary.
+    /// The vector dimension of a column whose vectors stay binary.
     fn dimension(&self, column: &str) -> Option<u16> {
         self.of_all_fields(column, |field| match field.kind? {
             FieldKind::Vector(dimension) if self.has_binary_vectors => Some(dimension),
@@ -200,6 +213,7 @@ impl<'a> RowConverter<'a> {
     }
 }
 
+/// Builds the record of one row. Binary vectors become headers while the other cells are written to the payload.
 fn record(members: &BTreeMap<&String, MemberSource<'_>>, batch: &TableBatch, row: usize) -> TableRecord {
     let mut record = TableRecord::default();
     let cells = members.iter().filter_map(|(name, member)| {
@@ -213,7 +227,7 @@ fn record(members: &BTreeMap<&String, MemberSource<'_>>, batch: &TableBatch, row
             }
             MemberSource::Column { at, is_time, .. } => match TableCell::of(&batch.columns[at], row) {
                 TableCell::Date(day) if is_time => TableCell::Time(day),
-                // JSON would make it null.
+                // JSON has no infinity, and would turn the value into null.
                 TableCell::Float(float) if float.is_infinite() => TableCell::Text(float.to_string().into()),
                 cell => cell,
             },

@@ -1,5 +1,5 @@
-//! Reads the sources of tables: a `topic`, or `files` below a connection. Everything here blocks, within a tokio runtime.
-//! Without Kafka, `local` finds a topic in the embedded log.
+//! Reads the sources of tables: a Kafka `topic`, or `files` below the URL of a connection. Without Kafka, `local` finds
+//! a topic's records in the embedded log. All functions are blocking, and must be called within a tokio runtime.
 
 mod files;
 mod local;
@@ -25,14 +25,15 @@ pub use self::topic::TopicSource;
 pub struct TableSources {
     /// The URL of each connection.
     pub urls: BTreeMap<String, String>,
-    /// Those of the object store.
+    /// The S3 options of the cluster's object store, which also apply to the files of tables.
     pub s3: S3Options,
     pub kafka: Option<KafkaCluster>,
     /// Without Kafka, the embedded log has the topics of tables too.
     pub embedded: Arc<OpenLog>,
     /// By topic, the logs to which `push` appends.
     pub producers: Mutex<BTreeMap<String, Arc<dyn EventLog>>>,
-    /// Keeps the compaction of the embedded log out of a running read, which could see a row and miss its deletion.
+    /// Held while a topic is read, to block compaction of the embedded log. A read could otherwise see a row and miss
+    /// its deletion.
     pub reading: Arc<RwLock<()>>,
 }
 
@@ -48,11 +49,12 @@ impl TableSources {
         Ok((Arc::new(KafkaLog::new(cluster, topic)?), SourceId(0)))
     }
 
-    /// Like [`Self::open_topic`], with one client for all calls.
+    /// Like [`Self::open_topic`], but reuses one Kafka client for each topic.
     pub fn producer(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
         if self.kafka.is_none() {
             return self.open_topic(plan, table);
         }
+
         let log = match self.producers.lock().entry(plan.sources[usize::from(table.0)].topic.clone()) {
             Entry::Occupied(known) => Arc::clone(known.get()),
             Entry::Vacant(new) => Arc::clone(new.insert(self.open_topic(plan, table)?.0)),
@@ -60,7 +62,7 @@ impl TableSources {
         Ok((log, SourceId(0)))
     }
 
-    /// Only for a node without Kafka.
+    /// The mapping of topics to the embedded log. Only meaningful on a node without Kafka.
     pub fn local_topics(&self, plan: &Plan) -> Result<LocalTopics, LogError> {
         LocalTopics::of(&*(self.embedded)(plan)?)
     }
@@ -71,6 +73,7 @@ impl TableSources {
         if let Some(files) = source.files() {
             return FileSource::open(self, files).map_err(ClassifiedError::refused)?.check(source);
         }
+
         let Some(cluster) = &self.kafka else { return Ok(()) };
         let state = TopicSource::open(self, plan, table.source).and_then(|mut topic| topic.state());
         state.map(drop).map_err(|error| match require_topic(cluster, &source.topic) {
@@ -79,7 +82,8 @@ impl TableSources {
         })
     }
 
-    /// A source with `row_key` shares the records of an event source, whose oldest ones `--log-keep` may have deleted.
+    /// Refuses a table whose topic has lost records. A source with `row_key` may share the records of an event source,
+    /// whose oldest records `--log-keep` deletes.
     pub fn check_untrimmed(&self, plan: &Plan, table: SourceId) -> Result<(), ClassifiedError> {
         let earliest = TopicSource::open(self, plan, table).and_then(|mut topic| topic.earliest_offsets());
         if earliest.map_err(ClassifiedError::unavailable)?.values().all(|offset| *offset == 0) {
@@ -91,6 +95,7 @@ impl TableSources {
     }
 }
 
+/// Wraps a transient error, after which the loader waits and retries.
 pub fn waiting(error: impl std::fmt::Display) -> LoadError {
     LoadError::Waiting(format!("{error:#}"))
 }

@@ -1,11 +1,12 @@
-//! Takes a vector from a list of floats without printing its numbers.
+//! Extracts a vector from an Arrow list of floats as bytes, without converting its numbers to text.
 
 use arrow_array::Array;
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Float16Type, Float32Type, Float64Type};
 use arrow_schema::DataType;
 
-/// Little-endian floats of 32 bits. `None` unless the cell is a valid vector; its text then tells what is wrong.
+/// Returns the cell as little-endian `f32`s. Returns `None` if it is not a valid vector; the caller then passes the
+/// cell as text, so that decoding reports what is wrong.
 pub(super) fn bytes(column: &dyn Array, row: usize, dimension: u16) -> Option<Vec<u8>> {
     let items = match column.data_type() {
         _ if column.is_null(row) => return None,
@@ -14,9 +15,10 @@ pub(super) fn bytes(column: &dyn Array, row: usize, dimension: u16) -> Option<Ve
         DataType::FixedSizeList(..) => column.as_fixed_size_list().value(row),
         _ => return None,
     };
+
     match items.data_type() {
         _ if items.len() != usize::from(dimension) || items.null_count() > 0 => None,
-        DataType::Float16 => packed(items.as_primitive::<Float16Type>().values().iter().map(|it| it.to_f32())),
+        DataType::Float16 => packed(items.as_primitive::<Float16Type>().values().iter().map(|half| half.to_f32())),
         DataType::Float32 => packed(items.as_primitive::<Float32Type>().values().iter().copied()),
         DataType::Float64 => packed(items.as_primitive::<Float64Type>().values().iter().copied().map(rounded)),
         _ => None,
@@ -27,7 +29,8 @@ fn packed(numbers: impl Iterator<Item = f32> + Clone) -> Option<Vec<u8>> {
     numbers.clone().all(f32::is_finite).then(|| numbers.flat_map(f32::to_le_bytes).collect())
 }
 
-/// Rounds as the shortest digits of the number would be. They decide only where it lies halfway between two floats.
+/// Rounds to the `f32` that parsing the number's shortest decimal text would give. A cast can only differ from that
+/// when the number is halfway between two `f32` values.
 fn rounded(number: f64) -> f32 {
     let is_near_halfway = number.next_down() as f32 != number.next_up() as f32;
     if is_near_halfway { format!("{number:e}").parse().unwrap_or(f32::NAN) } else { number as f32 }

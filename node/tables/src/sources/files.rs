@@ -23,7 +23,7 @@ pub struct FileSource {
 }
 
 enum FilePlace {
-    /// It is resolved for each listing, because a link may switch to a new export.
+    /// The path is resolved again for each listing, because a symbolic link may switch to a new export.
     Disk(PathBuf),
     Bucket(BucketTree),
 }
@@ -32,11 +32,12 @@ impl FileSource {
     pub fn open(sources: &TableSources, TableFiles { connection, path, .. }: &TableFiles) -> Result<Self, LoadError> {
         let setting = format!("connections.{connection}.url");
         let missing = || waiting(format!("this node has no connection `{connection}`; set {setting} and restart it"));
-        // The URL of another kind of connection may be a secret.
-        let location = StoreLocation::parse(sources.urls.get(connection).ok_or_else(missing)?);
-        let place = match location
-            .map_err(|_| waiting(format!("{setting} must be s3://BUCKET/PREFIX or file:///FOLDER for a table")))?
-        {
+        let url = sources.urls.get(connection).ok_or_else(missing)?;
+        // The error omits the URL, which may be a secret if the connection is of another kind.
+        let location = StoreLocation::parse(url)
+            .map_err(|_| waiting(format!("{setting} must be s3://BUCKET/PREFIX or file:///FOLDER for a table")))?;
+
+        let place = match location {
             StoreLocation::Folder(folder) => FilePlace::Disk(folder.join(path)),
             StoreLocation::Bucket { bucket, prefix } => {
                 FilePlace::Bucket(BucketTree::open(&bucket, &(prefix + path), &sources.s3).map_err(waiting)?)
@@ -79,13 +80,14 @@ impl FileSource {
     pub fn list(&self, source: &SourcePlan) -> Result<FolderListing, LoadError> {
         let is_dated = source.table.as_ref().is_some_and(|table| table.dated.is_some());
         match self.try_list() {
-            // Like an empty folder on a disk, so that the rows of its files can be pruned.
+            // Treat an absent prefix like an empty folder, so that the rows of its former files can be pruned.
             Err(ListingError::Absent(_)) if is_dated => Ok(FolderListing::default()),
             Err(ListingError::Refused(why)) => Err(LoadError::Refused(format!("{}: {why}", source.origin()).into())),
             listed => listed.map_err(waiting),
         }
     }
 
+    /// Passes each row of `file` to `take`. A file in a bucket is first downloaded to a temporary folder.
     pub fn read(
         &self,
         source: &SourcePlan,
@@ -103,23 +105,25 @@ impl FileSource {
                 (path, Some(folder))
             }
         };
-        // A file that cannot be opened says nothing about its content.
+        // A file that cannot be opened may still be valid, so the loader waits instead of refusing it.
         std::fs::File::open(&path).map_err(|error| waiting(format!("{shown}: {error}")))?;
+
         let input = InputFile::new(path, &file.name);
         let mut converter = RowConverter::new(&input, source);
         converter.has_binary_vectors = source.level >= FormatLevel::FOUR;
         let read = || converter.read(converter.open()?, &TableNotation::default(), &mut |_, row| Ok(take(row)?));
-        // The Parquet library panics on some damage.
+        // The Parquet library panics on some damaged files.
         let read = catch_unwind(AssertUnwindSafe(read))
             .unwrap_or_else(|_| Err(anyhow::anyhow!("{shown}: the file is damaged")));
+
         let classify = |error: anyhow::Error| {
             let why = format!("{error:#}").replace(&*input.path.to_string_lossy(), &shown);
-            let mut of_io = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+            let mut io_errors = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
             // An error of the operating system says nothing about the content.
-            if of_io.any(|it| it.raw_os_error().is_some()) {
+            if io_errors.any(|cause| cause.raw_os_error().is_some()) {
                 return LoadError::Waiting(why);
             }
-            // Any message of a reader may quote a cell, also one of a library.
+            // Treat the message as quoting user data, because any reader or library may include a cell in it.
             let rest = why.strip_prefix(&shown).map_or_else(|| format!(": {why}"), str::to_owned);
             LoadError::Refused(QuotingMessage::new(&shown, &rest.into()))
         };

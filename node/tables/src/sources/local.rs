@@ -31,14 +31,15 @@ impl LocalTopics {
     /// another table of its topic. If none has any, and one has `row_key`, they all share those of the event source.
     #[must_use]
     pub fn holder(&self, plan: &Plan, source: SourceId) -> SourceId {
-        let own = &plan.sources[usize::from(source.0)];
-        if own.table.is_none() || own.level < FormatLevel::FOUR || self.has_records(source) {
+        let declared = &plan.sources[usize::from(source.0)];
+        if declared.table.is_none() || declared.level < FormatLevel::FOUR || self.has_records(source) {
             return source;
         }
 
-        let of_topic = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| other.topic == own.topic);
+        let of_topic = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| other.topic == declared.topic);
         let (tables, events): (Vec<_>, Vec<_>) =
             of_topic.filter(|(_, other)| other.derived.is_none()).partition(|(_, other)| other.table.is_some());
+
         let filled = tables.iter().rfind(|(table, _)| self.has_records(*table));
         let has_row_key = tables.iter().any(|(_, table)| table.row_key().is_some());
         let shared_events = events.first().filter(|_| has_row_key);
@@ -65,7 +66,7 @@ impl LocalTopics {
         readers
     }
 
-    /// Warns of the sources that name one topic, but do not share its records.
+    /// Returns a warning for each pair of sources that name the same topic, but do not share its records.
     #[must_use]
     pub fn unshared(&self, plan: &Plan) -> BTreeSet<String> {
         let mut sources = Vec::from_iter((0..).map(SourceId).zip(&plan.sources));

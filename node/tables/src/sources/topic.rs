@@ -1,4 +1,4 @@
-//! Reads the topic of a table.
+//! Reads the topic of a table, from Kafka or from the embedded log, for the table's loader.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,11 +18,12 @@ const POLL_WAIT: Duration = Duration::from_millis(50);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const SETTINGS_AGE_MAX: Duration = Duration::from_secs(300);
 
-/// After an error, open it again: its clients know the id of the topic.
+/// An open topic. Reopen it after an error, because its clients cache the id of the topic.
 pub struct TopicSource {
     log: Arc<dyn EventLog>,
     source: SourceId,
     kafka: Option<KafkaCluster>,
+    /// The cached retention settings of the Kafka topic, and when they were fetched.
     cleanup: Option<(Instant, TopicCleanup)>,
     consumer: Option<Box<dyn LogConsumer>>,
     reading: Arc<RwLock<()>>,
@@ -40,7 +41,13 @@ impl TopicSource {
     }
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LoadError> {
-        Ok(self.log.partitions().map_err(failed)?.into_iter().filter(|it| it.source() == self.source).collect())
+        Ok(self
+            .log
+            .partitions()
+            .map_err(failed)?
+            .into_iter()
+            .filter(|partition| partition.source() == self.source)
+            .collect())
     }
 
     pub fn state(&mut self) -> Result<TopicState, LoadError> {
@@ -49,20 +56,27 @@ impl TopicSource {
         let current = self.log.identities().map_err(failed)?.pop();
         let first = partitions.first().copied().unwrap_or_default();
         let id = self.log.topic(first);
+        // A different id means that the topic was deleted and created again.
         if current.is_some_and(|current| current.id != id) {
             return Err(LoadError::RecordsLost);
         }
-        self.cleanup.take_if(|(at, _)| at.elapsed() >= SETTINGS_AGE_MAX);
-        if let Some(cluster) = self.kafka.as_ref().filter(|_| self.cleanup.is_none()) {
+
+        if self.cleanup.is_some_and(|(fetched_at, _)| fetched_at.elapsed() >= SETTINGS_AGE_MAX) {
+            self.cleanup = None;
+        }
+        if self.cleanup.is_none()
+            && let Some(cluster) = &self.kafka
+        {
             self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(first)).map_err(waiting)?));
         }
         let cleanup = match self.log.local() {
-            // Its events may have been trimmed before a source with `row_key` came to share them.
+            // The embedded log may have trimmed events before a source with `row_key` began to share them.
             Some(log) => {
                 TopicCleanup { tombstone_retention: log.tombstone_retention().map_err(failed)?, has_retention: true }
             }
             None => self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default(),
         };
+
         Ok(TopicState {
             id,
             ends: ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect(),
@@ -78,7 +92,9 @@ impl TopicSource {
         self.partitions()?.into_iter().map(earliest).collect()
     }
 
-    /// `check` ends the reading with its error.
+    /// Passes the records between the offsets `from` and `until` to `take`, with their partition numbers. `last` has
+    /// the fingerprints of the records before `from`, to detect a changed log. `check` runs before each poll, and
+    /// aborts the read by returning an error.
     pub fn read(
         &mut self,
         from: &TopicOffsets,
@@ -87,12 +103,13 @@ impl TopicSource {
         check: impl Fn() -> Result<(), LoadError>,
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
-        let mut open = until.clone();
-        open.retain(|number, end| from.get(number).is_some_and(|next| next < end));
-        if open.is_empty() {
+        let mut unfinished = until.clone();
+        unfinished.retain(|number, end| from.get(number).is_some_and(|next| next < end));
+        if unfinished.is_empty() {
             return Ok(());
         }
-        // Unlike `read`, this does not queue behind a compaction that waits for the long load of another table.
+
+        // Unlike `RwLock::read`, this does not queue behind a compaction that waits for the long load of another table.
         let _reading = self.reading.read_recursive();
         let place = |(number, next): (&u32, &u64)| Some((PartitionId::of(self.source, *number)?, *next));
         let from: Vec<_> = from.iter().filter_map(place).collect();
@@ -102,14 +119,16 @@ impl TopicSource {
             none => none.insert(self.log.open(&[]).map_err(failed)?),
         };
         consumer.assign_after(&from, &last.collect()).map_err(failed)?;
+
         let mut progressed = Instant::now();
         let mut taken = Ok(());
-        while !open.is_empty() && taken.is_ok() {
+        while !unfinished.is_empty() && taken.is_ok() {
             check()?;
             let polled = consumer.poll(POLL_WAIT, &mut |event| {
                 let (partition, next) = match event {
                     LogEvent::Record(partition, record) => {
-                        if taken.is_ok() && open.get(&partition.number()).is_some_and(|end| record.offset < *end) {
+                        if taken.is_ok() && unfinished.get(&partition.number()).is_some_and(|end| record.offset < *end)
+                        {
                             taken = take(partition.number(), &record);
                             progressed = Instant::now();
                         }
@@ -117,11 +136,12 @@ impl TopicSource {
                     }
                     LogEvent::End(partition, end) => (partition, end),
                 };
-                open.retain(|number, end| *number != partition.number() || next < *end);
+                unfinished.retain(|number, end| *number != partition.number() || next < *end);
             });
+
             let is_stalled = progressed.elapsed() >= STALL_TIMEOUT;
             match polled {
-                // The consumer tries again, and a long load should not begin anew for a change of leaders.
+                // Errors that the consumer retries are tolerated, so that a leader change does not restart a long load.
                 Err(error) if error.halted().is_some() || is_stalled || !consumer.is_retrying() => {
                     return Err(failed(error));
                 }

@@ -1,4 +1,7 @@
-//! Checks a spine against the event history before values are computed, and waits for the history if asked to.
+//! Checks a spine (the requested keys and times) against the event history before any value is computed.
+//!
+//! `find` counts the rows whose values may be incomplete or may differ from the served ones, optionally after waiting
+//! for the history to catch up. `judge` turns these findings into warnings or an error.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,7 +19,7 @@ use crate::spine::Spine;
 use crate::table_loads::{TableFindings, TableLoads};
 use crate::versions::{rows_of_other_definitions, rows_served_partial};
 
-/// A check may list the last days of the history.
+/// The backoff between completeness checks, each of which may list the last days of the history.
 const CHECKS: RetryPolicy = RetryPolicy { first: Duration::from_millis(250), max: Duration::from_secs(10) };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -40,18 +43,18 @@ pub struct HistoryChecks {
     pub on_wait: fn(&IncompleteRows),
 }
 
-/// What the checks found. Those of the parts of a spine add up.
+/// What the checks found. The findings for several parts of a spine can be added up.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct HistoryFindings {
-    /// `None` unless the events are one history, and files of tables.
+    /// The rows that are newer than the history. `None` unless the input is a single history, plus any table files.
     pub incomplete: Option<IncompleteRows>,
-    /// The rows by the control index that served them.
+    /// The number of rows that were served under other definitions, by control index.
     pub other_definitions: BTreeMap<u64, usize>,
-    /// The rows that are computed with other imports than they may have been served with.
+    /// The number of rows that may have been served with other imports than they are computed with, by cause.
     pub other_imports: BTreeMap<OtherImportCause, usize>,
-    /// The rows with a feature that was served with partial coverage, and has all events here.
+    /// The number of rows with a feature that was served with partial coverage, but is computed from all events.
     served_partial: usize,
-    /// Only a single process has some.
+    /// The additional passes for rows whose imports were replaced. Always empty in a distributed run.
     #[serde(skip)]
     pub passes: Vec<ImportPass>,
     tables: TableFindings,
@@ -62,17 +65,20 @@ impl HistoryFindings {
         if let Some(rows) = other.incomplete {
             self.incomplete.get_or_insert_default().add(rows);
         }
-        other
-            .other_definitions
-            .into_iter()
-            .for_each(|(index, rows)| *self.other_definitions.entry(index).or_default() += rows);
-        other.other_imports.into_iter().for_each(|(cause, rows)| *self.other_imports.entry(cause).or_default() += rows);
+        for (index, rows) in other.other_definitions {
+            *self.other_definitions.entry(index).or_default() += rows;
+        }
+        for (cause, rows) in other.other_imports {
+            *self.other_imports.entry(cause).or_default() += rows;
+        }
         self.served_partial += other.served_partial;
         self.tables.add(other.tables);
     }
 }
 
 impl HistoryChecks {
+    /// Runs the checks against each event history among `events`.
+    ///
     /// # Errors
     /// The store does not answer, or an object is damaged.
     pub fn find(
@@ -85,7 +91,8 @@ impl HistoryChecks {
         let replaced = replaced_tables(plan, events);
         let mut findings = HistoryFindings::default();
         for reader in histories(events) {
-            if events.len() == replaced.len() + 1 {
+            let is_only_event_input = events.len() == replaced.len() + 1;
+            if is_only_event_input {
                 findings.incomplete =
                     Some(self.wait_for(CompletenessCheck::new(plan, spine, mode, reader, &replaced))?);
                 findings.other_definitions = rows_of_other_definitions(plan, spine, reader)?;
@@ -101,12 +108,13 @@ impl HistoryChecks {
         Ok(findings)
     }
 
-    /// Returns the warnings.
+    /// Applies the policy to the findings, and returns the warnings.
     ///
     /// # Errors
     /// The policy refuses some rows. If they are newer than the history, the cause is an [`IncompleteRows`].
     pub fn judge(&self, findings: &HistoryFindings, events: &[EventInput]) -> anyhow::Result<Vec<String>> {
         let Some(reader) = histories(events).next() else { return Ok(Vec::new()) };
+
         let mut warnings = Vec::new();
         match &findings.incomplete {
             None if events.len() == 1 => {}
@@ -123,25 +131,32 @@ impl HistoryChecks {
                         format!("{} is behind the spine (use --wait 10m, or --incomplete allow)", reader.place());
                     return Err(anyhow::Error::new(incomplete.clone()).context(advice));
                 }
-                warnings
-                    .extend((incomplete.count() > 0).then(|| format!("{incomplete}; their values may lack events")));
+                if incomplete.count() > 0 {
+                    warnings.push(format!("{incomplete}; their values may lack events"));
+                }
             }
         }
+
         warnings.extend(findings.other_definitions.iter().map(|(index, rows)| {
             format!("{rows} rows were served under other definitions (control index {index}); their values may differ from the served ones")
         }));
         warnings.extend(findings.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
-        warnings.extend((findings.served_partial > 0).then(|| format!(
-            "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",
-            findings.served_partial
-        )));
-        if let Some(rows) = Some(&findings.tables.unversioned).filter(|rows| rows.count() > 0) {
+        if findings.served_partial > 0 {
+            warnings.push(format!(
+                "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",
+                findings.served_partial
+            ));
+        }
+
+        let rows = &findings.tables.unversioned;
+        if rows.count() > 0 {
             if self.incomplete != IncompletePolicy::Allow {
                 let advice = "the event history begins too late (pass older changes with --events SOURCE=PATH, or use --incomplete allow)";
                 return Err(anyhow::Error::new(rows.clone()).context(advice));
             }
             warnings.push(format!("{rows}; their values have partial_coverage"));
         }
+
         let expired = findings.tables.expired_lines();
         if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
             bail!("{}, or --incomplete allow", expired.join("\n"));
@@ -158,6 +173,7 @@ impl HistoryChecks {
             if incomplete.count() == 0 || left.is_zero() {
                 return Ok(incomplete);
             }
+
             let pause = backoff.next_delay();
             if pause == CHECKS.first {
                 (self.on_wait)(&incomplete);

@@ -44,9 +44,11 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingCompari
         let want: Line<'_> = serde_json::from_str(&text).with_context(place)?;
         let row = rows;
         rows += 1;
+        // Surplus lines are only counted, for the error below.
         if row >= set.answers.rows() {
             continue;
         }
+
         for column in &set.answers.columns {
             let mark = column.mark(row);
             let (Some(status), name) = (mark.status(), &column.name) else { continue };
@@ -54,16 +56,18 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingCompari
             if column.is_joined && !want.features.contains_key(name) {
                 continue;
             }
+
             let value = want.features.get(name).with_context(|| format!("{}: feature `{name}` is missing", place()))?;
             let wanted_status =
                 want.status.get(name).with_context(|| format!("{}: the status of `{name}` is missing", place()))?;
             let got = to_json(&column.value(row));
-            let is_same_mark = want.flags.as_ref().is_none_or(|flags| {
+            let has_same_flags = want.flags.as_ref().is_none_or(|flags| {
                 let wanted = flags.get(name).map_or(&[][..], Vec::as_slice);
                 mark.flags().eq(wanted.iter().map(String::as_str))
             });
+
             found.compared += 1;
-            if got.get() != value.get() || status.name() != wanted_status || !is_same_mark {
+            if got.get() != value.get() || status.name() != wanted_status || !has_same_flags {
                 found.differing += 1;
                 if found.shown.len() < SHOWN {
                     let flags: Vec<&str> = mark.flags().collect();
@@ -77,6 +81,7 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingCompari
             }
         }
     }
+
     if rows != set.answers.rows() {
         bail!("{}: {rows} rows; the spine has {}", path.display(), set.answers.rows());
     }

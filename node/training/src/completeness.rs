@@ -1,5 +1,8 @@
-//! Finds the rows of a spine that are newer than the event history. Their values would look plausible, but lack the
+//! Finds the rows of a spine that are newer than the event history. Such rows would get plausible values that lack the
 //! latest events.
+//!
+//! A row states what it may see by a token (the next offset of each partition) or by a time. Both are compared with the
+//! coverage record, in which the cluster notes how far its history is complete.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,11 +27,11 @@ pub struct IncompleteRows {
     pub by_token: usize,
     /// Other rows whose time is beyond it. They lack records unless the topic was idle.
     pub by_time: usize,
-    /// The file and row of the first one.
+    /// The file and row number of the first incomplete row.
     first: String,
     /// The sources that are behind, and the time until which each is complete.
     sources: BTreeMap<String, Option<Timestamp>>,
-    /// Whether one of them has no history at all.
+    /// Whether one of these sources has no history at all.
     is_unwritten: bool,
 }
 
@@ -100,7 +103,8 @@ impl<'a> CompletenessCheck<'a> {
         Self { plan, spine, mode, reader, replaced, coverage: HistoryCoverage::default() }
     }
 
-    /// Must precede the reading of events, so that all files that it counts on are read.
+    /// Finds the rows that the history does not cover yet. Call this before the events are read, so that the read
+    /// includes every file that the check has relied on.
     pub(crate) fn run(&mut self) -> anyhow::Result<IncompleteRows> {
         self.coverage.merge(&self.reader.coverage()?);
         let incomplete = self.compare()?;
@@ -109,7 +113,8 @@ impl<'a> CompletenessCheck<'a> {
         {
             return Ok(incomplete);
         }
-        // The record is written after the files, and not at all at format level 1.
+
+        // The coverage record lags behind the files, and does not exist at format level 1. So check the files too.
         for source in incomplete.sources.keys() {
             self.inspect_last_files(source)?;
         }
@@ -132,14 +137,18 @@ impl<'a> CompletenessCheck<'a> {
         self.spine.views(self.plan)?;
         let mut reads = self.spine.reads(self.plan);
         reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
-        // The events of a derived source whose lookups are computed come from the history of its parent.
+
+        // Map each source to the source whose history is read for it. A derived source uses the history of its parent
+        // if its lookups must be computed.
         let mut stored: Vec<SourceId> = (0..self.plan.sources.len() as u16).map(SourceId).collect();
         for id in self.plan.derived_sources() {
-            if !self.replaced.is_empty() || !self.reader.served_plan()?.is_some_and(|it| is_recorded(self.plan, id, it))
-            {
+            let uses_recorded = self.replaced.is_empty()
+                && self.reader.served_plan()?.is_some_and(|served| is_recorded(self.plan, id, served));
+            if !uses_recorded {
                 stored[usize::from(id.0)] = self.plan.root_source(id);
             }
         }
+
         let mut incomplete = IncompleteRows::default();
         for (number, row) in self.spine.rows.iter().enumerate() {
             let mut worst = None;
@@ -148,11 +157,13 @@ impl<'a> CompletenessCheck<'a> {
                 let view = &self.plan.views[*view];
                 let source = &self.plan.sources[usize::from(stored[usize::from(view.source.0)].0)].name;
                 let coverage = self.coverage.sources.get(source);
-                let complete_until = coverage.and_then(|it| it.complete_until);
+                let complete_until = coverage.and_then(|coverage| coverage.complete_until);
+
                 let gap = match (cutoff, self.mode) {
                     (VisibilityCutoff::Token(token), _)
-                        if !coverage
-                            .is_some_and(|it| covers(it, view.source, &self.plan.token_of(view.source, token))) =>
+                        if !coverage.is_some_and(|coverage| {
+                            covers(coverage, view.source, &self.plan.token_of(view.source, token))
+                        }) =>
                     {
                         Gap::Token
                     }
@@ -163,6 +174,7 @@ impl<'a> CompletenessCheck<'a> {
                 worst = worst.max(Some(gap));
                 incomplete.sources.insert(source.clone(), complete_until);
             }
+
             match worst {
                 Some(Gap::Token) => incomplete.by_token += 1,
                 Some(Gap::Time) => incomplete.by_time += 1,
@@ -176,7 +188,7 @@ impl<'a> CompletenessCheck<'a> {
     }
 }
 
-/// What a row has beyond the history, in order of severity.
+/// Which part of a row lies beyond the history, in order of severity.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Gap {
     Time,
@@ -187,11 +199,12 @@ fn covers(coverage: &SourceCoverage, source: SourceId, token: &OffsetVector) -> 
     token.0.iter().all(|(partition, next)| partition.source() != source || *next <= coverage.end(partition.number()))
 }
 
-/// Whether a cluster has recorded all lookups that `plan` gives a source (trace L15).
+/// Whether a cluster with the plan `served` has recorded all lookups that `plan` declares for a source (trace L15).
 pub(crate) fn is_recorded(plan: &Plan, id: SourceId, served: &Plan) -> bool {
     let source = &plan.sources[usize::from(id.0)];
-    let known = served.source_id(&source.name).and_then(|id| served.source(id)).filter(|it| !it.past.is_pending);
-    let known = known.filter(|it| it.event_timestamp == source.event_timestamp && it.explode == source.explode);
+    let known = served.source_id(&source.name).and_then(|id| served.source(id)).filter(|known| !known.past.is_pending);
+    let known =
+        known.filter(|known| known.event_timestamp == source.event_timestamp && known.explode == source.explode);
     source.derived.as_ref().zip(known.and_then(|known| known.derived.as_ref())).is_some_and(|(wanted, known)| {
         wanted.parent_name == known.parent_name && wanted.inputs.iter().all(|input| known.has_input(input.id))
     })

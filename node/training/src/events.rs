@@ -3,10 +3,13 @@
 //! A file holds the records of one source (`--events FILE`, or SOURCE=FILE if there are several), or names the source
 //! in each record.
 //!
-//! `groups` lists the files. Of the event history, `needed_files` selects them and `history` checks them.
-//! One thread splits them into blocks
-//! ([`featuregrid_files::event_files`]), and several decode these (`draft`). `sink` adds the results in order, and collects the
-//! reasons for which some records do not count. `records` reads files for a topic, and `table_files` those of a table.
+//! Reading is a pipeline. One thread splits the files into blocks ([`featuregrid_files::event_files`]), several threads
+//! decode the blocks, and the calling thread adds the results in order.
+//!
+//! - `groups` lists the files. For the event history, `needed_files` selects them and `history` checks for gaps.
+//! - `draft` decodes a block in advance.
+//! - `sink` adds the decoded records, and collects the reasons why some are not used.
+//! - `records` reads files that are to be appended to a topic, and `table_files` reads the files of a table.
 
 mod draft;
 mod groups;
@@ -53,7 +56,7 @@ impl EventInput {
         Some(source_of(plan, argument).ok()?.0)
     }
 
-    /// Whether it cannot be read a second time.
+    /// Whether the input is a pipe or a similar stream, which cannot be read a second time.
     pub(crate) fn is_pipe(&self, plan: &Plan) -> bool {
         self.path(plan).is_some_and(|path| path.exists() && !path.is_file() && !path.is_dir())
     }
@@ -63,7 +66,7 @@ pub(crate) fn histories(inputs: &[EventInput]) -> impl Iterator<Item = &HistoryR
     inputs.iter().filter_map(|input| if let EventInput::History(reader) = input { Some(reader) } else { None })
 }
 
-/// The tables for which there are files. Those take the place of their history.
+/// The tables whose rows are given as files. These files are read instead of the tables' history.
 pub(crate) fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
     inputs.iter().filter_map(|input| input.source(plan)).filter(|source| plan.is_table(*source)).collect()
 }
@@ -79,12 +82,12 @@ pub(crate) fn read(
     options: &TrainingOptions,
     sink: &mut EventSink<'_>,
 ) -> anyhow::Result<()> {
-    let decoded = &Arc::clone(sink.plan());
+    let decoding_plan = &Arc::clone(sink.plan());
     parallel::pipeline(
         options.threads.min(DECODING_THREADS_MAX),
         |send| split(plan, inputs, groups, options, send),
         || {
-            let mut drafter = RecordDrafter::new(Arc::clone(decoded));
+            let mut drafter = RecordDrafter::new(Arc::clone(decoding_plan));
             move |piece| match &piece {
                 InputPiece::Records(block) => (draft::draft(plan, &mut drafter, block), piece),
                 _ => (DraftBatch::default(), piece),
@@ -94,7 +97,7 @@ pub(crate) fn read(
     )
 }
 
-/// Passes on the groups in blocks, which are not decoded yet.
+/// Reads the groups, and passes their records to `send` in undecoded blocks.
 pub(crate) fn split<'p>(
     plan: &'p Plan,
     inputs: &[EventInput],
@@ -112,20 +115,25 @@ pub(crate) fn split<'p>(
         schemas: schemas(None),
         send,
     };
+
     for groups in groups.chunk_by(|one, other| one.input == other.input) {
         let events = &inputs[groups[0].input];
         feed.order = options.order;
         if let EventInput::History(reader) = events {
             feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
         }
-        groups.iter().try_for_each(|group| group.read(events, feed))?;
+        for group in groups {
+            group.read(events, feed)?;
+        }
     }
     Ok(())
 }
 
+/// Parses an `--events` argument, PATH or SOURCE=PATH.
 fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'a Path)> {
-    let own = plan.sources.iter().filter(|source| source.derived.is_none());
-    let available = Vec::from_iter(own.map(|source| source.name.as_str())).join(", ");
+    let underived = plan.sources.iter().filter(|source| source.derived.is_none());
+    let available = Vec::from_iter(underived.map(|source| source.name.as_str())).join(", ");
+
     if let Some((name, path)) = argument.split_once('=') {
         if let Some(source) = plan.source_id(name) {
             plan.sources[usize::from(source.0)]
@@ -137,6 +145,7 @@ fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'
             bail!("--events {argument}: there is no source `{name}`; available: {available}");
         }
     }
+
     if plan.sources.iter().filter(|source| source.derived.is_none()).count() != 1 {
         bail!("--events {argument}: write SOURCE=FILE, because the definitions have several sources: {available}");
     }

@@ -1,4 +1,8 @@
-//! Computes the keys and the results of joined views from the columns of their joins.
+//! Computes joined views in a training set.
+//!
+//! A joined view has no state: it combines the results of other views, its joins. A join reads its view with the
+//! spine's join keys, or with a `key` expression. Results are addressed by read index, which numbers all views, joined
+//! views and joins with a `key`.
 
 use std::borrow::Cow;
 
@@ -14,7 +18,7 @@ use crate::spine::Spine;
 pub(crate) struct SpineJoins<'a> {
     plan: &'a Plan,
     spine: &'a Spine,
-    /// With their read indexes.
+    /// The read index and the evaluator of each joined view.
     views: Vec<(usize, JoinedEvaluator<'a>)>,
 }
 
@@ -23,8 +27,11 @@ pub(crate) struct SpineJoins<'a> {
 pub(crate) struct KeyedJoin {
     /// Index into [`SpineJoins::views`].
     joined: usize,
+    /// Index into the joins of that joined view.
     join: usize,
+    /// The read index of the join.
     pub(crate) read: usize,
+    /// The index of the view that the join reads.
     pub(crate) view: usize,
 }
 
@@ -34,7 +41,8 @@ impl<'a> SpineJoins<'a> {
         Self { plan, spine, views: views.collect() }
     }
 
-    /// The joins whose keys need the features of other joins, and with them a second reading of the events; or the others.
+    /// The joins with a `key`. If `waits`, returns those whose key depends on the features of other joins, which need a
+    /// second pass over the events. Otherwise returns the rest.
     pub(crate) fn keyed(&self, waits: bool) -> Vec<KeyedJoin> {
         let mut found = Vec::new();
         for (joined, view) in self.views.iter().map(|(_, evaluator)| evaluator.view).enumerate() {
@@ -44,7 +52,8 @@ impl<'a> SpineJoins<'a> {
         found
     }
 
-    /// `None` if the key is null, or the row does not have the joined view.
+    /// Evaluates the key of a join for a row. Returns `None` if the key is null or the row does not read the joined
+    /// view.
     pub(crate) fn key(
         &self,
         keyed: KeyedJoin,
@@ -59,13 +68,13 @@ impl<'a> SpineJoins<'a> {
     pub(crate) fn evaluate(&self, results: &mut TrainingResults) -> anyhow::Result<()> {
         for (read, evaluator) in &self.views {
             for (number, row) in self.spine.rows.iter().enumerate() {
-                let is_whole = evaluator.view.joins.iter().all(|join| match join.key {
+                let has_all_joins = evaluator.view.joins.iter().all(|join| match join.key {
                     Some(_) => row.query(join.read).is_some(),
                     None => {
-                        results.of_view(join.read).iter().take(1).all(|column| column.mark(number).status().is_some())
+                        results.of_view(join.read).first().is_none_or(|column| column.mark(number).status().is_some())
                     }
                 });
-                if is_whole
+                if has_all_joins
                     && let Some(readings) = self.with_row(*read, number, results, |row| evaluator.results(row))?
                 {
                     results.put(number, *read, &readings, EdgePrecision::Exact);
@@ -73,10 +82,12 @@ impl<'a> SpineJoins<'a> {
             }
             results.arrange([*read]);
         }
+
         results.retain_outputs();
         Ok(())
     }
 
+    /// Calls `compute` with a row's inputs for the joined view `read`. Returns `None` if the row does not read it.
     fn with_row<T>(
         &self,
         read: usize,

@@ -1,12 +1,20 @@
 //! Builds training sets from files: takes a spine and events, and returns the spine with feature values. The values are
 //! computed by `actors`, with the code that serves reads.
 //!
-//! Parts: [`spine`] and [`events`] read the input, [`results`] holds the values, [`selection`] and `queries` list
-//! what is computed, `joins` adds joined views, [`output`] writes the output, [`compare`] checks it against served
-//! values. [`checks`] compares the spine with the event history, by means of [`completeness`], `versions`,
-//! [`served_imports`] and `table_loads`. [`progress`] counts the work, `parallel` spreads it, and `spill` holds what
-//! memory cannot. [`report`], [`summary`] and `warnings` describe the input. [`steps`] splits the same work into tasks
-//! for Spark. [`lookups`] computes those of derived sources, for training sets and for the fills of a cluster.
+//! The spine is a table of entity keys and times. Each of its rows becomes one *query* for each view. A *pass* reads
+//! the events, keeps the rows of the queried keys, and replays them entity by entity to answer the queries. Joins whose
+//! keys are features need a second *round*. A round has one pass, plus one for each earlier state of the imports that
+//! some rows were served with.
+//!
+//! - Input: [`spine`] and [`events`].
+//! - What to compute: [`selection`] and `queries`; `joins` adds joined views.
+//! - Output: [`results`] holds the values, [`output`] writes them, and [`compare`] checks them against served values.
+//! - [`checks`] compares the spine with the event history, using [`completeness`], `versions`, [`served_imports`] and
+//!   `table_loads`.
+//! - [`report`], [`summary`] and `warnings` describe the input.
+//! - [`progress`] counts the work, `parallel` spreads it over threads, and `spill` moves events to disk.
+//! - [`steps`] splits the same work into tasks for Spark.
+//! - [`lookups`] computes the lookups of derived sources, for training sets and for the fills of a cluster.
 
 pub mod checks;
 pub mod compare;
@@ -62,15 +70,16 @@ pub struct TrainingSet {
     pub spine: Spine,
     pub answers: TrainingResults,
     pub report: TrainingReport,
-    /// How many threads may encode it.
+    /// The number of threads that may encode the output.
     pub threads: usize,
 }
 
 #[derive(Clone, Debug)]
 pub struct TrainingOptions {
-    /// Which events count.
+    /// Whether a row sees the events that were known at its time, or all that had happened by then.
     pub known: TrainingMode,
-    /// By default, tables without offsets count as sorted by time, unless the mode needs their arrival.
+    /// The order of events. By default, tabular files without offsets are treated as sorted by time, unless the mode
+    /// needs the arrival order.
     pub order: Option<EventOrder>,
     /// The approximate limit in bytes for the spine, its values and the events that are not on disk.
     pub memory: usize,
@@ -98,7 +107,7 @@ pub fn build(
     build_with_progress(plan, &[], spine, events, options, &TrainingProgress::default())
 }
 
-/// Like [`build`], and counts its work in `progress`. The rows of each of the `earlier` plans are computed with that one.
+/// Like [`build`], but reports its work to `progress`. Rows listed in an `earlier` plan are computed with that plan.
 pub fn build_with_progress(
     plan: &Arc<Plan>,
     earlier: &[EarlierPlan],
@@ -134,7 +143,7 @@ struct TrainingJob<'a> {
 
 /// One reading of the events, for some rows of a round.
 struct EventPass<'a> {
-    /// Counts the passes of all rounds.
+    /// The number of the pass, counted over all rounds.
     number: usize,
     is_first_of_round: bool,
     plan: &'a Arc<Plan>,
@@ -149,37 +158,50 @@ impl TrainingJob<'_> {
         if rounds.len() > 1 && self.events.iter().any(|events| events.is_pipe(self.plan)) {
             bail!("a pipe cannot be read twice, as a join with a feature in its `key` needs; save it as a file");
         }
+
         let mut answers = TrainingResults::new(self.plan, &spine);
         let mut totals = TrainingTotals::default();
-        let mut plans: Vec<&Arc<Plan>> = self.earlier.iter().map(|earlier| &earlier.plan).collect();
-        let mut plan_of_row = vec![plans.len(); if plans.is_empty() { 0 } else { spine.rows.len() }];
-        for (at, earlier) in self.earlier.iter().enumerate() {
-            earlier.rows.iter().for_each(|row| plan_of_row[*row] = at);
-        }
-        if plans.is_empty() || plan_of_row.contains(&plans.len()) {
-            plans.push(self.plan);
-        }
+        let (plans, plan_of_row) = self.assign_plans(&spine);
         let mut number = 0;
         for round in &rounds {
             // The present plan comes first, so that the report describes its events.
             for (at, plan) in plans.iter().enumerate().rev() {
-                let has_row = &|row: usize| plan_of_row.get(row).is_none_or(|of| *of == at);
+                let has_row = &|row: usize| plan_of_row.get(row).is_none_or(|assigned| *assigned == at);
                 let pass = EventPass { number, is_first_of_round: at + 1 == plans.len(), plan, has_row };
-                let mut own = self.evaluate_pass(round, &pass, memory, &mut answers)?;
+                let mut pass_totals = self.evaluate_pass(round, &pass, memory, &mut answers)?;
                 if self.counts_all_keys {
-                    // Each pass sees the duplicates of all keys.
-                    own.replay.duplicates =
-                        if number == 0 { own.replay.duplicates + own.replay.other_duplicates } else { 0 };
+                    // Each pass sees the duplicates of all keys, so only the first one counts them.
+                    let counts = &mut pass_totals.replay;
+                    counts.duplicates = if number == 0 { counts.duplicates + counts.other_duplicates } else { 0 };
                 }
-                totals.add(own);
+                totals.add(pass_totals);
                 number += 1;
             }
             answers.arrange(round.reads());
         }
+
         totals.summary.add_spine(self.plan, &spine);
         joins.evaluate(&mut answers)?;
         let report = totals.report(self.plan, self.events, self.options.known)?;
         Ok(TrainingSet { spine, answers, report, threads: self.options.threads })
+    }
+
+    /// Returns the plans that are needed, with the present one last, and the index of each row's plan. The indexes are
+    /// omitted if there are no earlier plans.
+    fn assign_plans(&self, spine: &Spine) -> (Vec<&Arc<Plan>>, Vec<usize>) {
+        let mut plans: Vec<&Arc<Plan>> = self.earlier.iter().map(|earlier| &earlier.plan).collect();
+        let present = plans.len();
+        let mut plan_of_row = vec![present; if plans.is_empty() { 0 } else { spine.rows.len() }];
+        for (index, earlier) in self.earlier.iter().enumerate() {
+            for row in &earlier.rows {
+                plan_of_row[*row] = index;
+            }
+        }
+
+        if plans.is_empty() || plan_of_row.contains(&present) {
+            plans.push(self.plan);
+        }
+        (plans, plan_of_row)
     }
 
     /// Reads the events, and evaluates the queries of a round for the rows of a pass.
@@ -192,6 +214,7 @@ impl TrainingJob<'_> {
     ) -> anyhow::Result<TrainingTotals> {
         let EventPass { number, plan, .. } = *pass;
         let Self { progress, options: TrainingOptions { known, threads, .. }, .. } = *self;
+
         let mut queries = TrainingQueries::new(Arc::clone(plan), known);
         let mut places = Vec::new();
         round.for_each(plan, answers, |query| {
@@ -204,29 +227,32 @@ impl TrainingJob<'_> {
         progress.evaluated.set(0);
         progress.queries.set(places.len() as u64);
 
+        // Decode the events. Meanwhile, `clocks` finds the newest event time that each query can see.
         let mut clocks = queries.clocks();
         let file = Arc::new(TemporaryFile::default());
         let rows = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks));
         let filter = (!self.counts_all_keys).then(|| queries.filter());
         let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, rows);
         let groups = events::list(plan, self.events, queries.scope(), u64::MAX)?;
-        let events = LookupSources {
+        let lookup_sources = LookupSources {
             plan,
             inputs: self.events,
             options: &TrainingOptions { memory, ..self.options.clone() },
             progress,
         };
-        let lookups = events.prepare(queries.scope(), &groups)?;
+        let lookups = lookup_sources.prepare(queries.scope(), &groups)?;
         let mut sink = EventSink::new(history, lookups, progress, |partition, advances| {
             clocks.observe(partition, &advances);
             Ok(())
         });
         events::read(plan, self.events, &groups, &self.options, &mut sink)?;
+
         let (rows, events) = sink.finish()?;
         let EventTotals { facts, .. } = &events;
         queries.scope().check(plan, facts)?;
         queries.resolve(clocks.finish(), facts);
 
+        // Replay the rows of each entity, and evaluate its queries.
         let mut summary = SummaryBuilder::default();
         let results = &Mutex::new((&mut *answers, &mut summary));
         let has_request_values = round.reads().any(|read| !plan.readable(read).request().is_empty());
@@ -240,6 +266,7 @@ impl TrainingJob<'_> {
             progress,
         });
         let replay = replay(&TrainingReplay::new(&queries, &rows, threads), threads, handlers)?;
+
         if pass.is_first_of_round {
             summary.add_reads(plan, spine, &round.reads().collect::<Vec<_>>(), known, facts);
         }
@@ -247,7 +274,7 @@ impl TrainingJob<'_> {
     }
 }
 
-/// What a spine and its values leave of `memory`.
+/// The part of `memory` that remains after the spine and its values. Fails if nothing remains.
 fn memory_beside(plan: &Plan, spine: &Spine, memory: usize) -> anyhow::Result<usize> {
     let held = spine.bytes().saturating_add(TrainingResults::bytes(plan, spine));
     memory.checked_sub(held).filter(|left| *left > 0).with_context(|| {
@@ -296,7 +323,7 @@ impl QueryHandler for SpineQueries<'_, '_> {
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {
-        // In a loop of their own, the cache misses overlap.
+        // Look up all places in a separate loop, so that the cache misses overlap.
         let places: Vec<_> = batch.results().map(|result| self.places[result.query]).collect();
         self.progress.evaluated.add(places.len() as u64);
         let (answers, summary) = &mut *self.results.lock();

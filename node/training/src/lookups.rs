@@ -1,7 +1,11 @@
-//! Computes the lookups of a derived source for past events, as happened (PROTOCOLS L R12 and R14).
+//! Computes the lookups of a derived source for past events (PROTOCOLS L R12 and R14).
 //!
-//! A `pass` reads the events, and takes each batch of them for a spine, which `answers` evaluates. It serves the `fill`
-//! of a cluster, and the training sets that cannot use what a cluster has recorded. Theirs go to a `temporary` file.
+//! A derived source extends the events of its parent with values that are looked up in tables or views. For past
+//! events, each lookup is a point-in-time read at the event's time, in the mode "as happened".
+//!
+//! A `pass` reads the events in batches, and `answers` evaluates each batch like the spine of a training set. A cluster
+//! runs this as the `fill` stage of a backfill. A training set runs it if it cannot use the values that a cluster has
+//! recorded, and keeps the results in `temporary` storage.
 
 mod answers;
 mod fill;
@@ -25,7 +29,7 @@ use crate::TrainingOptions;
 use crate::events::{EventInput, FileGroup, PreparedLookups, histories};
 use crate::progress::TrainingProgress;
 
-/// Where the events and all that they look up come from.
+/// The input for the events, and for the tables and views that they look up.
 #[derive(Clone, Copy)]
 pub(crate) struct LookupSources<'a> {
     pub(crate) plan: &'a Arc<Plan>,
@@ -40,7 +44,7 @@ impl<'a> LookupSources<'a> {
         self.prepare_with(scope, groups, LookupPass::run)
     }
 
-    /// Like [`Self::prepare`]. `run` runs the pass of each source whose lookups are computed.
+    /// Like [`Self::prepare`], but calls `run` to execute the pass of each source whose lookups must be computed.
     pub(crate) fn prepare_with(
         self,
         scope: &QueryScope,
@@ -49,19 +53,23 @@ impl<'a> LookupSources<'a> {
     ) -> anyhow::Result<PreparedLookups> {
         let Self { plan, inputs, .. } = self;
         let mut prepared = PreparedLookups::default();
-        for id in plan.derived_sources().into_iter().filter(|it| scope.earliest_needed(*it) != Some(Timestamp::MAX)) {
+        let is_queried = |source: &SourceId| scope.earliest_needed(*source) != Some(Timestamp::MAX);
+        for id in plan.derived_sources().into_iter().filter(is_queried) {
             let source = &plan.sources[usize::from(id.0)];
-            if let Some(reader) = histories(inputs).next().filter(|_| source.past.derived.is_recorded) {
+            if source.past.derived.is_recorded
+                && let Some(reader) = histories(inputs).next()
+            {
                 prepared.sources.insert(id, reader.fills(&source.name).open(source.past.derived.fill)?);
                 continue;
             }
+
             if inputs.iter().any(|events| events.is_pipe(plan)) {
                 bail!("a pipe cannot be read twice, as the lookups of `{}` need; save it as a file", source.name);
             }
-            let mut own = groups.to_vec();
-            own.retain(|group| group.may_have(plan, inputs, plan.root_source(id)));
+            let mut parent_groups = groups.to_vec();
+            parent_groups.retain(|group| group.may_have(plan, inputs, plan.root_source(id)));
             let empty = FilledLookups::new(FillIndex::default(), Arc::new(TemporaryBlocks::default()));
-            run(LookupPass::new(self, id, empty, None)?, &own, &mut prepared)?;
+            run(LookupPass::new(self, id, empty, None)?, &parent_groups, &mut prepared)?;
         }
         Ok(prepared)
     }

@@ -71,6 +71,7 @@ pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
         TableFormat::Json => ["features", "status", FLAGS].map(str::to_owned).to_vec(),
         _ => added_columns(spine, TrainingResults::names(plan, spine).into_iter()),
     };
+
     match spine.columns.iter().find(|column| added_columns.contains(&column.name)) {
         None => Ok(()),
         Some(SpineColumn { name, .. }) => bail!(
@@ -81,14 +82,15 @@ pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Fails if the output is one of the inputs or of the files in their folders, under whatever name.
+/// Fails if the output is the same file as an input or a file in an input folder, even under another name.
 pub fn check_is_no_input<'p>(output: &Path, inputs: impl Iterator<Item = &'p Path>) -> anyhow::Result<()> {
     let identity =
         |path: &Path| path.metadata().ok().filter(|file| file.is_file()).map(|file| (file.dev(), file.ino()));
-    let Some(own) = identity(output) else { return Ok(()) };
-    // Reading an input reports what is wrong with it.
+    let Some(output_identity) = identity(output) else { return Ok(()) };
+
+    // Listing errors are ignored here, because reading the input reports them.
     let mut files = inputs.flat_map(|input| list_files(input).unwrap_or_default());
-    match files.find(|file| identity(&file.path) == Some(own)) {
+    match files.find(|file| identity(&file.path) == Some(output_identity)) {
         Some(input) => bail!(
             "{}: the output would replace the input {}; choose another name",
             output.display(),
@@ -98,7 +100,8 @@ pub fn check_is_no_input<'p>(output: &Path, inputs: impl Iterator<Item = &'p Pat
     }
 }
 
-/// Writes the format that the ending of the name selects. Returns a warning if a spreadsheet would run some cells.
+/// Writes the format that the file extension selects. Returns a warning if a spreadsheet would run some cells as
+/// formulas.
 pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Option<String>> {
     let format = TableFormat::of(path)?;
     let mut formulas = FormulaGuard::new(set.spine.added.escapes_formulas);
@@ -110,7 +113,7 @@ pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Option<String>> {
     Ok(formulas.warning())
 }
 
-/// The flags of a row as JSON, where it has any.
+/// The flags of a row as JSON, or `None` if it has none.
 fn flags(set: &TrainingSet, row: usize) -> Option<String> {
     let flagged = set.answers.columns.iter().filter(|column| !column.mark(row).is_plain());
     let flags: Vec<(&str, Vec<&str>)> =

@@ -18,15 +18,18 @@ pub(crate) fn map<T, R: Send, W: FnMut(T) -> R>(
         let mut work = new_worker();
         std::iter::from_fn(|| items.lock().next()).map(|(at, item)| (at, work(item))).collect::<Vec<_>>()
     };
+
     let mut results = std::thread::scope(|scope| {
-        // If the system has no thread left, this one does all the work.
+        // If no thread can be spawned, the calling thread does all the work.
         let spawn = |_| std::thread::Builder::new().name("training".to_owned()).spawn_scoped(scope, run).ok();
         let threads: Vec<_> = (1..threads).filter_map(spawn).collect();
         let mut results = run();
-        results
-            .extend(threads.into_iter().flat_map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))));
+        for thread in threads {
+            results.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        }
         results
     });
+
     results.sort_unstable_by_key(|(at, _)| *at);
     results.into_iter().map(|(_, result)| result).collect()
 }
@@ -35,17 +38,19 @@ pub(crate) fn map<T, R: Send, W: FnMut(T) -> R>(
 /// them, and this thread consumes the results in the order of the items. About two items for each worker are in memory.
 ///
 /// # Errors
-/// The first in that order. `produce` must return when its callback fails.
+/// The first error in the order of the items. `produce` must return when its callback fails.
 pub(crate) fn pipeline<T: Send, R: Send, W: FnMut(T) -> R>(
     workers: usize,
     produce: impl FnOnce(&mut dyn FnMut(T) -> anyhow::Result<()>) -> anyhow::Result<()> + Send,
     new_worker: impl Fn() -> W + Sync,
     mut consume: impl FnMut(R) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
+    // Each item has a one-shot channel for its result. Queueing the receivers in `pending` preserves the order.
     let (pending, results) = sync_channel(2 * workers);
-    // Never full, because each job is pending or being consumed.
+    // The job queue is never full, because each job is pending or being consumed.
     let (jobs, queue) = sync_channel::<(T, SyncSender<R>)>(2 * workers + 1);
     let queue = Mutex::new(queue);
+
     let work = || {
         let mut transform = new_worker();
         for (item, done) in std::iter::from_fn(|| queue.lock().recv().ok()) {
@@ -55,16 +60,19 @@ pub(crate) fn pipeline<T: Send, R: Send, W: FnMut(T) -> R>(
     let produce = move || {
         produce(&mut |item| {
             let (done, result) = sync_channel(1);
-            ensure!(pending.send(result).is_ok() && jobs.send((item, done)).is_ok(), "the consumer has stopped");
+            let is_queued = pending.send(result).is_ok() && jobs.send((item, done)).is_ok();
+            ensure!(is_queued, "the consumer has stopped");
             Ok(())
         })
     };
+
     std::thread::scope(|scope| {
         let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
         for _ in 0..workers {
             thread("training").spawn_scoped(scope, work).context("cannot start a thread")?;
         }
         let producer = thread("training-input").spawn_scoped(scope, produce).context("cannot start a thread")?;
+
         // An error drops the receiver, which ends the producer and with it the workers.
         let consumed = results.into_iter().try_for_each(|result| consume(result.recv()?));
         consumed.and(producer.join().unwrap_or_else(|panic| resume_unwind(panic)))

@@ -7,13 +7,13 @@ use featuregrid_archive::PastError;
 
 #[derive(Debug, Default)]
 pub struct TrainingProgress {
-    /// Ends the work with an error, between two blocks of records.
+    /// When set, the work ends with an error before the next block of records.
     pub is_cancelled: Arc<AtomicBool>,
     /// Rows of the event files that were read, over all rounds.
     pub records: ProgressCounter,
     /// Queries of the current round. A query is one view of one row.
     pub queries: ProgressCounter,
-    /// How many of them were evaluated.
+    /// The number of these queries that have been evaluated.
     pub evaluated: ProgressCounter,
 }
 

@@ -1,4 +1,7 @@
-//! Lists the queries of a spine for one reading of the events.
+//! Turns the rows of a spine into queries: one for each row and each view or join that the row reads.
+//!
+//! Queries are evaluated in rounds, each of which reads the events. A second round is only needed for joins whose keys
+//! depend on results of the first.
 
 use anyhow::bail;
 use featuregrid_actors::training::VisibilityCutoff;
@@ -15,25 +18,27 @@ use crate::spine::Spine;
 /// One read of one row.
 pub(crate) struct SpineQuery<'a> {
     pub(crate) row: usize,
+    /// The read index under which the results are stored. Equal to `view`, except for a join with a `key`.
     pub(crate) read: usize,
     pub(crate) view: usize,
     pub(crate) key: &'a [u8],
     pub(crate) as_of: Timestamp,
     pub(crate) cutoff: &'a VisibilityCutoff,
+    /// The row's request values, for on-demand features.
     pub(crate) sent: TypedRequestColumns,
 }
 
-/// The reads whose keys are known before the events are read.
+/// The reads of one round, whose keys are all known before the round reads the events.
 pub(crate) struct QueryRound<'a> {
     pub(crate) spine: &'a Spine,
     joins: &'a SpineJoins<'a>,
-    /// The views whose join keys are these columns of the spine.
+    /// The views that are read with keys from the spine, each with the indexes of its key columns.
     direct: Vec<(usize, Vec<usize>)>,
     keyed: Vec<KeyedJoin>,
 }
 
 impl<'a> QueryRound<'a> {
-    /// There is a second one if the key of a join is a feature.
+    /// All rounds of a spine: one, or two if the key of a join is a feature.
     pub(crate) fn all(plan: &Plan, spine: &'a Spine, joins: &'a SpineJoins<'a>) -> anyhow::Result<Vec<Self>> {
         let first = Self { spine, joins, direct: spine.views(plan)?, keyed: joins.keyed(false) };
         let second = Self { spine, joins, direct: Vec::new(), keyed: joins.keyed(true) };
@@ -44,7 +49,7 @@ impl<'a> QueryRound<'a> {
         self.direct.iter().map(|(view, _)| *view).chain(self.keyed.iter().map(|join| join.read))
     }
 
-    /// Visits a query for each row and each read for which it has a key. `results` are those of the rounds before.
+    /// Visits a query for each row and each read for which the row has a key. `results` come from the earlier rounds.
     pub(crate) fn for_each(
         &self,
         plan: &Plan,
@@ -60,7 +65,8 @@ impl<'a> QueryRound<'a> {
             };
 
             for (view, columns) in self.direct.iter().filter(|(view, _)| row.query(*view).is_some()) {
-                if self.write_key(plan, &plan.views[*view], columns, number, &mut bytes)? {
+                let has_key = self.write_key(plan, &plan.views[*view], columns, number, &mut bytes)?;
+                if has_key {
                     add(*view, *view, &bytes)?;
                 }
             }
@@ -87,12 +93,19 @@ impl<'a> QueryRound<'a> {
         if view.keys.is_empty() {
             bytes.extend_from_slice(key::KEYLESS);
         }
+
         for (at, column) in columns.iter().enumerate() {
-            let encode = |part: &str| (part.len() <= KEY_PART_BYTES_MAX).then(|| key::encode([part], bytes));
-            let Some(encoded) = self.spine.with_key(plan, view, at, *column, row, encode)? else {
+            let append_if_fits = |part: &str| {
+                let fits = part.len() <= KEY_PART_BYTES_MAX;
+                if fits {
+                    key::encode([part], bytes);
+                }
+                fits
+            };
+            let Some(fits) = self.spine.with_key(plan, view, at, *column, row, append_if_fits)? else {
                 return Ok(false);
             };
-            if encoded.is_none() {
+            if !fits {
                 let name = &self.spine.columns[*column].name;
                 bail!(
                     "{}, column `{name}`: the key has more than {KEY_PART_BYTES_MAX} bytes, the limit",

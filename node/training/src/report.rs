@@ -1,4 +1,5 @@
-//! What the building of a training set finds, apart from the values. The totals of rounds and of tasks add up.
+//! The report of a training set: record counts, warnings and the summary. Each pass over the events, and each task of a
+//! distributed run, yields `TrainingTotals`, which are added up for the report.
 
 use std::collections::BTreeMap;
 
@@ -23,16 +24,16 @@ pub struct TrainingReport {
     pub duplicate: u64,
     /// Records that were skipped for an erasure. Most count as unmatched too.
     pub erased: u64,
-    /// What was written to temporary files for lack of memory.
+    /// The bytes that were written to temporary files for lack of memory.
     pub spilled_bytes: u64,
-    /// Why records did not count, and what else suggests a mistake in the input.
+    /// Why records were not used, and other signs of a mistake in the input.
     pub warnings: Vec<String>,
     pub summary: TrainingSummary,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TrainingTotals {
-    /// By the number of the reading.
+    /// The totals of each pass over the events, by pass number.
     pub(crate) events: BTreeMap<usize, EventTotals>,
     pub(crate) replay: ReplayCounts,
     pub(crate) summary: SummaryBuilder,
@@ -47,7 +48,8 @@ impl TrainingTotals {
         self.spilled_bytes += other.spilled_bytes;
     }
 
-    /// Fails if the files are unusable. An event history is never refused: it was served.
+    /// Builds the report. Fails if the event files are unusable. An event history is never refused, because a cluster
+    /// has already served its events.
     pub(crate) fn report(
         self,
         plan: &Plan,
@@ -55,27 +57,32 @@ impl TrainingTotals {
         known: TrainingMode,
     ) -> anyhow::Result<TrainingReport> {
         let mut all = EventTotals::default();
-        // A source counts in the first round that has read it.
+        // The records of a source are only counted in the first round that has read them.
         for mut round in self.events.into_values() {
             round.facts.uncount(&mut round.findings.records, &all.facts);
             all.append(round);
         }
         let EventTotals { facts, findings: EventFindings { records, files } } = all;
         let counters = facts.counters();
+
         let mut lines = definition::warnings(plan);
         lines.extend(files.iter().map(|(warning, file)| format!("{file}: {warning}")));
         lines.extend(records.lines());
         lines.extend(facts.rounding_lines(plan));
         let has_files = inputs.iter().any(|events| matches!(events, EventInput::File(_)));
-        if let Some(failure) = records.failure().filter(|_| has_files) {
+        if has_files && let Some(failure) = records.failure() {
             lines.push(failure);
             bail!(lines.join("\n"));
         }
+
         lines.extend(warnings::about_counts(&counters));
         lines.extend(warnings::about_erasures(plan, &facts));
         lines.extend_from_slice(&self.summary.warnings);
         let (summary, causes) = self.summary.finish(plan, known, &facts, &self.replay);
-        lines.extend(causes.into_iter().filter(|_| counters.records > 0));
+        if counters.records > 0 {
+            lines.extend(causes);
+        }
+
         Ok(TrainingReport {
             counters,
             applied: self.replay.applied,

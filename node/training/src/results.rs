@@ -22,15 +22,15 @@ const DECIMAL_MAX: u128 = 10u128.pow(38) - 1;
 
 /// The estimated heap size of a text, a list or counts.
 const HEAP_VALUE_BYTES: usize = 64;
-/// The same of a text in a list, which is usually an id.
+/// The estimated heap size of a text in a list, which is usually an id.
 const TEXT_ITEM_BYTES: usize = 16;
 
 /// One result of one view.
 #[derive(Debug)]
 pub struct TrainingColumn {
-    /// As [`TrainingResults::names`] has it.
+    /// The column name, from [`TrainingResults::names`].
     pub name: String,
-    /// Whether a joined view of the training set reads its view.
+    /// Whether a joined view of the training set reads this column's view.
     pub(crate) is_joined: bool,
     /// One per row; zero if null or not requested.
     pub values: TrainingValues,
@@ -64,6 +64,7 @@ pub enum TrainingValues {
 pub struct StatusAndFlags(u8);
 
 impl StatusAndFlags {
+    /// Marks a row that does not read the view, with the one bit that neither status nor flags use.
     const ABSENT: Self = Self(0x08);
 
     #[must_use]
@@ -75,7 +76,7 @@ impl StatusAndFlags {
         Self(status as u8 | flags << 4)
     }
 
-    /// `None` if the row lacks the join keys of the view.
+    /// The status, or `None` if the row lacks the join keys of the view.
     #[must_use]
     #[inline]
     pub fn status(self) -> Option<ValueStatus> {
@@ -109,11 +110,11 @@ impl StatusAndFlags {
 /// Every result, view by view.
 #[derive(Debug)]
 pub struct TrainingResults {
-    /// Those of the output. Until [`Self::retain_outputs`], all results of every view that is read.
+    /// The output columns. Before [`Self::retain_outputs`], also the other results of every view that is read.
     pub columns: Vec<TrainingColumn>,
-    /// By read index.
+    /// The columns of each view, joined view or keyed join, by its read index.
     views: BTreeMap<usize, RequestedView>,
-    /// The indexes of the columns of the output, in its order.
+    /// The indexes of the output columns, in output order.
     outputs: Vec<usize>,
     rows: usize,
 }
@@ -136,25 +137,26 @@ impl TrainingResults {
     #[must_use]
     pub fn names(plan: &Plan, spine: &Spine) -> Vec<String> {
         let results = spine.results(plan).into_iter();
-        let names =
-            results.map(|it| QualifiedName { view: plan.readable(it.view).name(), feature: plan.result_name(it) });
+        let names = results
+            .map(|result| QualifiedName { view: plan.readable(result.view).name(), feature: plan.result_name(result) });
         QualifiedName::column_names(&names.collect::<Vec<_>>(), spine.added.has_full_names)
     }
 
     /// Bytes that the answers to a spine will take.
     #[must_use]
     pub fn bytes(plan: &Plan, spine: &Spine) -> usize {
-        let value = |column: &TrainingColumn| match column.values {
+        let value_bytes = |column: &TrainingColumn| match column.values {
             TrainingValues::Int(_) | TrainingValues::Float(_) | TrainingValues::Timestamp(_) => size_of::<i64>(),
             TrainingValues::Decimal { .. } => size_of::<i128>(),
             TrainingValues::Bool(_) => size_of::<bool>(),
-            TrainingValues::Heap(_, of) => size_of::<Value>() + heap_bytes(of),
+            TrainingValues::Heap(_, result_type) => size_of::<Value>() + heap_bytes(result_type),
         };
-        let none = Self::of_rows(plan, spine, 0);
-        let row: usize = none.columns.iter().map(|column| value(column) + size_of::<StatusAndFlags>()).sum();
+
+        let layout = Self::of_rows(plan, spine, 0);
+        let row: usize = layout.columns.iter().map(|column| value_bytes(column) + size_of::<StatusAndFlags>()).sum();
         // Add the evaluation order and a copy of the column that is being arranged.
-        let order = none.views.len() * size_of::<u32>();
-        let arranged = none.columns.iter().map(value).max().unwrap_or_default() + size_of::<StatusAndFlags>();
+        let order = layout.views.len() * size_of::<u32>();
+        let arranged = layout.columns.iter().map(value_bytes).max().unwrap_or_default() + size_of::<StatusAndFlags>();
         spine.rows.len().saturating_mul(row + order + arranged)
     }
 
@@ -163,6 +165,7 @@ impl TrainingResults {
         let hidden = spine.reads(plan).into_keys().filter(|read| !shown.contains(read));
         let joins: Vec<usize> =
             spine.joined_views(plan).iter().flat_map(|(_, view)| &view.joins).map(|join| join.read).collect();
+
         let mut columns = Vec::new();
         let mut views = BTreeMap::new();
         for read in shown.iter().copied().chain(hidden) {
@@ -176,8 +179,9 @@ impl TrainingResults {
             }));
             views.insert(read, RequestedView { columns: first..columns.len(), rows: Some(Vec::with_capacity(rows)) });
         }
+
         let outputs: Vec<usize> =
-            spine.results(plan).iter().map(|it| views[&it.view].columns.start + it.result).collect();
+            spine.results(plan).iter().map(|output| views[&output.view].columns.start + output.result).collect();
         for (column, name) in outputs.iter().zip(Self::names(plan, spine)) {
             columns[*column].name = name;
         }
@@ -189,13 +193,13 @@ impl TrainingResults {
         self.rows
     }
 
-    /// Empty if the spine lacks the join keys of the view, or if a selection has removed or moved its columns.
+    /// The columns of a view. Empty if the spine lacks its join keys, or if a selection has removed or moved them.
     #[must_use]
     pub fn of_view(&self, view: usize) -> &[TrainingColumn] {
         self.views.get(&view).map_or(&[], |requested| &self.columns[requested.columns.clone()])
     }
 
-    /// `None` if the row has no such read, or the read is not arranged yet.
+    /// One result of a row, or `None` if the row has no such read or its columns are not in spine order yet.
     pub(crate) fn reading(&self, row: usize, read: usize, result: usize) -> Option<FeatureReading> {
         let requested = self.views.get(&read).filter(|requested| requested.rows.is_none())?;
         let column = &self.columns[requested.columns.start + result];
@@ -218,7 +222,7 @@ impl TrainingResults {
 
     /// Like [`Self::put`]. Plain numbers go into their columns without being unpacked.
     pub(crate) fn put_packed(&mut self, row: usize, read: usize, readings: PackedSlice<'_>, edge: EdgePrecision) {
-        let of_edge = if edge == EdgePrecision::Rounded { FeatureColumn::ROUNDED as u8 } else { 0 };
+        let edge_flag = if edge == EdgePrecision::Rounded { FeatureColumn::ROUNDED as u8 } else { 0 };
         for (at, column) in self.begin_row(row, read).iter_mut().enumerate() {
             let reading = readings.packed(at);
             let word = reading.word();
@@ -235,7 +239,7 @@ impl TrainingResults {
                     continue;
                 }
             }
-            column.marks.push(StatusAndFlags::new(reading.status(), reading.flags() | of_edge));
+            column.marks.push(StatusAndFlags::new(reading.status(), reading.flags() | edge_flag));
         }
     }
 
@@ -312,12 +316,12 @@ impl TrainingColumn {
     }
 }
 
-/// Moves each result to its row. `none` holds the defaults for rows without a result.
-fn arrange<T>(answers: &mut Vec<T>, order: &[u32], mut none: Vec<T>) {
+/// Moves each result to its row. `by_row` initially holds the defaults for rows without a result.
+fn arrange<T>(answers: &mut Vec<T>, order: &[u32], mut by_row: Vec<T>) {
     for (row, answer) in order.iter().zip(answers.drain(..)) {
-        none[*row as usize] = answer;
+        by_row[*row as usize] = answer;
     }
-    *answers = none;
+    *answers = by_row;
 }
 
 impl TrainingValues {
@@ -341,7 +345,7 @@ impl TrainingValues {
             }
             Self::Decimal { scale, unscaled } => {
                 let number = match value {
-                    Value::Decimal { unscaled, scale: own } if own == scale => Some(*unscaled),
+                    Value::Decimal { unscaled, scale: value_scale } if value_scale == scale => Some(*unscaled),
                     // A derived number without digits after the point.
                     Value::Int(int) if *scale == 0 => Some(*int),
                     _ => None,
@@ -365,20 +369,21 @@ impl TrainingValues {
                 values.push(micros.unwrap_or_default());
                 micros.is_some()
             }
-            Self::Heap(values, of) => {
-                let is_whole = matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Vector(_));
-                values.push(if is_whole { value.clone() } else { Value::Null });
-                is_whole && unfit_int(*of, value).is_none()
+            Self::Heap(values, result_type) => {
+                let is_heap_value =
+                    matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_) | Value::Vector(_));
+                values.push(if is_heap_value { value.clone() } else { Value::Null });
+                is_heap_value && unfit_int(*result_type, value).is_none()
             }
         };
         fits || matches!(value, Value::Null)
     }
 }
 
-/// An estimate, for which long lists are full.
-fn heap_bytes(of: plan::ResultType) -> usize {
-    match of {
-        plan::ResultType::Vector(_) => of.vector_bytes(),
+/// The estimated heap size of a value, assuming that long lists are full.
+fn heap_bytes(result_type: plan::ResultType) -> usize {
+    match result_type {
+        plan::ResultType::Vector(_) => result_type.vector_bytes(),
         plan::ResultType::List(list) if list.needs_level_four() => {
             usize::from(list.max)
                 * (size_of::<Value>() + if list.item == ValueType::Text { TEXT_ITEM_BYTES } else { 0 })
@@ -388,8 +393,8 @@ fn heap_bytes(of: plan::ResultType) -> usize {
 }
 
 /// An empty column of the result's type, with capacity for `rows`.
-fn empty(of: plan::ResultType, rows: usize) -> TrainingValues {
-    match of {
+fn empty(result_type: plan::ResultType, rows: usize) -> TrainingValues {
+    match result_type {
         plan::ResultType::Scalar(ValueType::Int) => TrainingValues::Int(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Decimal(scale)) => {
             TrainingValues::Decimal { scale, unscaled: Vec::with_capacity(rows) }
@@ -397,6 +402,6 @@ fn empty(of: plan::ResultType, rows: usize) -> TrainingValues {
         plan::ResultType::Scalar(ValueType::Float) => TrainingValues::Float(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Bool) => TrainingValues::Bool(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Timestamp) => TrainingValues::Timestamp(Vec::with_capacity(rows)),
-        _ => TrainingValues::Heap(Vec::with_capacity(rows), of),
+        _ => TrainingValues::Heap(Vec::with_capacity(rows), result_type),
     }
 }

@@ -1,4 +1,4 @@
-//! The features that a training set is to have.
+//! Resolves the views, service or features that the user has selected for a training set.
 
 use anyhow::{bail, ensure};
 use featuregrid_protocol::plan::{Plan, ServiceResult};
@@ -16,7 +16,7 @@ pub enum FeatureSelection<'a> {
 pub(crate) struct SelectedResults {
     /// The read indexes of the views to compute; if empty, all whose join keys are columns.
     pub(crate) views: Vec<usize>,
-    /// The columns of the output, unless it has whole views in the order of the plan.
+    /// The output columns in order, or `None` for whole views in the order of the plan.
     pub(crate) ordered: Option<Vec<ServiceResult>>,
 }
 

@@ -1,7 +1,9 @@
 //! Finds the rows of a spine that were served before the last import of one of their sources.
 //!
-//! After additions alone, a row sees a prefix of the present import. Rows whose import was replaced get a further pass
-//! over the events, with the import of their time. A warning counts the rows for which neither is possible.
+//! An import adds past events from files, and so changes values that have already been served. If later imports have
+//! only appended events, a row is reproduced from a prefix of the present import. If they have replaced events, the row
+//! needs an additional pass over the events, with the import of its time. A warning counts the rows for which neither
+//! is possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,23 +19,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::spine::Spine;
 
-/// Each pass reads the events again.
+/// The limit of additional passes, each of which reads the events again.
 pub const PASSES_MAX: usize = 32;
 
 /// Rows that need the same earlier imports.
 #[derive(Debug)]
 pub struct ImportPass {
-    /// For each source whose import was replaced, the last entry before that.
+    /// For each source whose import was replaced, the last control entry before the replacement.
     pub(crate) entries: BTreeMap<SourceId, ControlIndex>,
-    /// Ascending.
+    /// The numbers of the spine rows, in ascending order.
     pub(crate) rows: Vec<usize>,
 }
 
 /// Why a row is computed with the present imports, although it may have been served with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OtherImportCause {
+    /// The row does not state the control index under which it was served.
     NoControlIndex,
+    /// The files of the earlier import are deleted or damaged.
     Deleted,
+    /// The limit of passes is reached.
     NoPass,
 }
 
@@ -63,7 +68,7 @@ pub(crate) struct ServedImports {
 }
 
 impl ServedImports {
-    /// Keeps the passes with the most rows.
+    /// Plans at most `passes_max` passes, preferring those with the most rows.
     pub(crate) fn find(plan: &Plan, spine: &Spine, reader: &HistoryReader, passes_max: usize) -> anyhow::Result<Self> {
         let mut found = Self::default();
         let Some(history) = reader.activations()? else { return Ok(found) };
@@ -71,8 +76,10 @@ impl ServedImports {
         if passes.is_empty() {
             return Ok(found);
         }
+
         let (store, runtime) = reader.store();
-        let stored = runtime.block_on(list(&**store, ObjectPrefix::Imports))?.into_iter().map(|it| it.key).collect();
+        let stored =
+            runtime.block_on(list(&**store, ObjectPrefix::Imports))?.into_iter().map(|object| object.key).collect();
         passes.sort_by_key(|pass| std::cmp::Reverse(pass.rows.len()));
         for pass in passes {
             if found.passes.len() == passes_max {
@@ -86,12 +93,14 @@ impl ServedImports {
         Ok(found)
     }
 
+    /// Groups the rows by the earlier imports that they need, and counts the rows for which these are unknown.
     fn group_rows(&mut self, plan: &Plan, spine: &Spine, history: &ActivationHistory) -> Vec<ImportPass> {
         let stages: Vec<ImportStages> =
-            plan.sources.iter().map(|it| ImportStages::of(history, it.import_name())).collect();
+            plan.sources.iter().map(|source| ImportStages::of(history, source.import_name())).collect();
         if stages.iter().all(|stages| *stages == ImportStages::default()) {
             return Vec::new();
         }
+
         let reads = spine.reads(plan);
         let mut groups: BTreeMap<BTreeMap<SourceId, ControlIndex>, Vec<usize>> = BTreeMap::new();
         for (number, (row, index)) in spine.rows.iter().zip(spine.control_indexes()).enumerate() {
@@ -106,8 +115,9 @@ impl ServedImports {
                 }
                 continue;
             };
+
             // An import takes effect with the entry that ends its backfill, so the entry before has the earlier one.
-            let before = |replaced_at| history.iter().rev().map(|it| it.index).find(|index| *index < replaced_at);
+            let before = |replaced_at| history.iter().rev().map(|entry| entry.index).find(|index| *index < replaced_at);
             let entries =
                 tokens.filter_map(|(source, stages, _)| Some((source, before(stages.served_at(index)?.replaced_at?)?)));
             let entries: BTreeMap<SourceId, ControlIndex> = entries.collect();
@@ -124,6 +134,7 @@ impl ServedImports {
 }
 
 impl ImportPass {
+    /// Whether the import files and the computed lookups (fills) of this pass are still in the store.
     fn is_stored(
         &self,
         plan: &Plan,
@@ -133,19 +144,21 @@ impl ImportPass {
     ) -> Result<bool, PastError> {
         let (store, runtime) = reader.store();
         for (id, index) in &self.entries {
-            let own = &plan.sources[usize::from(id.0)];
-            if let Some(fill) =
-                history.plan(*index).and_then(|then| then.source(then.source_id(&own.name)?)?.past.derived.fill)
-                && runtime.block_on(StoredFills::find(&**store, &own.name, fill))?.is_none()
+            let source = &plan.sources[usize::from(id.0)];
+            let Some(earlier) = history.plan(*index) else { continue };
+
+            let earlier_source = earlier.source_id(&source.name).and_then(|id| earlier.source(id));
+            if let Some(fill) = earlier_source.and_then(|source| source.past.derived.fill)
+                && runtime.block_on(StoredFills::find(&**store, &source.name, fill))?.is_none()
             {
                 return Ok(false);
             }
-            let name = own.import_name();
-            let then = history.plan(*index).and_then(|then| then.source(then.source_id(name)?));
-            match then.map(|source| runtime.block_on(open_import(&**store, source))) {
+
+            let imported = earlier.source_id(source.import_name()).and_then(|id| earlier.source(id));
+            match imported.map(|source| runtime.block_on(open_import(&**store, source))) {
                 Some(Err(PastError::Damaged(_))) => return Ok(false),
                 Some(Err(error)) => return Err(error),
-                Some(Ok(Some(import))) if !import.index.files.iter().all(|it| stored.contains(&import.key(it))) => {
+                Some(Ok(Some(import))) if !import.index.files.iter().all(|file| stored.contains(&import.key(file))) => {
                     return Ok(false);
                 }
                 Some(Ok(_)) | None => {}

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use featuregrid_actors::training::{KeyBuckets, RowBuckets, SpillFile};
 use parking_lot::Mutex;
 
-/// With less, the index of the spilled chunks would need more memory than spilling saves.
+/// The minimum memory for buffered rows. With less, the index of spilled chunks would cost more than spilling saves.
 const ROWS_BYTES_MIN: usize = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -20,7 +20,8 @@ pub(crate) struct TemporaryFile {
 }
 
 impl TemporaryFile {
-    /// Buckets that spill to this file. They get what the queries leave of `memory`, and at least a quarter.
+    /// Creates buckets that spill to this file. The buckets may use `memory` minus `query_bytes`, but at least a
+    /// quarter.
     pub(crate) fn buckets(self: &Arc<Self>, buckets: KeyBuckets, memory: usize, query_bytes: usize) -> RowBuckets {
         let left = memory.saturating_sub(query_bytes).max(memory / 4).max(ROWS_BYTES_MIN);
         RowBuckets::new(buckets, left, Arc::clone(self) as Arc<dyn SpillFile>)
@@ -30,6 +31,7 @@ impl TemporaryFile {
         self.len.load(Ordering::Relaxed)
     }
 
+    /// Calls `act` with the file, which is created if necessary, and adds advice to any error.
     fn access(&self, act: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
         let opened = match &mut *self.file.lock() {
             Some(file) => Ok(Arc::clone(file)),

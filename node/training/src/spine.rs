@@ -1,5 +1,8 @@
 //! The spine: the requested rows of a training set, with join keys, `as_of`, and optionally `token` or `known_at`.
 //! Other columns are passed through. The submodules hold the column type and the loader.
+//!
+//! Results are addressed by *read index*, which numbers the views of a plan, its joined views, and its joins with a
+//! `key`.
 
 mod cells;
 mod load;
@@ -35,9 +38,9 @@ pub const KNOWN_AT: &str = "known_at";
 
 /// The version of the definitions that served a row.
 const CONTROL_INDEX: &str = "control_index";
-/// The evaluation time in the output of `get -o json`, which serves if there is no `as_of`.
+/// The evaluation time in the output of `get -o json`. This column is used if there is no `as_of`.
 const EFFECTIVE_INSTANT: &str = "effective_instant";
-/// The members of that output whose names a training set needs for its own results.
+/// The members of `get -o json` that collide with the output of a training set, and get the prefix `served_`.
 const SERVED_RESULTS: [&str; 3] = ["features", "status", "flags"];
 
 /// The approximate memory per offset of a token, in an ordered map.
@@ -90,7 +93,7 @@ pub struct AddedColumns {
     pub has_only_values: bool,
     /// Whether all lists are lists of Parquet, and none is JSON text.
     pub has_native_lists: bool,
-    /// Whether a text in CSV that a spreadsheet would run gets an apostrophe, also one of the spine.
+    /// Whether CSV cells that a spreadsheet would run as formulas get a leading apostrophe, including spine cells.
     pub escapes_formulas: bool,
 }
 
@@ -101,11 +104,11 @@ pub struct Spine {
     /// The approximate memory use.
     bytes: usize,
     origin: SpineOrigin,
-    /// That of times without one.
+    /// The time zone of times that have none.
     zone: Option<String>,
     pub(crate) selected: SelectedResults,
     pub added: AddedColumns,
-    /// In file order.
+    /// The columns, in file order.
     pub columns: Vec<SpineColumn>,
     pub rows: Vec<SpineRow>,
 }
@@ -144,6 +147,7 @@ impl Spine {
             bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
         }
         budget.take(count * size_of::<SpineRow>())?;
+
         let mut spine = Self {
             zone: notation.zone.clone(),
             path: path.to_owned(),
@@ -157,19 +161,26 @@ impl Spine {
         if count == 0 && spine.columns.is_empty() && !has_cutoffs {
             return Ok(spine);
         }
+
+        // The rows may be saved replies of `get -o json`.
         let is_reply = time == AS_OF && spine.column(AS_OF).is_none() && spine.column(EFFECTIVE_INSTANT).is_some();
         let time = if is_reply { EFFECTIVE_INSTANT } else { time };
-        for column in spine.columns.iter_mut().filter(|column| is_reply && SERVED_RESULTS.contains(&&*column.name)) {
-            column.name.insert_str(0, "served_");
+        if is_reply {
+            for column in spine.columns.iter_mut().filter(|column| SERVED_RESULTS.contains(&&*column.name)) {
+                column.name.insert_str(0, "served_");
+            }
         }
+
         let as_of = spine.time_column(time)?;
-        // Next to `as_of`, a column `Token` is a label.
+        // Names usually match loosely. But if `as_of` is spelled exactly, a column such as `Token` is an ordinary
+        // label.
         let is_exact = spine.columns[as_of].name == time;
         let cutoff =
             |name| spine.column(name).filter(|at| has_cutoffs && (!is_exact || spine.columns[*at].name == name));
         let token = cutoff(TOKEN);
         let tokens = cutoff(tokens::TOKENS);
         let known_at = spine.column(KNOWN_AT).filter(|_| has_cutoffs);
+
         let mut rows = Vec::with_capacity(count);
         for row in 0..count {
             let timestamp = |column: usize| {
@@ -180,6 +191,7 @@ impl Spine {
             let (served, bytes) = tokens::parse(plan, tokens.and_then(|column| spine.columns[column].cells.json(row)))
                 .with_context(|| format!("{}, column `{}`", spine.location(row), tokens::TOKENS))?;
             budget.take(bytes)?;
+
             let token = token.filter(|_| served.is_empty()).and_then(|column| spine.columns[column].cells.json(row));
             let known_at = known_at.map(timestamp).transpose()?.flatten();
             let knowledge = match (token, known_at) {
@@ -194,12 +206,13 @@ impl Spine {
             };
             rows.push(SpineRow { as_of, knowledge, served });
         }
+
         spine.bytes = budget.given - budget.left;
         spine.rows = rows;
         Ok(spine)
     }
 
-    /// Restricts the training set to some features. Its report warns of those that are deprecated.
+    /// Restricts the training set to some features, and adds a warning for those that are deprecated.
     ///
     /// # Errors
     /// A name is unknown, or the spine lacks a join key.
@@ -210,6 +223,7 @@ impl Spine {
                 bail!("{}: add the column `{key}`, a join key of `{}`", self.path.display(), view.name());
             }
         }
+
         let service = if let FeatureSelection::Service(name) = selection { name } else { "" };
         let deprecations = plan.deprecations(&self.results(plan), service);
         self.origin.warnings.extend(deprecations.iter().map(|sentence| escaped_line(sentence)));
@@ -237,7 +251,7 @@ impl Spine {
         self.origin.location(row).to_string()
     }
 
-    /// That of each row, if it has one.
+    /// The control index under which each row was served, if the row states one.
     pub(crate) fn control_indexes(&self) -> impl Iterator<Item = Option<ControlIndex>> {
         let column = self.columns.iter().find(|column| column.name == CONTROL_INDEX);
         (0..self.rows.len()).map(move |row| column?.cells.json(row)?.as_u64().map(ControlIndex))
@@ -275,7 +289,11 @@ impl Spine {
 
     /// The views that are not computed although no selection excludes them, with the join keys that the spine lacks.
     pub(crate) fn left_out(&self, plan: &Plan) -> Vec<(String, Vec<String>)> {
-        let views = plan.readable_views().filter(|_| self.selected.views.is_empty()).map(|view| {
+        if !self.selected.views.is_empty() {
+            return Vec::new();
+        }
+
+        let views = plan.readable_views().map(|view| {
             let missing = view.join_keys().into_iter().filter(|key| self.column(key).is_none());
             (view.name().to_owned(), missing.map(str::to_owned).collect::<Vec<_>>())
         });
@@ -285,8 +303,9 @@ impl Spine {
     /// The read indexes of the selected views whose join keys are columns. The output has their results.
     pub(crate) fn outputs(&self, plan: &Plan) -> Vec<usize> {
         let selected = &self.selected.views;
-        let own = plan.readable_views().enumerate().filter(|(at, _)| selected.is_empty() || selected.contains(at));
-        own.filter(|(_, view)| view.join_keys().iter().all(|name| self.column(name).is_some()))
+        let views = plan.readable_views().enumerate().filter(|(at, _)| selected.is_empty() || selected.contains(at));
+        views
+            .filter(|(_, view)| view.join_keys().iter().all(|name| self.column(name).is_some()))
             .map(|(at, _)| at)
             .collect()
     }
@@ -303,11 +322,12 @@ impl Spine {
         stored.chain(joins.map(|join| (join.read, join.view))).collect()
     }
 
-    /// The views that are read with the join keys of the spine, with their columns.
+    /// The views that are read with join keys from the spine, each with the indexes of its key columns.
     pub(crate) fn views(&self, plan: &Plan) -> anyhow::Result<Vec<(usize, Vec<usize>)>> {
         let direct = self.reads(plan).into_keys().filter_map(|at| Some((at, plan.views.get(at)?)));
         let columns = |view: &ViewPlan| view.keys.iter().filter_map(|(name, _)| self.column(name)).collect();
         let keyed: Vec<(usize, Vec<usize>)> = direct.map(|(at, view)| (at, columns(view))).collect();
+
         if keyed.is_empty() && !self.rows.is_empty() {
             let wanted = plan
                 .views
@@ -328,6 +348,7 @@ impl Spine {
         let sent = request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
             .with_context(|| self.location(row))?;
         let Some(zone) = &self.zone else { return Ok(sent) };
+
         let values = plan.readable(view).request().iter().enumerate().map(|(at, declared)| {
             let value = sent.row(0).get(at).clone();
             if self.has_local_times(declared) { cells::in_zone(value, zone) } else { value }
@@ -335,13 +356,16 @@ impl Spine {
         Ok(TypedRequestColumns::of_one(values.collect()))
     }
 
+    /// Whether the column of a request value has times without a zone. A value `RECORDS.FIELD` may be a field of a
+    /// column of records.
     fn has_local_times(&self, RequestValue { name, records, .. }: &RequestValue) -> bool {
         let column = self.column(name).or_else(|| self.column(records.as_ref()?));
         let field = records.as_ref().map_or("", |records| &name[records.len() + 1..]);
         column.is_some_and(|at| self.columns[at].cells.has_local_times(field))
     }
 
-    /// Passes on one part of a view's key, spelled as in the rows of events; `None` if null.
+    /// Calls `take` with one part of a view's key, normalized like the keys of events. Returns `None` if the part is
+    /// null.
     pub(crate) fn with_key<T>(
         &self,
         plan: &Plan,
@@ -361,7 +385,7 @@ impl Spine {
     }
 }
 
-/// `{"payments": {"0": 17}}`: the next offset of each partition of each source.
+/// Parses a token such as `{"payments": {"0": 17}}`: the next offset of each partition of each source.
 fn parse_token(plan: &Plan, token: &Json) -> anyhow::Result<OffsetVector> {
     const FORM: &str = r#"write it as {"SOURCE": {"PARTITION": NEXT_OFFSET}}"#;
     let mut vector = OffsetVector::default();
@@ -373,6 +397,7 @@ fn parse_token(plan: &Plan, token: &Json) -> anyhow::Result<OffsetVector> {
         }
         other => other,
     };
+
     for (source, partitions) in token.as_object().context(FORM)? {
         let id = plan.source_id(source);
         let id = id.with_context(|| format!("there is no source `{source}`; available: {}", plan.source_names()))?;

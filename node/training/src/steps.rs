@@ -1,8 +1,12 @@
 //! A training set as steps that an engine such as Spark runs as tasks. The engine moves `messages` between them.
 //!
-//! The spine is split into parts, the events into groups of files, and the keys into buckets. `decode` and `replay` do
-//! the arithmetic, with the code of a single machine. `spine` has the steps of a part of the spine, `driver` those that
-//! run one time, `clocks` finds the T of as-known queries, and `lookups` serves derived sources.
+//! The spine is split into parts, the events into groups of files, and the keys into buckets. Events may also come from
+//! a *frame*: a data frame of the engine, whose parts are passed as files.
+//!
+//! - `decode` and `replay` compute the values, with the same code as on a single machine.
+//! - `spine` has the steps that run for each part of the spine, and `driver` those that run as a single task.
+//! - `clocks` finds the newest event time that each as-known query can see.
+//! - `lookups` computes the lookups of derived sources.
 //!
 //! ```text
 //! begin, then for each round of joins:
@@ -12,8 +16,8 @@
 //! and at the end: finish, table
 //! ```
 //!
-//! Invariant: the content that a step sends to a target depends only on the rows that it gets, not on their order in the
-//! spine. Queries are named by their content. So a task that is retried changes nothing.
+//! Invariant: the content that a step sends to a target depends only on the rows that it gets, not on their order in
+//! the spine. Queries are named by their content. So a task that is retried changes nothing.
 
 mod clocks;
 mod decode;
@@ -73,7 +77,7 @@ pub struct StepTask<'a> {
     /// Reads the part of the spine, for the steps that have one.
     pub spine: &'a dyn Fn(&Plan) -> anyhow::Result<Spine>,
     pub output: &'a Path,
-    /// The number of the part of the spine, or of a frame.
+    /// The number of this task's part of the spine or of a frame.
     pub number: u32,
     pub round: usize,
     pub buckets: u32,
@@ -98,6 +102,8 @@ impl StepTask<'_> {
     pub fn run(self, step: TrainingStep, inbox: &Path, outbox: &Path) -> anyhow::Result<StepOutcome> {
         let inbox = StepInbox::open(inbox)?;
         let Some(past) = inbox.past.clone() else { return self.run_with(step, inbox, outbox) };
+
+        // After `plan` has read the cluster's imports and erasures, every task applies them to its plan and spine.
         let read_spine = self.spine;
         let spine = |plan: &Plan| {
             let mut spine = read_spine(plan)?;
@@ -128,6 +134,7 @@ impl StepTask<'_> {
             TrainingStep::Finish => self.finish(inbox).map(|report| StepOutcome::Report(Box::new(report))),
             TrainingStep::Table => self.write_table(inbox).map(sent),
         }?;
+
         outbox.close()?;
         Ok(outcome)
     }

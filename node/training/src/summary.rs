@@ -1,4 +1,8 @@
-//! What a training set tells about its input: the times on both sides, and the rows that found no entity, with the cause.
+//! Summarizes a training set for the user: the time ranges of the spine and of the events, and how many rows found no
+//! entity in each view. Warnings name the likely cause, such as mismatched keys or times.
+//!
+//! An event's `applied_at` is the time at which it became visible to reads. In as-known mode, a row sees only the
+//! events that were applied before its cutoff.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +19,7 @@ use crate::results::TrainingResults;
 use crate::spine::Spine;
 use crate::warnings;
 
-/// If a source has no events for longer at its end, its files probably end too early.
+/// If spine rows lie further than this after the last event of a source, its files probably end too early.
 const QUIET_MAX: Span = Span::seconds(3600);
 
 /// The oldest and the newest time.
@@ -40,7 +44,7 @@ pub struct ViewSummary {
     pub not_found: usize,
     /// The rows that did not read the view.
     pub null_keys: usize,
-    /// `None` for a table.
+    /// The time range of the view's events; `None` for a table.
     pub event_times: Option<TimeRange>,
     /// The rows that may know no event, because they precede the first `applied_at`.
     pub before_first_applied: usize,
@@ -53,20 +57,20 @@ pub(crate) struct SummaryBuilder {
     results: usize,
     times: Option<TimeRange>,
     left_out: Vec<(String, Vec<String>)>,
-    /// About the spine, or about the first of its parts that has some.
+    /// The warnings about the spine. For a spine in parts, those of the part that has the most.
     pub(crate) warnings: Vec<String>,
-    /// By read index.
+    /// The counts of each view or join, by read index.
     reads: BTreeMap<usize, ReadCounts>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct ReadCounts {
-    /// Its index in the plan, from the time that its round is added.
+    /// The index of the view in the plan. `None` until `add_reads` has been called for its round.
     view: Option<usize>,
     rows: usize,
     not_found: usize,
     before_first_applied: usize,
-    /// The rows that precede all that was applied from the topic, although it may have events before their time.
+    /// The rows that precede the topic's first `applied_at`, although the topic may have events from before their time.
     before_topic: usize,
     /// The rows that lie more than [`QUIET_MAX`] after the last event of the source.
     after_events: usize,
@@ -82,11 +86,14 @@ impl SummaryBuilder {
     ) {
         let ReadableView::Stored(view) = plan.readable(read) else { return };
         let is_expired =
-            |newest| view.longest_window().is_some_and(|it| it.begins_after(newest, context.evaluation_time));
+            |newest| view.longest_window().is_some_and(|window| window.begins_after(newest, context.evaluation_time));
         let is_missing = match view.missing {
             MissingPolicy::Empty => context.newest_event.is_none_or(is_expired),
-            MissingPolicy::NotFound => readings.iter().next().is_some_and(|it| it.status == ValueStatus::NotFound),
+            MissingPolicy::NotFound => {
+                readings.iter().next().is_some_and(|first| first.status == ValueStatus::NotFound)
+            }
         };
+
         let counts = self.reads.entry(read).or_default();
         counts.rows += 1;
         counts.not_found += usize::from(is_missing);
@@ -127,8 +134,9 @@ impl SummaryBuilder {
                 },
             )
         };
-        let own = spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read));
-        self.add(Self { reads: own.map(counts).collect(), ..Self::default() });
+
+        let of_round = spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read));
+        self.add(Self { reads: of_round.map(counts).collect(), ..Self::default() });
     }
 
     /// Adds the spine or a part of it.
@@ -156,6 +164,7 @@ impl SummaryBuilder {
         if self.warnings.len() < other.warnings.len() {
             self.warnings = other.warnings;
         }
+
         for (read, other) in other.reads {
             let counts = self.reads.entry(read).or_default();
             counts.view = counts.view.or(other.view);
@@ -180,11 +189,12 @@ impl SummaryBuilder {
         let mut summary = TrainingSummary { rows, results, spine_times, views: Vec::new(), left_out };
         let mut warnings = Vec::new();
         let mut ended_sources = BTreeSet::new();
+
         for (read, counts) in reads {
             let Some(at) = counts.view else { continue };
             let view = &plan.views[at];
             let events = facts.views.get(at).cloned().unwrap_or_default();
-            let own = ViewSummary {
+            let entry = ViewSummary {
                 name: plan.read_name(read),
                 missing: view.missing,
                 not_found: counts.not_found,
@@ -192,40 +202,51 @@ impl SummaryBuilder {
                 event_times: events.times.filter(|_| view.table.is_none()),
                 before_first_applied: counts.before_first_applied,
             };
-            if let Some(times) = spine_times.filter(|_| counts.rows == counts.not_found) {
-                let cause = match first_applied(view, known, facts).filter(|_| own.before_first_applied > 0) {
+
+            // Explain a view that has no value in any row.
+            let found_nothing = counts.rows == counts.not_found;
+            if found_nothing && let Some(times) = spine_times {
+                let cause = match first_applied(view, known, facts).filter(|_| entry.before_first_applied > 0) {
                     _ if counts.rows == 0 => format!(
                         "`{}` is null in all of them",
                         view.keys.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join("` or `")
                     ),
                     _ if !replay.matched_views.contains(&(at as u16)) => {
-                        other_keys(&own.name, counts.sample_key, &events)
+                        other_keys(&entry.name, counts.sample_key, &events)
                     }
-                    Some(first) if own.event_times.is_none_or(|(oldest, _)| oldest < times.1) => format!(
+                    Some(first) if entry.event_times.is_none_or(|(oldest, _)| oldest < times.1) => format!(
                         "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
-                        own.before_first_applied
+                        entry.before_first_applied
                     ),
-                    _ => other_times(view, times.0, times.1, own.event_times),
+                    _ => other_times(view, times.0, times.1, entry.event_times),
                 };
                 let state = if view.missing == MissingPolicy::Empty { "has no events" } else { "is NOT_FOUND" };
-                warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", own.name));
+                warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", entry.name));
             }
-            let is_named = counts.rows == counts.not_found && own.before_first_applied >= counts.before_topic;
-            if let Some(unknown) =
-                unknown_topic(plan, at, known, facts).filter(|_| counts.before_topic > 0 && !is_named)
+
+            // Warn about rows from before the topic's events were applied, unless the warning above covers them.
+            let is_covered = found_nothing && entry.before_first_applied >= counts.before_topic;
+            if counts.before_topic > 0
+                && !is_covered
+                && let Some(unknown) = unknown_topic(plan, at, known, facts)
             {
                 warnings.push(format!(
                     "{} rows of `{}` precede the first `applied_at` of `{}`, {}, and so lack the events that arrived later; to count events from the time at which they happened, use `--known as-happened`",
                     counts.before_topic,
-                    own.name,
+                    entry.name,
                     plan.source_of(view).name,
                     unknown.first_applied
                 ));
             }
-            if let Some(last) = last_event(plan, at, facts).filter(|_| {
-                counts.after_events > 0 && (counts.rows > counts.not_found || view.missing == MissingPolicy::Empty)
-            }) && ended_sources.insert(view.source)
+
+            // Warn one time for each source whose events end long before the spine does.
+            let has_values = counts.rows > counts.not_found || view.missing == MissingPolicy::Empty;
+            if counts.after_events > 0
+                && has_values
+                && !ended_sources.contains(&view.source)
+                && let Some(last) = last_event(plan, at, facts)
             {
+                ended_sources.insert(view.source);
                 let rows = if counts.after_events == 1 {
                     "1 row lies".to_owned()
                 } else {
@@ -236,19 +257,24 @@ impl SummaryBuilder {
                 let source = &plan.source_of(view).name;
                 warnings.push(format!("{rows} more than an hour after the last event of `{source}`, {last}; {advice}"));
             }
-            summary.views.push(own);
+
+            summary.views.push(entry);
         }
         (summary, warnings)
     }
 }
 
-/// Of the source of a view; `None` for a table, and for an event history, which knows how far it is complete.
+/// The time of the last event of a view's source. `None` for a table, and for an event history, whose completeness is
+/// checked separately.
 fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestamp> {
-    let source = Some(plan.views[view].source)
-        .filter(|source| !plan.is_table(*source) && facts.first_applied_from_log(*source).is_none())?;
+    let source = plan.views[view].source;
+    if plan.is_table(source) || facts.first_applied_from_log(source).is_some() {
+        return None;
+    }
+
     let partitions = facts.partitions.iter().filter(|(id, _)| id.source() == source).map(|(_, span)| span.end.max);
-    let own = facts.views.get(view).and_then(|events| events.times).map(|(_, newest)| newest);
-    partitions.chain(own).max().filter(|last| *last > Timestamp::MIN)
+    let newest_of_view = facts.views.get(view).and_then(|events| events.times).map(|(_, newest)| newest);
+    partitions.chain(newest_of_view).max().filter(|last| *last > Timestamp::MIN)
 }
 
 fn first_applied(view: &ViewPlan, known: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {
@@ -261,10 +287,10 @@ fn rows_known_before(spine: &Spine, read: usize, time: Timestamp) -> impl Iterat
     queries.filter(move |(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(at) if *at < time)).map(|(as_of, _)| as_of)
 }
 
-/// The time in which a topic may have events, while none of them is known.
+/// The period in which a topic may have events, but none of them has been applied yet.
 #[derive(Clone, Copy)]
 struct UnknownTopic {
-    /// Earlier events are imported, if there are any.
+    /// The start of the period. Any earlier events come from an import.
     from: Timestamp,
     first_applied: Timestamp,
 }
@@ -279,16 +305,16 @@ fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFac
     Some(UnknownTopic { from, first_applied: facts.first_applied_from_log(view.source)? })
 }
 
-/// The first key that the spine has for a read, unless it is that of a join.
+/// The first non-null key that the spine has for a read. `None` for a join with a `key`.
 fn sample_key(plan: &Plan, spine: &Spine, read: usize) -> Option<Vec<String>> {
     let (view, columns) = spine.views(plan).into_iter().flatten().find(|(view, _)| *view == read)?;
     let part = |row, (part, at): (usize, &usize)| {
         spine.with_key(plan, &plan.views[view], part, *at, row, str::to_owned).ok()?
     };
-    (0..spine.rows.len()).find_map(|row| columns.iter().enumerate().map(|it| part(row, it)).collect())
+    (0..spine.rows.len()).find_map(|row| columns.iter().enumerate().map(|column| part(row, column)).collect())
 }
 
-/// Shows a key of each side, because they often differ only in spelling.
+/// Explains that no keys match, with an example from each side, because they often differ only in spelling.
 fn other_keys(view: &str, requested: Option<Vec<String>>, events: &ViewEvents) -> String {
     let mut cause = format!("no key of the spine is in the events of `{view}`");
     if let Some(requested) = requested {
@@ -298,6 +324,7 @@ fn other_keys(view: &str, requested: Option<Vec<String>>, events: &ViewEvents) -
     cause
 }
 
+/// Explains that the times of the spine, `first` to `last`, do not match those of the events.
 fn other_times(view: &ViewPlan, first: Timestamp, last: Timestamp, events: Option<TimeRange>) -> String {
     const ADVICE: &str = "check the years, units and zones of both";
     match events {

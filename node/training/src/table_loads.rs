@@ -1,4 +1,7 @@
-//! What a training set needs to know of the loads of the tables whose history it reads.
+//! Finds the rows of a spine that are older than the stored history of a table.
+//!
+//! A table's history begins when a cluster first loads it, and omits rows that had already expired. The cursor of the
+//! table's loader records both times. Values for earlier spine rows may be wrong, so these rows are counted.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::spine::Spine;
 
-/// By source of the training set.
+/// The loader cursor of each table, by its source id in the training set's plan.
 pub(crate) struct TableLoads(BTreeMap<SourceId, LoaderCursor>);
 
 impl TableLoads {
@@ -24,7 +27,7 @@ impl TableLoads {
         let mut cursors = BTreeMap::new();
         let served = reader.served_plan()?;
         let (store, runtime) = reader.store();
-        for (own, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(id, _)| !replaced.contains(id)) {
+        for (local_id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(id, _)| !replaced.contains(id)) {
             let name = &source.name;
             // The cluster may have added its sources in another order.
             let Some((served, id)) = served.and_then(|served| Some((served, served.source_id(name)?))) else {
@@ -36,19 +39,20 @@ impl TableLoads {
                 );
                 continue;
             };
-            let [declared, logged] = [Some(source), served.source(id)].map(|it| Some(it?.row_key()?.id));
+
+            let [declared, logged] = [Some(source), served.source(id)].map(|source| Some(source?.row_key()?.id));
             ensure!(
                 declared == logged,
                 "the history of `{name}` was written with another `row_key` or `delete_if`; use those of the cluster, or add --events {name}=PATH"
             );
-            if plan.table_of(own).is_some() {
-                cursors.insert(own, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
+            if plan.table_of(local_id).is_some() {
+                cursors.insert(local_id, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
             }
         }
         Ok(Self(cursors))
     }
 
-    /// The offset after the first load of a table; `None` if its history is not read, or it has not ended.
+    /// The offset after the first load of a table; `None` if its history is not read, or the load has not ended.
     pub(crate) fn first_load_end(&self, table: SourceId) -> Option<Offset> {
         Some(self.0.get(&table)?.first_load?.end)
     }
@@ -67,29 +71,41 @@ impl TableLoads {
         let mut findings = TableFindings::default();
         for (id, cursor) in &self.0 {
             let source = &plan.sources[usize::from(id.0)];
-            let rows = |time| Some(((source.name.clone(), time), count_rows(plan, spine, *id, |at, _| at <= time)?));
-            findings.expired.extend(cursor.expired_until.and_then(rows));
+            let rows_until = |time: Timestamp| count_rows(plan, spine, *id, |at, _| at <= time);
+            if let Some(until) = cursor.expired_until
+                && let Some(rows) = rows_until(until)
+            {
+                findings.expired.insert((source.name.clone(), until), rows);
+            }
+
             let from = self.versions_from(plan, *id);
             let is_early = |at: Timestamp, cutoff: &VisibilityCutoff| match (mode, cutoff) {
                 (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => false,
                 (TrainingMode::AsKnown, VisibilityCutoff::At(known)) => at.min(*known) < from,
                 (TrainingMode::AsHappened, _) => at < from,
             };
-            let unversioned = count_rows(plan, spine, *id, is_early);
-            findings.unversioned.0.extend(unversioned.map(|rows| ((source.name.clone(), from), rows)));
+            if let Some(rows) = count_rows(plan, spine, *id, is_early) {
+                findings.unversioned.0.insert((source.name.clone(), from), rows);
+            }
+
             let is_undated = !source.has_own_times();
-            findings.early.extend(cursor.first_load.filter(|_| is_undated).and_then(|load| rows(load.time)));
+            if is_undated
+                && let Some(load) = cursor.first_load
+                && let Some(rows) = rows_until(load.time)
+            {
+                findings.early.insert((source.name.clone(), load.time), rows);
+            }
         }
         findings
     }
 }
 
-/// The numbers of rows of the spine up to a time, by table and time.
+/// Counts of affected spine rows, by table name and the time up to which rows are affected.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TableFindings {
-    /// They may need rows which had expired when their files were found.
+    /// Spine rows that may need table rows which had already expired when their files were found.
     expired: BTreeMap<(String, Timestamp), usize>,
-    /// An undated table has only later values for them.
+    /// Spine rows from before the first load of an undated table, which has only later values for them.
     early: BTreeMap<(String, Timestamp), usize>,
     pub(crate) unversioned: UnversionedRows,
 }
@@ -121,12 +137,14 @@ impl std::error::Error for UnversionedRows {}
 
 impl TableFindings {
     pub(crate) fn add(&mut self, other: Self) {
-        for (own, other) in [
+        for (totals, other) in [
             (&mut self.expired, other.expired),
             (&mut self.early, other.early),
             (&mut self.unversioned.0, other.unversioned.0),
         ] {
-            other.into_iter().for_each(|(table, rows)| *own.entry(table).or_default() += rows);
+            for (table, rows) in other {
+                *totals.entry(table).or_default() += rows;
+            }
         }
     }
 

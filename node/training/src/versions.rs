@@ -1,5 +1,8 @@
-//! Relates a training set to the control log: what its sources have from their past, and which rows of the spine were
-//! served under other definitions, by their column `control_index`.
+//! Relates a training set to a cluster's control log, the numbered changes of its definitions.
+//!
+//! A plan that is compiled from files does not include the cluster's imports, erasures, table loads and deleted
+//! records. `StoredPast` reads these facts and adds them to the plan. This file also counts the spine rows that,
+//! according to their column `control_index`, were served under other definitions or with partial coverage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -32,6 +35,7 @@ pub(crate) fn rows_of_other_definitions(
     for index in spine.control_indexes().flatten() {
         *rows.entry(index.0).or_default() += 1;
     }
+
     let mut other = BTreeMap::new();
     for (index, count) in rows {
         // Entries are numbered without gaps, so no later one exists.
@@ -47,11 +51,11 @@ pub(crate) fn rows_of_other_definitions(
 /// Whether `served` has the sources and views of `plan`. It may have more, such as those of other teams.
 fn is_part_of(plan: &Plan, served: &Plan) -> bool {
     let is_served = |view: &ViewPlan| {
-        served.view(&view.name).is_some_and(|it| *view == ViewPlan { source: view.source, ..it.clone() })
+        served.view(&view.name).is_some_and(|other| *view == ViewPlan { source: view.source, ..other.clone() })
     };
-    // The keys in its past depend on the other sources and entities.
+    // Ignore `past`, because the keys in it depend on the other sources and entities.
     let has_source = |source: &SourcePlan| {
-        served.sources.iter().any(|it| *source == SourcePlan { past: source.past.clone(), ..it.clone() })
+        served.sources.iter().any(|other| *source == SourcePlan { past: source.past.clone(), ..other.clone() })
     };
     plan.sources.iter().all(has_source)
         && plan.views.iter().all(is_served)
@@ -62,30 +66,39 @@ fn is_part_of(plan: &Plan, served: &Plan) -> bool {
 pub(crate) fn rows_served_partial(plan: &Plan, spine: &Spine, reader: &HistoryReader) -> anyhow::Result<usize> {
     let Some(history) = reader.activations()? else { return Ok(0) };
     let reads = spine.reads(plan);
-    let mut whole_from = BTreeMap::new();
-    let mut is_partial = |index: ControlIndex, view: usize, as_of: Timestamp| {
-        let view = &plan.views[view];
-        let times: &Vec<Range<Timestamp>> = whole_from.entry((index, view.id)).or_insert_with(|| {
-            let served = history.plan(index).and_then(|served| Some((served, served.view(&view.name)?)));
-            let partial_times = |feature: &FeaturePlan| {
-                let (served, then) = served?;
-                let same = then.features.iter().find(|it| it.name == feature.name)?;
-                // What its source lacked, it also lacks with the import of that time.
-                let lacked = served.source_of(then).newest_missing(Timestamp::MIN);
-                Some(same.whole_after(lacked)..served.whole_from(then, same))
-            };
-            view.features.iter().filter_map(partial_times).collect()
-        });
-        times.iter().any(|times| times.contains(&as_of))
-    };
-    let rows = spine.rows.iter().zip(spine.control_indexes()).filter_map(|(row, index)| Some((row, index?)));
-    let partial = rows.filter(|(row, index)| {
-        reads.iter().any(|(read, view)| row.query(*read).is_some_and(|(as_of, _)| is_partial(*index, *view, as_of)))
-    });
-    Ok(partial.count())
+
+    let mut cache = BTreeMap::new();
+    let mut partial_rows = 0;
+    for (row, index) in spine.rows.iter().zip(spine.control_indexes()) {
+        let Some(index) = index else { continue };
+        for (read, view) in &reads {
+            let Some((as_of, _)) = row.query(*read) else { continue };
+            let view = &plan.views[*view];
+            let periods: &Vec<Range<Timestamp>> = cache
+                .entry((index, view.id))
+                .or_insert_with(|| history.plan(index).map(|served| partial_periods(view, served)).unwrap_or_default());
+            if periods.iter().any(|period| period.contains(&as_of)) {
+                partial_rows += 1;
+                break;
+            }
+        }
+    }
+    Ok(partial_rows)
 }
 
-/// What the cluster knows of the past of each source. It is empty without an event history.
+/// For each feature of `view`, the evaluation times at which it was partial under `served` but is complete here.
+fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
+    let Some(served_view) = served.view(&view.name) else { return Vec::new() };
+    let period = |feature: &FeaturePlan| {
+        let same = served_view.features.iter().find(|other| other.name == feature.name)?;
+        // Events that the source itself lacked are missing here too, because the import of that time is used.
+        let lacked = served.source_of(served_view).newest_missing(Timestamp::MIN);
+        Some(same.whole_after(lacked)..served.whole_from(served_view, same))
+    };
+    view.features.iter().filter_map(period).collect()
+}
+
+/// What the cluster has recorded about the past of each source. Empty if the input has no event history.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StoredPast {
     sources: BTreeMap<SourceId, StoredSourcePast>,
@@ -95,10 +108,10 @@ pub struct StoredPast {
     erasures: Option<ErasingPlan>,
 }
 
-/// Where the erasures are. Their digests are too many for a message to every task.
+/// A reference to the plan that has the erasures, whose key digests are too many to send to every task.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct ErasingPlan {
-    /// Its number among the event histories.
+    /// The index among the event histories of the input.
     history: usize,
     index: ControlIndex,
 }
@@ -134,6 +147,7 @@ impl StoredPast {
             if !history.latest().plan.erasures.is_empty() {
                 past.erasures = Some(ErasingPlan { history: number, index: history.latest().index });
             }
+
             let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
             let mut backlog = reader.first_backlog()?;
             for (served_id, served) in (0..).map(SourceId).zip(&history.latest().plan.sources) {
@@ -155,6 +169,7 @@ impl StoredPast {
                 };
                 past.sources.insert(id, stored);
             }
+
             for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
                 past.imports.insert(id, ImportStages::of(history, source.import_name()));
             }
@@ -162,7 +177,7 @@ impl StoredPast {
         Ok(past)
     }
 
-    /// `plan` with this past, and so with partial coverage where its topics had deleted records.
+    /// Returns `plan` with this past. Features then have partial coverage where their topics had deleted records.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -170,8 +185,9 @@ impl StoredPast {
         let mut plan = self.apply_without_erasures(plan);
         let Some(ErasingPlan { history, index }) = self.erasures else { return Ok(plan) };
         let activations = histories(events).nth(history).map(HistoryReader::activations).transpose()?.flatten();
-        let served = activations.and_then(|it| it.plan(index));
+        let served = activations.and_then(|activations| activations.plan(index));
         plan.adopt_erasures(served.context("the control log with the erasures is gone")?);
+
         // The offsets in a file are not those of the cluster.
         let of_files = BTreeSet::from_iter(events.iter().filter_map(|input| input.source(&plan)));
         for at in 0..plan.sources.len() {
@@ -182,7 +198,7 @@ impl StoredPast {
         Ok(plan)
     }
 
-    /// For a step that decodes no records. It needs no store.
+    /// Like `apply`, but needs no access to the store. Sufficient for a step that decodes no records.
     pub(crate) fn apply_without_erasures(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         for (id, stored) in &self.sources {
@@ -209,6 +225,7 @@ impl StoredPast {
                 ..past.clone()
             };
         }
+
         if !self.sources.is_empty() {
             plan.inherit_pasts();
             plan.cover_from_start();
@@ -216,8 +233,8 @@ impl StoredPast {
         plan
     }
 
-    /// Lets each row with a token and a control index see the imported rows that its reply has seen. If these were
-    /// replaced, it must be in one of the `passes`.
+    /// Limits each row with a token and a control index to the imported rows that were visible when it was served. If
+    /// that import has been replaced, the limit applies only to rows in one of the `passes`.
     pub fn limit_tokens(&self, spine: &mut Spine, passes: &[ImportPass]) {
         let indexes: Vec<Option<ControlIndex>> = spine.control_indexes().collect();
         for (number, (row, index)) in spine.rows.iter_mut().zip(indexes).enumerate() {
@@ -225,7 +242,7 @@ impl StoredPast {
             let pass = passes.iter().find(|pass| pass.rows.binary_search(&number).is_ok());
             for (source, stages) in &self.imports {
                 let has_pass = pass.is_some_and(|pass| pass.entries.contains_key(source));
-                if let Some(served) = stages.served_at(index).filter(|it| it.replaced_at.is_none() || has_pass) {
+                if let Some(served) = stages.served_at(index).filter(|stage| stage.replaced_at.is_none() || has_pass) {
                     row.see_imported_rows(*source, served.rows);
                 }
             }
@@ -234,7 +251,7 @@ impl StoredPast {
 }
 
 impl EarlierPlan {
-    /// `plan` has the present past.
+    /// Derives the plan of `pass` from `plan`, to which the present `StoredPast` has been applied.
     ///
     /// # Errors
     /// As [`StoredPast::read`].
@@ -243,17 +260,18 @@ impl EarlierPlan {
         for reader in histories(events) {
             let Some(history) = reader.activations()? else { continue };
             for (id, index) in &pass.entries {
-                let Some(then) = history.plan(*index) else { continue };
+                let Some(served) = history.plan(*index) else { continue };
                 let root = plan.root_source(*id);
                 let source = &mut plan.sources[usize::from(root.0)];
-                source.past.import = import_of(then, &source.name).cloned();
+                source.past.import = import_of(served, &source.name).cloned();
                 for derived in plan.derived_sources() {
                     if plan.root_source(derived) == root && events.len() == 1 {
-                        plan.sources[usize::from(derived.0)].past.derived = recorded_past(&plan, derived, then);
+                        plan.sources[usize::from(derived.0)].past.derived = recorded_past(&plan, derived, served);
                     }
                 }
             }
         }
+
         plan.inherit_pasts();
         plan.cover_from_start();
         Ok(Self { plan: Arc::new(plan), rows: pass.rows })

@@ -28,7 +28,8 @@ pub(crate) fn about_spine(spine: &Spine) -> Option<String> {
     if spine.rows.is_empty() {
         return Some(format!("{}: the spine has no rows", spine.path().display()));
     }
-    // Such a time is almost always a number with another meaning, such as 20260305.
+
+    // An implausible time is almost always a number with another meaning, such as the date 20260305.
     let (row, when) =
         spine.rows.iter().enumerate().find_map(|(at, row)| Some((at, epoch::implausibility(row.as_of)?)))?;
     let as_of = spine.rows[row].as_of;

@@ -1,4 +1,7 @@
-//! Decodes a block of records on any thread, ahead of its turn.
+//! Decodes a block of records on a worker thread, before the preceding blocks have been processed.
+//!
+//! The results are only drafts, because offsets and lateness can depend on earlier records. `sink` later accepts the
+//! drafts in input order, and decodes a record again if its draft is missing or unusable.
 
 use featuregrid_actors::decode::DecodedField;
 use featuregrid_actors::training::{DraftBatch, RecordDrafter, RecordOrigin};
@@ -8,7 +11,7 @@ use featuregrid_protocol::plan::Plan;
 
 pub(super) fn draft(plan: &Plan, drafter: &mut RecordDrafter, block: &RecordBlock<'_>) -> DraftBatch {
     drafter.set_order(block.order);
-    // The rows from an error on get no drafts, so the error occurs again when it is their turn.
+    // An error is ignored here. The remaining rows get no drafts, so the error recurs when they are decoded in order.
     let _ = block.read(0..block.row_count(), &mut DraftDecoder { plan, drafter, schemas: &block.schemas });
     drafter.finish()
 }

@@ -1,4 +1,7 @@
-//! Lists the input in groups of files, and reads a group. Different processes can read the groups of one partition.
+//! Lists the input of a training set as groups of files, and reads a group.
+//!
+//! A group is a unit of work: a path given by the user, or consecutive files of an import or of one history partition.
+//! Groups are serializable, so different processes can read the groups of one partition.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,14 +27,14 @@ use crate::completeness::NO_HISTORY_ADVICE;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FileGroup {
-    /// The index of its `--events`.
+    /// The index of the `--events` input that the files belong to.
     pub(crate) input: usize,
     files: GroupFiles,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum GroupFiles {
-    /// A file, or all of a folder.
+    /// The file, or all files of the folder, that the input names.
     Path,
     Import {
         source: SourceId,
@@ -39,7 +42,7 @@ enum GroupFiles {
         from: Timestamp,
         /// Indexes into the files that are opened.
         files: Range<usize>,
-        /// Whether the file before these is read too.
+        /// Whether an earlier group reads the preceding file.
         continues: bool,
     },
     History(Box<HistoryGroup>),
@@ -47,8 +50,8 @@ enum GroupFiles {
     Unread(PartitionId),
 }
 
-/// The files that can affect the queries, in the order in which they count. A group of the event history or of an
-/// import ends after about `records` records.
+/// Lists the files that can affect the queries, in processing order. A group of history or import files ends after
+/// about `records` records.
 pub(crate) fn list(
     plan: &Plan,
     inputs: &[EventInput],
@@ -63,8 +66,11 @@ pub(crate) fn list(
             add(GroupFiles::Path);
             continue;
         };
+
         let (store, runtime) = reader.store();
         for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+            // Find the earliest event time that a view needs from this source. `Timestamp::MAX` means that none is
+            // needed.
             let gets_records = |view: &&ViewPlan| {
                 id == if plan.source_of(view).repeats_parent() { plan.root_source(view.source) } else { view.source }
             };
@@ -74,12 +80,19 @@ pub(crate) fn list(
                 .filter(gets_records)
                 .map(|view| scope.earliest_needed(view.source).unwrap_or(Timestamp::MIN));
             // Tokens may name a parent that has no views.
-            let unread = plan.derived_sources().iter().any(|it| plan.root_source(*it) == id).then_some(Timestamp::MAX);
-            let Some(from) = needed.chain(unread).min().filter(|_| !replaced.contains(&id)) else { continue };
+            let is_parent = plan.derived_sources().iter().any(|derived| plan.root_source(*derived) == id);
+            let unread = is_parent.then_some(Timestamp::MAX);
+            let Some(from) = needed.chain(unread).min() else { continue };
+            if replaced.contains(&id) {
+                continue;
+            }
+
             let history = reader.catalog(plan, &source.name)?;
             if from < Timestamp::MAX && history.partitions().len() == 0 {
                 bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
             }
+
+            // Earlier events still matter for deduplication, as long as their ids are retained.
             let ids_from = from - source.id_retention();
             if let Some(import) = runtime.block_on(open_import_from(&**store, source, ids_from))? {
                 let all = &import.index.files;
@@ -88,12 +101,17 @@ pub(crate) fn list(
                     add(GroupFiles::Import { source: id, from: ids_from, continues: files.start > first, files });
                 }
             }
+
             if from == Timestamp::MAX {
-                partition_ids(id, &history)?.into_iter().map(GroupFiles::Unread).for_each(&mut add);
+                for partition in partition_ids(id, &history)? {
+                    add(GroupFiles::Unread(partition));
+                }
                 continue;
             }
             let needed = |partition| NeededRecords { from, from_offset: None, end: scope.visible_end(plan, partition) };
-            runtime.block_on(history_groups(plan, id, &history, needed, records))?.into_iter().for_each(&mut add);
+            for files in runtime.block_on(history_groups(plan, id, &history, needed, records))? {
+                add(files);
+            }
         }
     }
     Ok(groups)
@@ -114,11 +132,12 @@ async fn history_groups(
 ) -> anyhow::Result<Vec<GroupFiles>> {
     let source = &plan.sources[usize::from(id.0)];
     let partitions: Vec<_> = partition_ids(id, history)?.into_iter().zip(history.partitions()).collect();
+
     let mut groups = Vec::new();
     for batch in partitions.chunks(LISTINGS_MAX) {
         let searches = batch.iter().map(|(partition, history)| NeededFiles::find(history, source, needed(*partition)));
         for (&(partition, history), found) in batch.iter().zip(try_join_all(searches).await?) {
-            // Tokens name a partition also if none of its files is read.
+            // A partition without needed files gets an empty group, because tokens may still name it.
             let no_files = found.files.is_empty().then_some(0..0);
             for files in runs(0..found.files.len(), records, |at| found.files[at].name.from).chain(no_files) {
                 let group = HistoryGroup::new(partition, &history.extent, &found, files, needed(partition).from);
@@ -129,8 +148,8 @@ async fn history_groups(
     Ok(groups)
 }
 
-/// The stored files of a derived source that may have events of these `times`, or records from the offsets `settled`
-/// on.
+/// Lists the stored files of a derived source whose lookups may have to be computed: files with events in `times`, or
+/// with records at or after the offsets `settled`.
 pub(crate) fn list_unfilled(
     plan: &Plan,
     reader: &HistoryReader,
@@ -140,6 +159,7 @@ pub(crate) fn list_unfilled(
 ) -> anyhow::Result<Vec<FileGroup>> {
     let source = &plan.sources[usize::from(id.0)];
     let (store, runtime) = reader.store();
+
     let mut groups = Vec::new();
     if let Some(times) = times
         && let Some(import) = runtime.block_on(open_import_from(&**store, source, times.start))?
@@ -154,6 +174,7 @@ pub(crate) fn list_unfilled(
             continues: false,
         });
     }
+
     let from = times.map_or(Timestamp::MAX, |times| times.start);
     let needed = |partition: PartitionId| NeededRecords {
         from,
@@ -179,17 +200,19 @@ impl FileGroup {
         Self { input, files: GroupFiles::Path }
     }
 
-    /// Whether it may have records of a source that is no table. Those of a file may name their own.
+    /// Whether the group may contain records of `source`, which is not a table. A record in a user's file can name any
+    /// source.
     pub(crate) fn may_have(&self, plan: &Plan, inputs: &[EventInput], source: SourceId) -> bool {
         match &self.files {
-            GroupFiles::Path => inputs[self.input].source(plan).is_none_or(|own| !plan.is_table(own)),
-            GroupFiles::Import { source: own, .. } => *own == source,
+            GroupFiles::Path => inputs[self.input].source(plan).is_none_or(|default| !plan.is_table(default)),
+            GroupFiles::Import { source: imported, .. } => *imported == source,
             GroupFiles::History(group) => group.partition.source() == source,
             GroupFiles::Unread(_) => false,
         }
     }
 
-    /// `events` is its input. If it continues a partition, it starts from the maximum event time that was stored.
+    /// Reads the group from its input `events`. A group that continues a partition starts from the maximum event time
+    /// that was stored with the files.
     pub(super) fn read(&self, events: &EventInput, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
         let plan = feed.plan;
         match (events, &self.files) {
@@ -197,7 +220,7 @@ impl FileGroup {
                 let (id, path) = source_of(plan, argument)?;
                 if plan.is_table(id) {
                     feed.register_partition(PartitionId::of_table(id))?;
-                    // The later of two rows counts, in the order of the files.
+                    // Of two rows with the same key, the later one in file order wins.
                     feed.order = Some(EventOrder::Arrival);
                 }
                 if plan.sources[usize::from(id.0)].files().is_some() {
@@ -215,6 +238,7 @@ impl FileGroup {
                     let cursor = LogCursor { next: all[files.start].first_row, max: all[files.start - 1].newest };
                     feed.start_partition(PartitionId::import(*source), PartitionStart { cursor, first_offset: None })?;
                 }
+
                 let order = feed.begin_file(false)?;
                 let listed = all[files.clone()].iter().map(|file| ListedImportFile { import: &import, file });
                 for (ListedImportFile { file, .. }, found) in ReadAhead::new(store, runtime, listed) {

@@ -1,4 +1,8 @@
-//! Reads the files of the event history that a training set needs, and reports what they lack.
+//! Reads a group of event history files for a training set, and reports gaps in the history.
+//!
+//! Each file's footer has two links, `from` and `to`, with the partition's offset and maximum event time at the file's
+//! start and end. Records are missing where one file's `to` does not meet the next file's `from`. Windows that reach
+//! the missing events get the flag `partial_coverage`.
 
 use std::ops::Range;
 use std::path::Path;
@@ -17,15 +21,16 @@ use serde::{Deserialize, Serialize};
 
 use super::needed_files::NeededFiles;
 
-/// Consecutive files of one partition. A group checks the gap after each of its files, and the first one also the start.
+/// Consecutive files of one partition. A group checks for a gap after each of its files. The first group of a partition
+/// also checks for a gap before its first file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HistoryGroup {
     pub(super) partition: PartitionId,
     extent: PartitionExtent,
     files: Vec<ListedHistoryFile>,
-    /// The file before the first group, which is skipped.
+    /// In the first group of a partition: the preceding file, whose records are not read.
     previous: Option<ListedHistoryFile>,
-    /// If earlier files are read too, the offset at which the first of them begins.
+    /// In later groups: the offset at which the first group begins.
     first_offset: Option<Offset>,
     end: GroupEnd,
     /// No query needs an event before this time.
@@ -43,7 +48,7 @@ enum GroupEnd {
 }
 
 impl HistoryGroup {
-    /// The group with some of the needed files, given by their indexes.
+    /// Creates the group of the needed files with the indexes `files`.
     pub(super) fn new(
         partition: PartitionId,
         extent: &PartitionExtent,
@@ -71,6 +76,7 @@ impl HistoryGroup {
         if first_offset.is_none() {
             feed.register_partition(partition)?;
         }
+
         let (store, runtime) = reader.store();
         let files = ReadAhead::new(store, runtime, self.files.iter().cloned());
         let mut before = self.previous.as_ref().map(|file| reader.footer(file)).transpose()?.map(|footer| footer.to);
@@ -90,7 +96,9 @@ impl HistoryGroup {
             before = Some(footer.to);
             file.send(partition.source(), feed)?;
         }
-        // A name shows where its file begins, so the file of another group is fetched only to describe a gap.
+
+        // A file name contains the first offset, so the next group's file is only fetched if there is a gap to
+        // describe.
         let after = match &self.end {
             GroupEnd::NextFile(next) if before.is_some_and(|before| before.next == next.name.from) => return Ok(()),
             GroupEnd::NextFile(next) => Some(reader.footer(next)?.from),
@@ -100,6 +108,7 @@ impl HistoryGroup {
         self.check_gap(reader, before.as_ref(), after.as_ref(), feed)
     }
 
+    /// Reports the records that are missing between two links. `None` stands for the start or the end of the history.
     fn check_gap(
         &self,
         reader: &HistoryReader,
@@ -111,10 +120,12 @@ impl HistoryGroup {
         // The ids of events that are not needed may still make others duplicates.
         let ids_needed_from = self.needed_from - self.source(feed).id_retention();
         let Some(missing) = missing.filter(|missing| missing.newest_event >= ids_needed_from) else { return Ok(()) };
+
         let Some(lost) = missing.lost else {
             let cause = "the event history began late, or `history.keep` has trimmed it";
             return self.report_missing(Path::new(&reader.place()), missing.end, missing.newest_event, cause, feed);
         };
+
         reader.tolerate(&lost)?;
         let lacking = self.lacking(self.source(feed), missing.end, missing.newest_event);
         feed.missing(self.partition.source(), lacking)?;
@@ -122,7 +133,7 @@ impl HistoryGroup {
         feed.warn(Path::new(&reader.place()), text)
     }
 
-    /// It has no effect if no query reaches these events, or if the import has them.
+    /// Notes missing records before the offset `end`. Warns unless no query reaches their events or an import has them.
     fn report_missing(
         &self,
         place: &Path,
@@ -134,6 +145,7 @@ impl HistoryGroup {
         let source = self.source(feed);
         let lacking = self.lacking(source, end, newest_event);
         feed.missing(self.partition.source(), lacking)?;
+
         if newest_event < self.needed_from || lacking <= source.newest_missing(Timestamp::MIN) {
             return Ok(());
         }
@@ -141,7 +153,7 @@ impl HistoryGroup {
         feed.warn(place, format!("{cause}; windows that reach the missing events of `{name}` have partial_coverage"))
     }
 
-    /// The newest event that a source lacks without some records before `end`.
+    /// The time of the newest event that the source lacks because of missing records before `end`, considering imports.
     fn lacking(&self, source: &SourcePlan, end: Offset, newest_event: Timestamp) -> Timestamp {
         source.newest_missing_in(self.partition, end, newest_event, self.extent.trimmed_replays())
     }

@@ -1,4 +1,7 @@
-//! Selects the history files of a partition that can affect a training set, and lists only their days.
+//! Selects the history files of a partition that can affect a training set.
+//!
+//! History files are stored by day. To avoid listing all days, the search starts with those that the queries probably
+//! need, and then extends the selection to newer and older files as required.
 
 use std::collections::VecDeque;
 
@@ -14,17 +17,18 @@ use featuregrid_protocol::time::Timestamp;
 /// The records of one partition that must be read.
 #[derive(Clone, Copy)]
 pub(super) struct NeededRecords {
-    /// No event before this time counts.
+    /// The earliest event time that is needed.
     pub(super) from: Timestamp,
     /// Records from this offset on are needed whatever their time is.
     pub(super) from_offset: Option<Offset>,
+    /// The end of the records that the queries can see, or `None` if they see all.
     pub(super) end: Option<VisibleEnd>,
 }
 
 pub(super) struct NeededFiles {
     /// The last file that is skipped.
     pub(super) previous: Option<ListedHistoryFile>,
-    /// Oldest first.
+    /// The files to read, oldest first.
     pub(super) files: VecDeque<ListedHistoryFile>,
     /// False if later files exist that no query can see.
     pub(super) reaches_end: bool,
@@ -57,7 +61,8 @@ impl NeededFiles {
         Ok(found)
     }
 
-    /// Adds later files in growing steps, until a footer shows that the rest is invisible.
+    /// Adds later files until a footer shows that no query can see the rest. To save requests, footers are checked at
+    /// exponentially growing intervals.
     async fn extend_to(
         &mut self,
         store: &dyn ObjectStore,
@@ -79,7 +84,8 @@ impl NeededFiles {
         Ok(())
     }
 
-    /// The ids of skipped events may still matter for deduplication, so reading starts where all earlier ids have expired.
+    /// The ids of skipped events may still matter for deduplication, so reading starts where all earlier ids have
+    /// expired.
     async fn extend_for_event_ids(
         &mut self,
         store: &dyn ObjectStore,
@@ -88,6 +94,7 @@ impl NeededFiles {
     ) -> Result<(), PastError> {
         let Some(first) = self.files.front().filter(|_| self.previous.is_some()) else { return Ok(()) };
         let ids_expired_before = first.footer(store).await?.from.max - source.id_retention();
+
         let mut step = 1;
         loop {
             self.add_older(older, step).await?;

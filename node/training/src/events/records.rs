@@ -19,16 +19,17 @@ use super::{EventInput, FileGroup};
 
 #[derive(Clone, Debug)]
 pub struct AppendableRecord {
-    /// Its timestamp is [`Timestamp::MAX`] if the file has none.
+    /// The record, with the timestamp [`Timestamp::MAX`] if the file has none.
     pub record: NewRecord,
-    /// That of its newest row; `None` if it is unusable.
+    /// The newest event time in the record, or `None` if the record is unusable.
     pub event_time: Option<Timestamp>,
-    /// The index of the view and the key of each row, even if the record is late. All lookups count as null.
+    /// The view index and entity key of each row that the record yields, even if it is late. Lookups are treated as
+    /// null.
     pub rows: Vec<(usize, Vec<u8>)>,
 }
 
-/// Passes the records of `arguments`, each PATH or SOURCE=PATH, in the order of the files. Returns why some are
-/// unusable. Must not be called by a task of a runtime.
+/// Passes the records of `arguments`, each PATH or SOURCE=PATH, to `take` in file order. Returns messages about
+/// unusable records. Blocks, and must not be called from an async task.
 ///
 /// # Errors
 /// A file cannot be read or has no payloads, or `take` fails.
@@ -47,6 +48,7 @@ pub fn read_records(
         report: InputReport::default(),
         take,
     };
+
     let send = &mut |piece: InputPiece<'_>| match piece {
         InputPiece::Records(block) => block.read(0..block.row_count(), &mut sampler),
         _ => Ok(()),
@@ -60,6 +62,7 @@ pub fn read_records(
         schemas,
         send,
     };
+
     for argument in arguments {
         FileGroup::of_path(0).read(&EventInput::File(argument.clone()), feed)?;
     }
@@ -90,11 +93,13 @@ impl RecordVisitor for RecordSampler<'_> {
                 source_plan.name
             );
         }
+
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
-        // A topic would take the remains for a tombstone.
+        // An erased record has no payload left, so in a topic it would act as a tombstone.
         if raw.is_erased() {
             return Ok(());
         }
+
         let raw = RawRecord { offset: decoder.position().next, admit: true, ..raw };
         self.schemas.prepare(decoder, record, &raw)?;
         let mut newest = None;
@@ -102,12 +107,17 @@ impl RecordVisitor for RecordSampler<'_> {
         if let Some(outcome) = outcome {
             self.report.record(decoder, &raw, outcome, || row.at.to_string());
         }
+
+        // Collect the rows of this source and of the sources that are derived from it.
         let mut chunks = Vec::from_iter(decoder.cut());
-        for derived in self.derived.iter_mut().filter(|it| self.plan.root_source(it.partition().source()) == source) {
+        for derived in
+            self.derived.iter_mut().filter(|other| self.plan.root_source(other.partition().source()) == source)
+        {
             self.schemas.prepare(derived, record, &raw)?;
             derived.record(&raw);
             chunks.extend(derived.cut());
         }
+
         let rows =
             chunks.iter().flat_map(|chunk| chunk.rows.iter()).map(|row| (usize::from(row.head.view), row.key.to_vec()));
         (self.take)(AppendableRecord {

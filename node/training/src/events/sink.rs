@@ -1,4 +1,8 @@
-//! Adds blocks of records to the history in order, and collects what the user must know about them.
+//! The last stage of reading events for a training set: adds blocks of records to the `TrainingHistory` in input order,
+//! and collects warnings for the user.
+//!
+//! Most records arrive with a draft, which another thread has decoded in advance. The others are decoded here. If the
+//! lookups of a derived source are computed, each record of its parent is decoded a second time for that source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +25,7 @@ pub(crate) struct EventFindings {
     pub(crate) files: BTreeMap<String, String>,
 }
 
-/// One reading of the events.
+/// The statistics and warnings of one pass over the events.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventTotals {
     pub(crate) facts: HistoryFacts,
@@ -29,7 +33,7 @@ pub(crate) struct EventTotals {
 }
 
 impl EventTotals {
-    /// Adds those of the files that follow.
+    /// Adds the totals of the files that follow.
     pub(crate) fn append(&mut self, later: Self) {
         self.facts.append(later.facts);
         self.findings.records.append(later.findings.records);
@@ -39,24 +43,25 @@ impl EventTotals {
     }
 }
 
-/// The lookups for one reading of the events.
+/// The looked-up values of derived sources, for one pass over the events.
 #[derive(Default)]
 pub(crate) struct PreparedLookups {
-    /// Only the derived sources that its queries need.
+    /// The values for each derived source that the queries of the pass need.
     pub(crate) sources: BTreeMap<SourceId, FilledLookups>,
-    /// Has the events that the looked-up sources were found to lack.
+    /// Records which events are missing from the looked-up sources.
     pub(crate) facts: HistoryFacts,
-    /// Each with the place to which it applies.
+    /// Maps each warning to the place that it applies to.
     pub(crate) warnings: BTreeMap<String, String>,
 }
 
 impl PreparedLookups {
-    /// The sources that get the records which are read for their parents.
+    /// The derived sources that are fed with the records of their parents.
     pub(crate) fn repeating(&self, plan: &Plan) -> impl Iterator<Item = SourceId> {
         self.sources.keys().copied().filter(|source| plan.sources[usize::from(source.0)].repeats_parent())
     }
 }
 
+/// A callback that receives the records which have raised the maximum event time of a partition.
 type TakeAdvances<'a> = dyn FnMut(PartitionId, Vec<ClockAdvance>) -> anyhow::Result<()> + 'a;
 
 pub(crate) struct EventSink<'a> {
@@ -64,6 +69,7 @@ pub(crate) struct EventSink<'a> {
     lookups: PreparedLookups,
     progress: &'a TrainingProgress,
     findings: EventFindings,
+    /// For each gap in the input, its source and the time of the newest missing event.
     missing: Vec<(SourceId, Timestamp)>,
     take_advances: Box<TakeAdvances<'a>>,
 }
@@ -85,23 +91,25 @@ impl<'a> EventSink<'a> {
         }
     }
 
-    /// It may have only some of the views of the plan by which files are read.
+    /// The plan for decoding, which may have only some views of the plan that the files are read with.
     pub(super) fn plan(&self) -> &Arc<Plan> {
         self.history.plan()
     }
 
     /// A source, and the derived ones that get its records.
     fn receivers(&self, source: SourceId) -> Vec<SourceId> {
-        let derived = self.lookups.repeating(self.plan()).filter(|it| self.plan().root_source(*it) == source);
+        let derived = self.lookups.repeating(self.plan()).filter(|id| self.plan().root_source(*id) == source);
         [source].into_iter().chain(derived).collect()
     }
 
-    /// `drafts` are those of the piece's records.
+    /// Adds the next piece of input. If it is a block of records, `drafts` are their drafts.
     pub(super) fn add(&mut self, piece: InputPiece<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
         match piece {
             InputPiece::Order(order) => self.history.set_order(order)?,
             InputPiece::Partition(partition, start) => {
-                for partition in self.receivers(partition.source()).into_iter().map(|it| partition.in_source(it)) {
+                for partition in
+                    self.receivers(partition.source()).into_iter().map(|source| partition.in_source(source))
+                {
                     match start {
                         None => self.history.register_partition(partition)?,
                         Some(start) => self.history.start_partition(partition, start)?,
@@ -109,7 +117,7 @@ impl<'a> EventSink<'a> {
                 }
             }
             InputPiece::Missing(source, newest) => {
-                self.missing.extend(self.receivers(source).into_iter().map(|it| (it, newest)))
+                self.missing.extend(self.receivers(source).into_iter().map(|receiver| (receiver, newest)))
             }
             InputPiece::Warning { path, text } => {
                 self.findings.files.entry(text).or_insert_with(|| path.display().to_string());
@@ -122,6 +130,7 @@ impl<'a> EventSink<'a> {
     fn add_block(&mut self, block: &RecordBlock<'_>, drafts: &DraftBatch) -> anyhow::Result<()> {
         let plan = &Arc::clone(self.history.plan());
         self.progress.check()?;
+
         let report = &mut self.findings.records;
         let schemas = &block.schemas;
         let repeating: Vec<SourceId> = self.lookups.repeating(plan).collect();
@@ -129,14 +138,17 @@ impl<'a> EventSink<'a> {
         let accepted = self.history.add_batch(drafts, block.row_count(), |history, rows| {
             block.read(rows, &mut OrderedDecoder { plan, history, report, schemas, lookups, derived: None })
         })?;
-        for derived in repeating.into_iter().map(Some) {
+        for source in repeating {
             let history = &mut self.history;
-            block
-                .read(0..block.row_count(), &mut OrderedDecoder { plan, history, report, schemas, lookups, derived })?;
+            let mut decoder = OrderedDecoder { plan, history, report, schemas, lookups, derived: Some(source) };
+            block.read(0..block.row_count(), &mut decoder)?;
         }
+
         report.add_plain(accepted.routed, accepted.unmatched);
         self.progress.records.add(block.row_count() as u64);
-        self.history.take_advances().try_for_each(|(partition, advances)| (self.take_advances)(partition, advances))?;
+        for (partition, advances) in self.history.take_advances() {
+            (self.take_advances)(partition, advances)?;
+        }
         Ok(self.history.spill_if_full()?)
     }
 
@@ -145,8 +157,11 @@ impl<'a> EventSink<'a> {
             let place = format!("source `{}`", self.plan().sources[usize::from(source.0)].name);
             self.findings.files.insert(warning, place);
         }
+
         let (rows, mut facts) = self.history.finish()?;
-        self.missing.into_iter().for_each(|(source, newest)| facts.add_missing(source, newest));
+        for (source, newest) in self.missing {
+            facts.add_missing(source, newest);
+        }
         facts.add_missing_of(&self.lookups.facts);
         self.findings.files.extend(self.lookups.warnings);
         Ok((rows, EventTotals { facts, findings: self.findings }))
@@ -160,7 +175,7 @@ struct OrderedDecoder<'a> {
     report: &'a mut InputReport,
     schemas: &'a SharedSchemas,
     lookups: &'a mut PreparedLookups,
-    /// If set, only the records of its parent are decoded, and for this source.
+    /// If set, only the records of this derived source's parent are decoded, as records of the derived source.
     derived: Option<SourceId>,
 }
 
@@ -169,7 +184,7 @@ impl OrderedDecoder<'_> {
         self.derived.map_or(Some(source), |derived| (self.plan.root_source(derived) == source).then_some(derived))
     }
 
-    /// The decoder of a record, with its lookups.
+    /// Returns the partition's decoder, after giving it the lookups of the record at `offset`.
     fn decoder(&mut self, partition: PartitionId, offset: Offset) -> anyhow::Result<Option<&mut RecordDecoder>> {
         self.history.register_partition(partition)?;
         let Some(decoder) = self.history.decoder_mut(partition) else { return Ok(None) };
@@ -188,6 +203,7 @@ impl RecordVisitor for OrderedDecoder<'_> {
         if let Some(decoder) = self.decoder(partition, raw.offset)? {
             schemas.prepare(decoder, record, &raw)?;
         }
+
         let outcome = self.history.record(partition, &raw, record.applied_at)?;
         if let Some(decoder) = self.history.decoder(partition) {
             self.report.record(decoder, &raw, outcome, || row.at.to_string());
@@ -206,6 +222,7 @@ impl RecordVisitor for OrderedDecoder<'_> {
         let (partition, event) =
             record.to_event(self.plan, source, fields, |partition| self.history.next(partition))?;
         self.decoder(partition, event.offset)?;
+
         let outcome = self.history.event(partition, &event, record.applied_at)?;
         if let Some(decoder) = self.history.decoder(partition) {
             self.report.event(decoder, &event, outcome, || row.at.to_string());

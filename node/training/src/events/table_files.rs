@@ -1,4 +1,5 @@
-//! Reads the files of a table as its loader does, and refuses what that would refuse.
+//! Reads the files of a table for a training set. The rows are converted and validated as by a cluster's table loader,
+//! so files that a cluster would refuse are refused here too.
 
 use std::path::Path;
 
@@ -16,14 +17,16 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
     let InputFolder { files, incompleteness } = input::list_folder(path)?;
     let is_undated = plan.sources[usize::from(table.0)].table.as_ref().is_some_and(|table| table.dated.is_none());
     let mut incompleteness = incompleteness.filter(|_| is_undated);
+
     for input in files {
         let file = EventFile::new(plan, table, input.clone());
         let mut rows = file.open()?;
-        // A copy of its history, which a loader has checked.
+        // A file of log records is a copy of the table's history, which a loader has already validated.
         if file.has_log_records(&mut rows)? {
             file.read_rows(rows, feed)?;
             continue;
         }
+
         if let Some(why) = incompleteness.take() {
             feed.warn(path, format!("it may not be complete, so a cluster would not load it; {why}"))?;
         }
@@ -36,8 +39,13 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
         })?;
         sender.flush(feed)?;
     }
+
     let CheckedSource { warnings, earlier_winners } = check.finish(DiskSort::new)?;
-    warnings.into_iter().try_for_each(|warning| feed.warn(path, warning))?;
+    for warning in warnings {
+        feed.warn(path, warning)?;
+    }
+
+    // The last row of a key wins here. Where a loader would choose an earlier duplicate, send that row again.
     let folder = InputFile { path: path.to_owned(), ..InputFile::default() };
     let mut sender = PayloadSender::new(EventFile::new(plan, table, folder), feed)?;
     earlier_winners.finish(|_, payload| sender.push(0, payload, feed).map_err(|_| LoadError::Interrupted))?;

@@ -1,5 +1,8 @@
-//! Answers the reads of lookups from past events. The looked-up sources are decoded one time for all batches and
-//! rounds.
+//! Answers the lookups of a derived source from past events.
+//!
+//! Each lookup is a point-in-time read of a table or view, and is evaluated like a query of a training set. The key of
+//! a lookup may depend on another lookup, so a batch of events is answered in rounds. The looked-up sources are usually
+//! decoded only one time, and their rows are reused for all batches and rounds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,17 +28,18 @@ use crate::events::{self, EventInput, EventSink, EventTotals, histories, replace
 use crate::spill::TemporaryFile;
 use crate::table_loads::TableLoads;
 
-/// Partitions begin at about the same time, so the rows for the first batch mostly serve all others.
+/// How far before the first batch the decoded rows can answer reads. Partitions begin at about the same time, so this
+/// usually covers all later batches.
 const MARGIN: Span = Span::seconds(3600);
-/// Among so many events, one should find something in a view.
-const TELLING_EVENTS: usize = 100;
+/// The minimum number of events for a warning that a lookup of a view has never found anything.
+const WARNING_EVENTS_MIN: usize = 100;
 
 pub(super) struct PastAnswers<'a> {
     sources: LookupSources<'a>,
     source: SourceId,
     decoded: Option<DecodedSources>,
     events: usize,
-    /// By lookup, the events for which it has found nothing.
+    /// For each lookup, the number of events for which it has found nothing.
     missed: BTreeMap<usize, usize>,
 }
 
@@ -48,9 +52,9 @@ struct DecodedSources {
 /// What the decoding of the looked-up sources has found, apart from their rows.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LookedUpFacts {
-    /// The derived source that looks them up.
+    /// The derived source that makes the lookups.
     pub(crate) source: SourceId,
-    /// They answer reads from this time on.
+    /// The earliest time for which the decoded rows can answer a read.
     from: Timestamp,
     totals: EventTotals,
     /// By the index of a table, the time up to which rows had expired before they were loaded.
@@ -67,14 +71,14 @@ pub(crate) struct PastRead {
     sent: TypedRequestColumns,
 }
 
-/// See [`LookupEvaluator::accept`].
+/// The result of a read, as [`LookupEvaluator::accept`] takes it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PastAnswer {
     pub(crate) edge: EdgePrecision,
     pub(crate) readings: Vec<FeatureReading>,
 }
 
-/// Takes some answers, each with the index of its read.
+/// A callback that receives answers, each with the index of its read.
 type TakeAnswers<'t> = dyn Fn(&mut dyn Iterator<Item = (usize, PastAnswer)>) + Sync + 't;
 
 impl<'a> PastAnswers<'a> {
@@ -82,39 +86,43 @@ impl<'a> PastAnswers<'a> {
         Self { sources, source, decoded: None, events: 0, missed: BTreeMap::new() }
     }
 
+    /// Answers all lookups of a batch of events.
     pub(super) fn complete(&mut self, evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> anyhow::Result<()> {
         let Some(oldest) = events.iter().map(EventLookups::time).min() else { return Ok(()) };
-        let filter = self.decoded.is_none().then(|| only_keys(evaluator, events)).flatten();
+        let filter = if self.decoded.is_none() { only_keys(evaluator, events) } else { None };
         let decoded = match self.decoded.take() {
             Some(decoded) if decoded.has_all_keys && decoded.facts.from <= oldest => decoded,
-            // Events in no order would otherwise have each batch decode them again.
+            // Decode everything this time. With unordered events, each batch could otherwise need another decoding.
             Some(_) => self.decode(evaluator.readable(), Timestamp::MIN, None)?,
             None => self.decode(evaluator.readable(), oldest - MARGIN, filter)?,
         };
         let DecodedSources { rows, facts, .. } = &*self.decoded.insert(decoded);
+
         let threads = self.sources.options.threads;
         loop {
             self.sources.progress.check()?;
-            let (owners, reads) = next_reads(evaluator, events);
+            let (event_indexes, reads) = next_reads(evaluator, events);
             if reads.is_empty() {
                 self.events += events.len();
                 for lookup in evaluator.lookups() {
-                    *self.missed.entry(lookup).or_default() += events.iter().filter(|it| it.has_missed(lookup)).count();
+                    *self.missed.entry(lookup).or_default() +=
+                        events.iter().filter(|event| event.has_missed(lookup)).count();
                 }
                 facts.settle(events);
                 return Ok(());
             }
+
             let events = Mutex::new(&mut *events);
             facts.answer(evaluator, rows, &reads, threads, &|answers| {
                 let mut events = events.lock();
                 for (read, PastAnswer { edge, readings }) in answers {
-                    evaluator.accept(&mut events[owners[read]], reads[read].lookup, edge, readings);
+                    evaluator.accept(&mut events[event_indexes[read]], reads[read].lookup, edge, readings);
                 }
             })?;
         }
     }
 
-    /// `readable` has the views that are looked up.
+    /// Decodes the sources of the looked-up views in `readable`, for reads at or after `from`.
     fn decode(
         &self,
         readable: &Arc<Plan>,
@@ -125,11 +133,13 @@ impl<'a> PastAnswers<'a> {
         let LookupSources { plan, inputs, options, progress } = self.sources;
         let scope = looked_up_scope(readable, from);
         let groups = events::list(plan, inputs, &scope, u64::MAX)?;
+
         let rows = Arc::new(TemporaryFile::default()).buckets(KeyBuckets::LOCAL, options.memory / 2, 0);
         let history = TrainingHistory::new(Arc::clone(readable), &scope, filter, rows);
         let mut sink = EventSink::new(history, self.sources.prepare(&scope, &groups)?, progress, |_, _| Ok(()));
         events::read(plan, inputs, &groups, options, &mut sink)?;
         let (rows, totals) = sink.finish()?;
+
         Ok(DecodedSources {
             rows,
             has_all_keys,
@@ -137,15 +147,19 @@ impl<'a> PastAnswers<'a> {
         })
     }
 
-    /// A wrong file or another spelling of the keys would otherwise only show as empty windows.
+    /// Warns about lookups that rarely find anything. A wrong file or differently spelled keys would otherwise only
+    /// show up as empty windows.
     pub(super) fn warn_of_misses(&self, prepared: &mut PreparedLookups) {
         let plan = self.sources.plan;
         let source = &plan.sources[usize::from(self.source.0)];
         let events = self.events;
-        for (lookup, &missed) in source.derived.iter().flat_map(|it| &it.lookups).zip(self.missed.values()) {
-            // The first event of each entity finds nothing in a view.
-            let is_unusual =
-                if plan.has_table(&lookup.view) { missed * 2 > events } else { missed >= events.max(TELLING_EVENTS) };
+        for (lookup, &missed) in source.derived.iter().flat_map(|derived| &derived.lookups).zip(self.missed.values()) {
+            // In a view, the first event of each entity finds nothing, so misses are only unusual if all events miss.
+            let is_unusual = if plan.has_table(&lookup.view) {
+                missed * 2 > events
+            } else {
+                missed >= events.max(WARNING_EVENTS_MIN)
+            };
             if is_unusual {
                 let warning = format!(
                     "lookup `{}` has found nothing for {missed} of {events} events; check the keys and times of `{}`",
@@ -163,7 +177,7 @@ impl<'a> PastAnswers<'a> {
     }
 }
 
-/// That of all reads of the looked-up views from a time on.
+/// The scope of all reads of the looked-up views at or after `from`.
 pub(crate) fn looked_up_scope(readable: &Plan, from: Timestamp) -> QueryScope {
     let mut scope = QueryScope::new(TrainingMode::AsHappened);
     for view in &readable.views {
@@ -173,7 +187,8 @@ pub(crate) fn looked_up_scope(readable: &Plan, from: Timestamp) -> QueryScope {
 }
 
 impl LookedUpFacts {
-    /// Finds the sources that `source` looks up, and that are not among the input, or only in part.
+    /// Checks the input of the sources that `source` looks up. Fails if one has no input, and notes tables whose
+    /// expired rows were not loaded.
     pub(crate) fn check(
         plan: &Plan,
         inputs: &[EventInput],
@@ -183,16 +198,17 @@ impl LookedUpFacts {
         totals: EventTotals,
     ) -> anyhow::Result<Self> {
         let mut facts = Self { source, from, totals, expired: BTreeMap::new() };
-        let own = &plan.sources[usize::from(source.0)].name;
+        let derived_name = &plan.sources[usize::from(source.0)].name;
         let Some(reader) = histories(inputs).next() else {
             let read = facts.totals.facts.partitions.keys().map(|partition| partition.source());
             let known: Vec<SourceId> = read.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
-            let Some(view) = readable.views.iter().find(|it| !known.contains(&plan.root_source(it.source))) else {
+            let Some(view) = readable.views.iter().find(|view| !known.contains(&plan.root_source(view.source))) else {
                 return Ok(facts);
             };
             let source = plan.source_of(view).import_name();
-            bail!("`{own}` looks up `{}`, for which there is no input; add --events {source}=PATH", view.name);
+            bail!("`{derived_name}` looks up `{}`, for which there is no input; add --events {source}=PATH", view.name);
         };
+
         let loads = TableLoads::read(readable, reader, &replaced_tables(plan, inputs))?;
         for (at, table) in readable.views.iter().enumerate() {
             let Some(until) = loads.expired_until(table.source).filter(|until| facts.from <= *until) else {
@@ -200,7 +216,7 @@ impl LookedUpFacts {
             };
             let name = &table.name;
             let warning = format!(
-                "events of `{own}` up to {until} may need rows of `{name}` that were past their `ttl` and were not loaded"
+                "events of `{derived_name}` up to {until} may need rows of `{name}` that were past their `ttl` and were not loaded"
             );
             facts.totals.findings.files.insert(warning, reader.place());
             facts.expired.insert(at, until);
@@ -208,7 +224,7 @@ impl LookedUpFacts {
         Ok(facts)
     }
 
-    /// `rows` are those of the looked-up sources, at least for the keys of `reads`.
+    /// Evaluates `reads`. `rows` must contain the rows of the looked-up sources for at least the keys that are read.
     pub(crate) fn answer(
         &self,
         evaluator: &LookupEvaluator,
@@ -223,10 +239,13 @@ impl LookedUpFacts {
         crate::replay(&TrainingReplay::new(&queries, rows, threads), threads, std::iter::repeat(handler)).map(drop)
     }
 
-    /// For events that have their answers. A flag that no marked event has caused needs no repair.
+    /// Finalizes answered events. A value inherits the inexactness of the view that it was read from. If no looked-up
+    /// event awaits a repair, a repair could not improve the value, so its mark is changed to need none.
     pub(crate) fn settle(&self, events: &mut [EventLookups]) {
         if !self.totals.facts.has_marked_events() {
-            events.iter_mut().for_each(EventLookups::settle_inherited);
+            for event in events {
+                event.settle_inherited();
+            }
         }
     }
 
@@ -237,7 +256,7 @@ impl LookedUpFacts {
 }
 
 impl PastRead {
-    /// See [`LookupEvaluator::next_read`].
+    /// The next read that `lookup` needs for `event`, from [`LookupEvaluator::next_read`].
     pub(crate) fn next(evaluator: &LookupEvaluator, event: &mut EventLookups, lookup: usize) -> Option<Self> {
         let read = evaluator.next_read(event, lookup, LOOKUP_WAIT_MAX)?;
         let view = evaluator.selection(lookup)?.view;
@@ -253,13 +272,14 @@ fn queries_of(evaluator: &LookupEvaluator, reads: &[PastRead]) -> TrainingQuerie
     queries
 }
 
-/// The keys that a batch reads, if they are known and it is too small to have a successor. That is usual in a repair.
+/// A filter for the keys that a batch reads, if all are known in advance and the batch is so small that it must be the
+/// last. This is the usual case in a repair.
 fn only_keys(evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> Option<KeyFilter> {
     let is_small = events.iter().map(EventLookups::bytes).sum::<usize>() < BATCH_BYTES_MIN / 2;
     (is_small && evaluator.has_one_round()).then(|| queries_of(evaluator, &next_reads(evaluator, events).1).filter())
 }
 
-/// The reads whose keys are known, after the indexes of their events.
+/// The reads whose keys are known, as two parallel lists: the index of each read's event, and the reads.
 fn next_reads(evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> (Vec<usize>, Vec<PastRead>) {
     let reads = events.iter_mut().enumerate().flat_map(|(at, event)| {
         evaluator.lookups().filter_map(move |lookup| Some((at, PastRead::next(evaluator, event, lookup)?)))
@@ -281,16 +301,19 @@ impl QueryHandler for ReadHandler<'_> {
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {
-        (self.take)(&mut batch.results().filter_map(|result| {
+        let mut answers = batch.results().filter_map(|result| {
             let selection = self.evaluator.selection(self.reads[result.query].lookup)?;
             let may_lack_row =
                 self.expired.get(&selection.view).is_some_and(|until| result.context.evaluation_time <= *until);
             let readings = selection.results.iter().map(|selected| {
                 let mut reading = result.readings.at(*selected).to_reading();
-                reading.partial_coverage |= may_lack_row && reading.status == ValueStatus::NotFound;
+                if may_lack_row && reading.status == ValueStatus::NotFound {
+                    reading.partial_coverage = true;
+                }
                 reading
             });
             Some((result.query, PastAnswer { edge: result.context.edge, readings: readings.collect() }))
-        }));
+        });
+        (self.take)(&mut answers);
     }
 }

@@ -1,4 +1,7 @@
-//! The fill of one derived source in a running backfill.
+//! Runs the fill of one derived source: the first stage of a backfill, which computes the lookups of past events.
+//!
+//! A fill stores the looked-up values in blocks, which an index lists. A new fill starts from the blocks of the
+//! previous one, and only computes the values that are missing, approximate or outdated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,11 +26,11 @@ use crate::progress::TrainingProgress;
 use crate::{StoredPast, TrainingOptions};
 
 pub struct FillJob<'a> {
-    /// Ends with the entry that began the backfill.
+    /// The activations up to the control entry that began the backfill.
     pub history: &'a ActivationHistory,
     pub backfill: &'a BackfillPlan,
     pub source: SourceId,
-    /// Takes the target of the backfill for the plan in force.
+    /// A reader that treats the backfill's target plan as the active plan.
     pub reader: HistoryReader,
     pub registry: Option<RegistryClient>,
     /// See [`TrainingOptions::memory`].
@@ -46,30 +49,36 @@ impl FillJob<'_> {
         let served = &history.latest().plan;
         let target = &backfill.target.sources[usize::from(source.0)];
         let request = &backfill.request;
-        // This is the remedy for a damaged fill, and so must not need its objects.
+
+        // A refill with `allow_gap` is the remedy for a damaged fill, so it must not read that fill's objects.
         let starts_over = request.fill.allow_gap && request.fill.refill.contains(&target.name);
         let last = served.source(source).and_then(|source| source.past.derived.fill).filter(|_| !starts_over);
         let mut earlier = reader.fills(&target.name).open(last)?;
+
+        // Reuse the previous blocks, except those of imports that no longer exist, and end at the backfill's offsets.
         let FillIndex { mut blocks, ends: settled, has_inherited, .. } = std::mem::take(&mut earlier.index);
         let imports: BTreeSet<_> =
-            target.past.import.iter().flat_map(ImportedPast::intervals).map(|it| it.id).collect();
+            target.past.import.iter().flat_map(ImportedPast::intervals).map(|interval| interval.id).collect();
         blocks.retain(|place, _| !matches!(place.sequence, RecordSequence::Import(id) if !imports.contains(&id)));
-        let own = backfill.at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
-        let ends = own.map(|(partition, end)| (partition.number(), *end)).collect();
+        let source_ends = backfill.at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
+        let ends = source_ends.map(|(partition, end)| (partition.number(), *end)).collect();
         earlier.index = FillIndex { blocks, ends, ..FillIndex::default() };
 
-        // In a plan without earlier versions, every column has all events that are read.
+        // Compile the definitions without their earlier versions, so that every feature includes all events that are
+        // read.
         let inputs = &[EventInput::History(reader)];
         let plan = definition::compile(&request.definitions, "the control log", None, ControlIndex(0))?;
         let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan, inputs)?;
-        for own in &mut plan.sources {
-            let id = served.source_id(&own.name).context("a source is gone")?;
-            own.format.clone_from(&served.sources[usize::from(id.0)].format);
-            own.past.earlier_formats = history.earlier_formats(id);
+        for declared in &mut plan.sources {
+            let id = served.source_id(&declared.name).context("a source is gone")?;
+            declared.format.clone_from(&served.sources[usize::from(id.0)].format);
+            declared.past.earlier_formats = history.earlier_formats(id);
         }
         let plan = &Arc::new(plan);
+
         let (id, reader) = plan.source_id(&target.name).zip(histories(inputs).next()).context("the source is gone")?;
         let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;
+        // Values that were inherited from an inexact view may need a repair anywhere, so all times are read then.
         let times = if has_inherited { Some(Timestamp::MIN..Timestamp::MAX) } else { fill.times() };
         let groups = events::list_unfilled(plan, reader, id, times.as_ref(), &settled)?;
 

@@ -1,4 +1,8 @@
-//! Reads the events of a derived source, and stores the lookups of those that need any, in batches that fit in memory.
+//! One pass over the events of a derived source, which computes and stores their lookups.
+//!
+//! Records that need lookups are collected until a batch fills its share of the memory. A callback then answers the
+//! batch, and the values are stored by partition and offset. For a training set, all values are computed. For a fill
+//! (the first stage of a cluster's backfill), recorded values are reused where they are still valid.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +22,10 @@ use super::answers::PastAnswers;
 use super::{LookupSources, PreparedLookups};
 use crate::events::{self, FileGroup};
 
-/// The share of the memory for a batch. Its queries need about as much again, and the rest is for looked-up rows.
+/// A batch may use the memory divided by this. The batch's queries need about as much again, and the rest is for
+/// looked-up rows.
 const BATCH_SHARE: usize = 4;
-/// Each batch replays the looked-up rows, so tiny ones would never end.
+/// The minimum batch size. Each batch replays the looked-up rows, so tiny batches would be extremely slow.
 pub(super) const BATCH_BYTES_MIN: usize = 4 << 20;
 
 /// Answers the reads of a batch.
@@ -29,28 +34,31 @@ type CompleteBatch<'c> = dyn FnMut(&LookupEvaluator, &mut [EventLookups]) -> any
 pub(crate) struct LookupPass<'a> {
     sources: LookupSources<'a>,
     pub(crate) id: SourceId,
-    /// The offset of the first record of a partition, if its records have none.
+    /// Returns the offset at which to start numbering a partition whose records have no offsets.
     pub(crate) first_offset: &'a dyn Fn(PartitionId) -> Offset,
     source: &'a SourcePlan,
     evaluator: LookupEvaluator,
-    /// `None` if the records are the parent's, and all values are computed.
+    /// What a fill must recompute. `None` for a training set, which reads the parent's records and computes all values.
     fill: Option<&'a FillPlan>,
+    /// The values of the previous fill.
     earlier: FilledLookups,
-    /// For a fill, its index has the offsets at which the pass ends.
+    /// The output. For a fill, its index has the offsets at which the pass ends.
     filled: FilledLookups,
     decoders: BTreeMap<PartitionId, RecordDecoder>,
+    /// The records of the current batch.
     records: Vec<BatchRecord>,
-    /// Those of `records`, in their order.
+    /// The events of `records`, in the same order.
     events: Vec<EventLookups>,
+    /// The approximate memory of the current batch.
     bytes: usize,
 }
 
 struct BatchRecord {
     partition: PartitionId,
     offset: Offset,
-    /// 0 if it is erased.
+    /// The number of events in the record; 0 if the record is erased.
     events: usize,
-    /// Empty unless its new lookups may show that it is erased.
+    /// The record's events, if an erased key may still turn up in their new lookups. Otherwise empty.
     undecided: Vec<UndecidedEvent>,
 }
 
@@ -65,9 +73,9 @@ impl UndecidedEvent {
         Self { log_timestamp, event_time, fields: fields.iter().cloned().map(DecodedField::into_owned).collect() }
     }
 
-    /// Roughly its memory.
+    /// The approximate memory use.
     fn bytes(&self) -> usize {
-        let texts = self.fields.iter().map(|it| if let DecodedField::Text(text) = it { text.len() } else { 0 });
+        let texts = self.fields.iter().map(|field| if let DecodedField::Text(text) = field { text.len() } else { 0 });
         size_of::<Self>() + size_of_val(&*self.fields) + texts.sum::<usize>()
     }
 }
@@ -130,12 +138,12 @@ impl<'a> LookupPass<'a> {
             progress.check()?;
             block.read(0..block.row_count(), &mut BlockScan { pass: &mut self, schemas: &block.schemas })?;
             progress.records.add(block.row_count() as u64);
-            if self.bytes < (options.memory / BATCH_SHARE).max(BATCH_BYTES_MIN) {
-                Ok(())
-            } else {
-                self.end_batch(complete)
+            if self.bytes >= (options.memory / BATCH_SHARE).max(BATCH_BYTES_MIN) {
+                self.end_batch(complete)?;
             }
+            Ok(())
         })?;
+
         self.end_batch(complete)?;
         self.filled.flush()?;
         prepared.sources.insert(self.id, self.filled);
@@ -150,7 +158,8 @@ impl<'a> LookupPass<'a> {
         self.decoders.get(&partition).map_or_else(|| (self.first_offset)(partition), |decoder| decoder.position().next)
     }
 
-    /// Adds a record to the batch, unless it has all its values. `decode` passes on its events.
+    /// Adds a record to the batch, unless it already has all its values. `decode` must decode the record, and pass each
+    /// of its events to the callback.
     fn add(
         &mut self,
         partition: PartitionId,
@@ -161,33 +170,39 @@ impl<'a> LookupPass<'a> {
         if self.fill.is_some() && !partition.is_import() && offset >= end() {
             return Ok(());
         }
-        let new =
+
+        let new_decoder =
             || RecordDecoder::without_views(Arc::clone(self.sources.plan), partition, PartitionPosition::start(0));
-        let decoder = self.decoders.entry(partition).or_insert_with(new);
+        let decoder = self.decoders.entry(partition).or_insert_with(new_decoder);
         match self.fill {
             Some(_) => self.earlier.prepare(decoder, offset)?,
             None => decoder.set_filled_lookups(Some(&RecordLookups::default().encode())),
         }
+
         let first = self.events.len();
         let is_undecided = self.fill.is_some() && decoder.erases_by_lookups();
         let mut undecided = Vec::new();
         decode(decoder, &mut |event| {
             self.events.push(self.evaluator.begin(event));
-            undecided.extend(is_undecided.then(|| UndecidedEvent::new(event)));
+            if is_undecided {
+                undecided.push(UndecidedEvent::new(event));
+            }
         })?;
-        // The erasure may not have reached the block that this fill copies.
+
+        // The block that this fill copies may still contain the values of an erased record, which must be cleared.
         let has_erased_values = self.fill.is_some() && decoder.erased().is_some() && decoder.has_filled_lookups();
         let events = &mut self.events[first..];
         if let Some(fill) = self.fill {
             let recorded = decoder.take_lookups();
-            // The same rows may have been imported before, with other events around them.
+            // Newly imported rows reuse no values: the same rows may have been imported before, among other events.
             let imported = fill.imported.as_ref().filter(|_| partition.is_import());
-            let known = events
-                .iter_mut()
-                .enumerate()
-                .filter(|(_, it)| imported.is_none_or(|times| !times.contains(&it.time())));
-            known.for_each(|(row, event)| event.recall(recorded.of_row(row), fill));
+            for (row, event) in events.iter_mut().enumerate() {
+                if imported.is_none_or(|times| !times.contains(&event.time())) {
+                    event.recall(recorded.of_row(row), fill);
+                }
+            }
         }
+
         if events.iter().all(EventLookups::is_complete) && !has_erased_values {
             self.events.truncate(first);
         } else {
@@ -198,11 +213,13 @@ impl<'a> LookupPass<'a> {
         Ok(())
     }
 
+    /// Answers the current batch, and stores the values of its records.
     fn end_batch(&mut self, complete: &mut CompleteBatch<'_>) -> anyhow::Result<()> {
         complete(&self.evaluator, &mut self.events)?;
         let index = &mut self.filled.index;
         index.computed += self.events.iter().map(|event| self.evaluator.count_computed(event)).sum::<u64>();
         index.corrected += self.events.iter().filter(|event| event.is_corrected()).count() as u64;
+
         let mut events = self.events.drain(..);
         for record in self.records.drain(..) {
             let BatchRecord { partition, offset, events: count, .. } = record;
@@ -211,7 +228,9 @@ impl<'a> LookupPass<'a> {
                 self.filled.set(self.source, partition, offset, Vec::new())?;
                 continue;
             }
-            self.filled.index.has_inherited |= lookups.0.iter().flatten().any(LookupValue::needs_repair);
+            if lookups.0.iter().flatten().any(LookupValue::needs_repair) {
+                self.filled.index.has_inherited = true;
+            }
             self.filled.set(self.source, partition, offset, lookups.encode())?;
         }
         self.bytes = 0;
@@ -219,7 +238,8 @@ impl<'a> LookupPass<'a> {
     }
 }
 
-/// Admits all records: whether one counts is decided when it is read with its lookups.
+/// Adds the records of a block to the pass. Late records are admitted too, because lateness is decided later, when a
+/// record is read with its lookups.
 struct BlockScan<'s, 'a> {
     pass: &'s mut LookupPass<'a>,
     schemas: &'s SharedSchemas,
@@ -231,6 +251,7 @@ impl RecordVisitor for BlockScan<'_, '_> {
         if !pass.has_records_of(record.source(pass.sources.plan, default)?) {
             return Ok(());
         }
+
         let (partition, raw) = record.to_raw(pass.sources.plan, pass.id, |partition| pass.next_offset(partition))?;
         pass.add(partition, raw.offset, |decoder, take| {
             schemas.prepare(decoder, record, &raw)?;
@@ -250,6 +271,7 @@ impl RecordVisitor for BlockScan<'_, '_> {
         if !pass.has_records_of(source) {
             return Ok(());
         }
+
         let (partition, event) =
             record.to_event(pass.sources.plan, pass.id, fields, |partition| pass.next_offset(partition))?;
         pass.add(partition, event.offset, |decoder, take| {

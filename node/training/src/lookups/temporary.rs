@@ -1,4 +1,5 @@
-//! Holds the lookups of a training set: in memory while they are few, and otherwise in a file.
+//! Temporary storage for the looked-up values of a training set. The first blocks stay in memory, and the rest go to a
+//! file.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::spill::TemporaryFile;
 
-/// The lookups of about a million events.
+/// Enough blocks for the lookups of about a million events.
 const BLOCKS_IN_MEMORY: usize = 64;
 
 #[derive(Default)]

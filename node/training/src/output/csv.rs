@@ -13,6 +13,7 @@ pub(super) fn write(set: &TrainingSet, file: &File, separator: u8, formulas: &mu
     out.write_record(
         labels.chain(super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()))),
     )?;
+
     let has_statuses = !set.spine.added.has_only_values;
     for row in 0..set.answers.rows() {
         for column in &set.spine.columns {
@@ -29,7 +30,9 @@ pub(super) fn write(set: &TrainingSet, file: &File, separator: u8, formulas: &mu
                 out.write_field(column.mark(row).status().map_or("", ValueStatus::name))?;
             }
         }
-        out.write_record(has_statuses.then(|| super::flags(set, row).unwrap_or_default()))?;
+        // `write_record` appends the flags, if any, and ends the row.
+        let flags = has_statuses.then(|| super::flags(set, row).unwrap_or_default());
+        out.write_record(flags)?;
     }
     Ok(out.flush()?)
 }

@@ -14,7 +14,7 @@ impl FormulaGuard {
         Self { escapes, unescaped: 0 }
     }
 
-    /// The cell for a text.
+    /// Returns the cell to write for `text`. A formula is either escaped, or counted for the warning.
     pub(super) fn cell<'t>(&mut self, text: &'t str) -> Cow<'t, str> {
         match is_formula(text) {
             true if self.escapes => return format!("'{text}").into(),
@@ -36,7 +36,8 @@ impl FormulaGuard {
     }
 }
 
-/// A number with a sign is none: the labels of a spine in CSV are texts too, and may have a decimal comma.
+/// A signed number is not a formula. Numbers get here because the columns of a CSV spine are copied as text, possibly
+/// with a decimal comma.
 fn is_formula(text: &str) -> bool {
     let text = text.trim();
     let is_number = || text.replace([',', '.'], "").parse().is_ok_and(f64::is_finite);

@@ -22,7 +22,7 @@ struct OutputLine<'a> {
     flags: OrderedObject<'a, Vec<&'static str>>,
 }
 
-/// A JSON object in the order of its definition.
+/// A JSON object that is serialized in the order of its entries.
 pub(super) struct OrderedObject<'a, T>(pub(super) Vec<(&'a str, T)>);
 
 impl<T> OrderedObject<'_, T> {
@@ -52,6 +52,7 @@ impl<'a> OutputLine<'a> {
             status: has_statuses.then(|| OrderedObject(Vec::new())),
             flags: OrderedObject(Vec::new()),
         };
+
         for (name, column) in results {
             let Some(status) = column.mark(row).status() else { continue };
             line.features.0.push((name, to_json(&column.value(row))));
@@ -74,17 +75,19 @@ pub(super) fn write(set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
     Ok(out.flush()?)
 }
 
-/// Writes the lines of `eval`, in which a row does not depend on the others: it has only its own members, sorted by
-/// name, and its results have a prefix only if its own views, or the selected features, need one.
+/// Writes the output of `eval`, in which each line is independent of the other rows. A line has only the spine members
+/// of its own row, sorted by name. Result names get a view prefix only if the row's views, or the selected features,
+/// need one.
 pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
     let mut out = BufWriter::new(out);
     let mut labels: Vec<&SpineColumn> = set.spine.columns.iter().collect();
     labels.sort_by_key(|column| &column.name);
+
     for row in 0..set.answers.rows() {
         let (names, columns) = results_of_row(plan, set, row);
         let results = names.iter().zip(columns);
-        let own = labels.iter().copied().filter(|column| !column.cells.is_absent(row));
-        writeln!(out, "{}", serde_json::to_string(&OutputLine::new(row, true, own, results)?)?)?;
+        let present = labels.iter().copied().filter(|column| !column.cells.is_absent(row));
+        writeln!(out, "{}", serde_json::to_string(&OutputLine::new(row, true, present, results)?)?)?;
     }
     Ok(out.flush()?)
 }
@@ -93,7 +96,9 @@ fn results_of_row<'s>(plan: &Plan, set: &'s TrainingSet, row: usize) -> (Vec<Str
     if set.spine.selected.ordered.is_some() {
         return set.answers.columns.iter().map(|column| (column.name.clone(), column)).unzip();
     }
-    let is_requested = |view: &usize| set.answers.of_view(*view).iter().any(|it| it.mark(row).status().is_some());
+
+    let is_requested =
+        |view: &usize| set.answers.of_view(*view).iter().any(|column| column.mark(row).status().is_some());
     let views: Vec<usize> = (0..plan.readable_views().count()).filter(is_requested).collect();
     let names = plan.result_names(&views, set.spine.added.has_full_names).into_iter().flatten();
     names.zip(views.iter().flat_map(|view| set.answers.of_view(*view))).unzip()

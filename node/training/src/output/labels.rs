@@ -16,6 +16,7 @@ pub(super) fn field(column: &SpineColumn) -> Field {
         SpineCells::Arrow(field, _) => return field.as_ref().clone().with_nullable(true),
         SpineCells::Json(cells) => cells,
     };
+
     let all = |fits: fn(&str) -> bool| cells.iter().flatten().all(|json| &**json == "null" || fits(json));
     let kind = if all(|json| json.starts_with('"')) {
         DataType::Utf8
@@ -33,13 +34,14 @@ pub(super) fn field(column: &SpineColumn) -> Field {
     Field::new(&column.name, kind, true)
 }
 
-/// A long whole number is probably an id, and must not lose digits.
+/// Whether a JSON value can be stored as a float. A long integer cannot: it is probably an id, and must not lose
+/// digits.
 fn fits_float(json: &str) -> bool {
     let limit = if json.contains(['.', 'e', 'E']) { f64::INFINITY } else { EXACT_FLOAT_LIMIT };
     json.parse::<f64>().is_ok_and(|float| float.abs() < limit)
 }
 
-/// The cells from the start of `rows`: all of them, or those up to the end of a stored batch.
+/// The cells of `rows` as an array of type `kind`. The array is shorter than `rows` if a stored batch ends first.
 pub(super) fn array(cells: &SpineCells, kind: &DataType, rows: Range<usize>) -> ArrayRef {
     let cells = match cells {
         SpineCells::Json(cells) => cells[rows].iter().map(|json| json.as_deref().filter(|json| *json != "null")),
@@ -49,6 +51,7 @@ pub(super) fn array(cells: &SpineCells, kind: &DataType, rows: Range<usize>) -> 
             return array.slice(skipped, rows.len().min(array.len() - skipped));
         }
     };
+
     match kind {
         DataType::Int64 => Arc::new(cells.map(|json| json?.parse::<i64>().ok()).collect::<Int64Array>()),
         DataType::UInt64 => Arc::new(cells.map(|json| json?.parse::<u64>().ok()).collect::<UInt64Array>()),
@@ -58,7 +61,8 @@ pub(super) fn array(cells: &SpineCells, kind: &DataType, rows: Range<usize>) -> 
     }
 }
 
-/// The notes from which pandas restores types such as nullable integers. An index becomes an ordinary column.
+/// Adapts the spine's pandas metadata, from which pandas restores types such as nullable integers. An index becomes an
+/// ordinary column.
 pub(super) fn pandas_metadata(original: &str) -> Option<String> {
     let mut notes: Json = serde_json::from_str(original).ok()?;
     notes.get_mut("columns")?.as_array_mut()?.retain(|column| column["name"] == column["field_name"]);

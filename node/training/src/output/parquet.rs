@@ -29,7 +29,7 @@ use crate::{TrainingSet, parallel};
 
 /// Rows handed to the writer of a column at a time.
 const BATCH_ROWS: usize = 8192;
-/// The same for the items of lists.
+/// The maximum number of list items handed to a writer at a time.
 const BATCH_ITEMS: usize = 1 << 18;
 /// Rows per row group, the default of other writers.
 const GROUP_ROWS: usize = 1 << 20;
@@ -44,24 +44,25 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
         fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
     }
-    // Values rarely repeat, and a dictionary of them costs more than it saves.
-    let properties = set.answers.columns.iter().fold(
-        WriterProperties::builder()
-            .set_compression(Compression::SNAPPY)
-            .set_statistics_enabled(EnabledStatistics::Chunk),
-        |properties, column| properties.set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false),
-    );
-    // Nor do the times of a spine.
-    let times = fields.iter().filter(|field| matches!(field.data_type(), DataType::Timestamp(..)));
-    let properties = times.fold(properties, |properties, field| {
-        properties.set_column_dictionary_enabled(ColumnPath::from(field.name().clone()), false)
-    });
+
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::SNAPPY)
+        .set_statistics_enabled(EnabledStatistics::Chunk);
+    // Feature values and the times of a spine rarely repeat, so a dictionary costs more than it saves.
+    for column in &set.answers.columns {
+        properties = properties.set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false);
+    }
+    for field in fields.iter().filter(|field| matches!(field.data_type(), DataType::Timestamp(..))) {
+        properties = properties.set_column_dictionary_enabled(ColumnPath::from(field.name().clone()), false);
+    }
+
     let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
     let metadata: HashMap<String, String> = pandas.map(|notes| ("pandas".to_owned(), notes)).into_iter().collect();
     let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));
     let writer = ArrowWriter::try_new(file, schema, Some(properties.build()))?;
     let (mut file, writers) = writer.into_serialized_writer()?;
     let descriptors = file.schema_descr().columns().to_vec();
+
     for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
         let until = (from + GROUP_ROWS).min(set.answers.rows());
         let mut group = file.next_row_group()?;
@@ -73,20 +74,23 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
             let descriptor = &descriptors[descriptors.len() - unused.len()];
             jobs.push((field, *column, descriptor, unused.by_ref().take(leaves).collect::<Vec<_>>()));
         }
-        // Encoded columns wait in memory for their turn, so only a few are begun at a time.
+
+        // Encoded columns stay in memory until they are appended in order, so only a few are encoded at a time.
         while !jobs.is_empty() {
             let wave = jobs.drain(..jobs.len().min(2 * set.threads));
-            let encode = |(field, column, descriptor, own): (_, _, &ColumnDescPtr, _)| match column {
+            let encode = |(field, column, descriptor, leaf_writers): (_, _, &ColumnDescPtr, _)| match column {
                 Column::Statuses(column) => Ok(EncodedColumn::Statuses(Box::new(statuses::encode(
                     Arc::clone(descriptor),
                     column.marks(from..until),
                 )?))),
-                _ => encode(set, field, column, from..until, own).map(EncodedColumn::Leaves),
+                _ => encode(set, field, column, from..until, leaf_writers).map(EncodedColumn::Leaves),
             };
             for encoded in parallel::map(set.threads, wave, || encode) {
                 match encoded? {
                     EncodedColumn::Leaves(chunks) => {
-                        chunks.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?
+                        for chunk in chunks {
+                            chunk.append_to_row_group(&mut group)?;
+                        }
                     }
                     EncodedColumn::Statuses(chunk) => group.append_column(&chunk.bytes, chunk.close)?,
                 }
@@ -105,18 +109,21 @@ fn encode(
     rows: Range<usize>,
     mut writers: Vec<ArrowColumnWriter>,
 ) -> anyhow::Result<Vec<ArrowColumnChunk>> {
-    let length = match column {
+    let items_per_row = match column {
         Column::Values(TrainingColumn { values: TrainingValues::Heap(_, ResultType::List(list)), .. }) => {
             list.max.into()
         }
         _ => 1,
     };
-    let batch = BATCH_ROWS.min(BATCH_ITEMS / length);
+    let batch = BATCH_ROWS.min(BATCH_ITEMS / items_per_row);
+
     let mut row = rows.start;
     while row < rows.end {
         let array = array(set, column, field.data_type(), row..(row + batch).min(rows.end))?;
         row += array.len();
-        writers.iter_mut().zip(&compute_leaves(field, &array)?).try_for_each(|(writer, leaf)| writer.write(leaf))?;
+        for (writer, leaf) in writers.iter_mut().zip(&compute_leaves(field, &array)?) {
+            writer.write(leaf)?;
+        }
     }
     Ok(writers.into_iter().map(ArrowColumnWriter::close).collect::<Result<_, _>>()?)
 }
@@ -143,12 +150,12 @@ fn columns(set: &TrainingSet) -> Vec<Column<'_>> {
     spine.chain(answers.chain([Column::Flags]).filter(is_shown)).collect()
 }
 
-/// A column of the spine gets `label_type`, and may end before `rows` does.
+/// The `rows` of a column as an Arrow array. For a spine column, the array has `label_type` and may be shorter.
 fn array(set: &TrainingSet, column: Column<'_>, label_type: &DataType, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     Ok(match column {
         Column::Spine(cells) => labels::array(cells, label_type, rows),
         Column::Values(column) => values(column, set.spine.added.has_native_lists, rows)?,
-        // Only their type is needed.
+        // The module `statuses` encodes these columns, so only the type is needed here.
         Column::Statuses(_) => new_empty_array(&DataType::Dictionary(DataType::Int8.into(), DataType::Utf8.into())),
         Column::Flags => flags(set, rows),
     })
@@ -171,7 +178,7 @@ fn values(column: &TrainingColumn, has_native_lists: bool, rows: Range<usize>) -
     })
 }
 
-/// `None` if `is_set` holds for all rows, which is cheaper to write.
+/// The validity mask of a column, or `None` if `is_set` holds for all rows, which is cheaper to write.
 fn mask(marks: &[StatusAndFlags], is_set: impl Fn(StatusAndFlags) -> bool) -> Option<NullBuffer> {
     let bits = NullBuffer::new(BooleanBuffer::collect_bool(marks.len(), |row| is_set(marks[row])));
     (bits.null_count() > 0).then_some(bits)
@@ -181,8 +188,11 @@ fn flags(set: &TrainingSet, rows: Range<usize>) -> ArrayRef {
     // Few rows have flags, and columns are faster to search than rows.
     let mut is_flagged = vec![false; rows.len()];
     for column in &set.answers.columns {
-        is_flagged.iter_mut().zip(column.marks(rows.clone())).for_each(|(any, mark)| *any |= !mark.is_plain());
+        for (has_flag, mark) in is_flagged.iter_mut().zip(column.marks(rows.clone())) {
+            *has_flag |= !mark.is_plain();
+        }
     }
+
     let flags = rows.zip(is_flagged).map(|(row, is_flagged)| is_flagged.then(|| super::flags(set, row)).flatten());
     Arc::new(flags.collect::<StringArray>())
 }

@@ -1,4 +1,4 @@
-//! The columns of a spine, stored as they came so that the output has the same values and types.
+//! The columns of a spine, stored in their input representation so that the output has the same values and types.
 
 use std::borrow::Cow;
 
@@ -49,15 +49,16 @@ impl SpineCells {
         }
     }
 
-    /// Whether it has timestamps or dates without a zone: as its cells, their items, or this field of their items.
+    /// Whether the column contains timestamps or dates without a zone: as cells, as list items, or in this struct
+    /// field.
     pub(super) fn has_local_times(&self, field: &str) -> bool {
         let Self::Arrow(column, _) = self else { return false };
-        let mut of = column.data_type();
+        let mut data_type = column.data_type();
         loop {
-            of = match of {
+            data_type = match data_type {
                 DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => item.data_type(),
                 DataType::Struct(fields) if let Some((_, member)) = fields.find(field) => member.data_type(),
-                _ => return matches!(of, DataType::Timestamp(_, None) | DataType::Date32 | DataType::Date64),
+                _ => return matches!(data_type, DataType::Timestamp(_, None) | DataType::Date32 | DataType::Date64),
             };
         }
     }
@@ -77,8 +78,8 @@ impl SpineCells {
         }))
     }
 
-    /// Accepts a time as text, a timestamp, a date, or a count since 1970 whose unit follows from its size. `zone` is
-    /// that of times without one; for timestamps and dates it defaults to UTC.
+    /// Parses a cell that is a time as text, a timestamp, a date, or a Unix time whose unit is inferred from its
+    /// magnitude. `zone` applies to times without a zone; for timestamps and dates it defaults to UTC.
     pub(super) fn timestamp(&self, row: usize, zone: Option<&str>) -> anyhow::Result<Option<Timestamp>> {
         let has_zone =
             matches!(self, Self::Arrow(field, _) if matches!(field.data_type(), DataType::Timestamp(_, Some(_))));
@@ -98,17 +99,18 @@ impl SpineCells {
     }
 }
 
-/// Moves the times of a request value, which were read as UTC, to their zone.
+/// Reinterprets the times of a request value, which were read as UTC, as local times in `zone`.
 pub(super) fn in_zone(mut value: TypedRequestValue, zone: &str) -> TypedRequestValue {
     let shift = |time: &mut Timestamp| *time = civil::as_local(*time, zone).unwrap_or(*time);
     match &mut value {
         TypedRequestValue::Timestamp(time) => shift(time),
         TypedRequestValue::List(list) => {
             if let Value::List(items) = &mut **list {
-                items
-                    .iter_mut()
-                    .filter_map(|it| if let Value::Timestamp(time) = it { Some(time) } else { None })
-                    .for_each(shift);
+                for item in items.iter_mut() {
+                    if let Value::Timestamp(time) = item {
+                        shift(time);
+                    }
+                }
             }
         }
         _ => {}

@@ -23,12 +23,12 @@ const ALLOCATION_BYTES: usize = 16;
 /// Where the rows came from.
 #[derive(Debug, Default)]
 pub(super) struct SpineOrigin {
-    /// Each file with its first row.
+    /// The number of each file's first row, and its path.
     files: Vec<(usize, PathBuf)>,
     /// The line of each row; empty for Parquet.
     lines: Vec<usize>,
     pub(super) rows: usize,
-    /// The notes of pandas on the types of the columns.
+    /// The pandas metadata of a Parquet file, which describes the column types.
     pub(super) pandas: Option<String>,
     pub(super) warnings: Vec<String>,
 }
@@ -48,13 +48,14 @@ struct SpineLoader<'a, 'b> {
     indexes: BTreeMap<String, (usize, bool)>,
 }
 
-/// Returns the columns in order of first mention.
+/// Loads the spine at `budget.path`. Returns the columns in order of first appearance.
 pub(super) fn load(
     plan: &Plan,
     budget: &mut Budget<'_>,
     notation: &TableNotation,
     as_of: &str,
 ) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
+    // These columns stay text even if their cells look like numbers.
     let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
     let texts = plan
         .readable_views()
@@ -63,6 +64,7 @@ pub(super) fn load(
     let texts: Vec<String> = keys.chain(texts.map(|value| value.name.clone())).collect();
     let known = [texts.as_slice(), &[as_of.to_owned()]].concat();
     let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
+
     let files = input::list_files(budget.path)?;
     let mut loader =
         SpineLoader { budget, origin: SpineOrigin::default(), columns: Vec::new(), indexes: BTreeMap::new() };
@@ -77,17 +79,24 @@ pub(super) fn load(
             }
             FileRows::Parquet(table) => loader.parquet(&file.path, *table)?,
         }
+
         let lines = loader.origin.lines.len();
         let has_parquet = loader.columns.iter().any(|column| matches!(column.cells, SpineCells::Arrow(..)));
         if lines > 0 && has_parquet {
             bail!("{}: the folder mixes Parquet and text files; use one format", file.path.display());
         }
+
+        // Add the partition columns from folder names such as `day=2026-01-01`.
         for (name, value) in file.constants {
             let column = loader.column(&name, true);
             let value = Json::from(value).to_string();
-            (first..loader.origin.rows).try_for_each(|row| loader.put(column, row, &value))?;
+            for row in first..loader.origin.rows {
+                loader.put(column, row, &value)?;
+            }
         }
     }
+
+    // Pad the JSON columns to the full length, and infer the missing types.
     for (name, (column, is_untyped)) in std::mem::take(&mut loader.indexes) {
         let SpineCells::Json(cells) = &mut loader.columns[column].cells else { continue };
         loader.budget.take((loader.origin.rows - cells.len()) * size_of::<Option<Box<str>>>())?;
@@ -100,6 +109,7 @@ pub(super) fn load(
 }
 
 impl SpineLoader<'_, '_> {
+    /// Returns the index of a column, and adds the column if it is new.
     fn column(&mut self, name: &str, is_untyped: bool) -> usize {
         if let Some((column, _)) = self.indexes.get(name) {
             return *column;
@@ -153,7 +163,10 @@ impl SpineLoader<'_, '_> {
                 self.end_row(line)?;
             }
         }
-        self.origin.warnings.extend(table.warning().map(|text| format!("{}: {text}", path.display())));
+
+        if let Some(text) = table.warning() {
+            self.origin.warnings.push(format!("{}: {text}", path.display()));
+        }
         Ok(())
     }
 
@@ -165,23 +178,29 @@ impl SpineLoader<'_, '_> {
         for field in schema.fields() {
             let name = field.name();
             let column = self.column(name, false);
+            let is_new = seen.insert(column);
+            if !is_new {
+                bail!("{file}: it has two columns `{name}`; rename one");
+            }
+            // The Parquet library drops the months of an interval.
+            if matches!(field.data_type(), DataType::Interval(_)) {
+                bail!("{file}, column `{name}`: an INTERVAL cannot be copied; cast it to text or to seconds");
+            }
+
             match &mut self.columns[column].cells {
-                _ if !seen.insert(column) => bail!("{file}: it has two columns `{name}`; rename one"),
-                // The Parquet library drops their months.
-                _ if matches!(field.data_type(), DataType::Interval(_)) => {
-                    bail!("{file}, column `{name}`: an INTERVAL cannot be copied; cast it to text or to seconds")
-                }
                 cells if self.origin.rows == 0 => *cells = SpineCells::Arrow(field.clone(), Vec::new()),
                 SpineCells::Arrow(first, _) if first.data_type() == field.data_type() => {}
                 _ => bail!("{file}, column `{name}`: earlier files lack it or have another type; use one schema"),
             }
             columns.push(column);
         }
+
         for (at, SpineColumn { name, cells }) in self.columns.iter().enumerate() {
             if matches!(cells, SpineCells::Arrow(..)) && !seen.contains(&at) {
                 bail!("{file}: column `{name}` of earlier files is missing; use one schema");
             }
         }
+
         self.origin.pandas = schema.metadata().get("pandas").cloned();
         for batch in table.batches(path, (0..columns.len()).collect())? {
             let batch = batch?;
@@ -197,12 +216,12 @@ impl SpineLoader<'_, '_> {
     }
 }
 
-/// The columns of numbers and times that are used. All others are copied as they are written.
+/// The CSV columns that must be parsed as numbers or times, by index. All others are copied as they are written.
 fn notations(plan: &Plan, columns: &[String], texts: &[String], as_of: &str) -> BTreeMap<usize, ColumnKind> {
     let request = plan.readable_views().flat_map(ReadableView::request).filter(|value| !texts.contains(&value.name));
     let request = request.filter_map(|value| match ValueType::from(value.kind) {
         ValueType::Timestamp => Some((value.name.as_str(), ColumnKind::TimeWithoutZone { is_required: false })),
-        of => of.is_number().then_some((value.name.as_str(), ColumnKind::Number)),
+        other => other.is_number().then_some((value.name.as_str(), ColumnKind::Number)),
     });
     let used = request.chain([as_of, KNOWN_AT].map(|name| (name, ColumnKind::Time)));
     used.filter_map(|(name, kind)| Some((names::find(columns.iter(), name)?, kind))).collect()
@@ -213,6 +232,8 @@ fn infer_type(cells: &mut [Option<Box<str>>]) {
     let texts = || cells.iter().flatten().filter(|json| &***json != "null").map(|json| json.trim_matches('"'));
     let is_bool = |text: &str| text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false");
     if texts().all(is_number) || texts().all(is_bool) {
-        cells.iter_mut().flatten().for_each(|json| *json = json.trim_matches('"').to_ascii_lowercase().into());
+        for json in cells.iter_mut().flatten() {
+            *json = json.trim_matches('"').to_ascii_lowercase().into();
+        }
     }
 }

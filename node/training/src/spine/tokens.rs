@@ -30,7 +30,7 @@ impl SpineRow {
         self.served.iter().find(|served| served.view == view).map(|served| (served.as_of, &served.cutoff))
     }
 
-    /// Lets its tokens see this many imported rows of a source.
+    /// Makes the first `rows` imported rows of a source visible to all tokens of this spine row.
     pub(crate) fn see_imported_rows(&mut self, source: SourceId, rows: Offset) {
         for cutoff in self.served.iter_mut().map(|served| &mut served.cutoff).chain([&mut self.knowledge]) {
             if let VisibilityCutoff::Token(token) = cutoff {
@@ -50,6 +50,7 @@ pub(super) fn parse(plan: &Plan, cell: Option<Json>) -> anyhow::Result<(Box<[Ser
         Some(Json::Object(views)) if views.values().any(|view| view.get("offsets").is_some()) => views,
         _ => return Ok(Default::default()),
     };
+
     let mut served = Vec::new();
     let mut bytes = 0;
     for (name, position) in &views {
@@ -59,6 +60,7 @@ pub(super) fn parse(plan: &Plan, cell: Option<Json>) -> anyhow::Result<(Box<[Ser
         bytes += size_of::<ServedView>() + token.0.len() * OFFSET_BYTES;
         served.push(ServedView { view, as_of, cutoff: VisibilityCutoff::Token(token) });
     }
+
     ensure!(!served.is_empty(), "the definitions have none of its views; use those that served the row");
     Ok((served.into(), bytes))
 }

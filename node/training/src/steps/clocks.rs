@@ -1,7 +1,11 @@
-//! Finds the T of as-known queries, which no bucket knows: it follows from the records of all keys.
+//! Finds the clock of each as-known query in a distributed training set.
 //!
-//! The driver has the maximum event time between groups. A cutoff within a group goes to a task that has the advances
-//! of that group, unless they cannot raise T.
+//! A query's clock, also called T, is the newest event time among all records of its source up to its visibility
+//! cutoff. A bucket cannot compute the clock, because it holds the records of only some keys.
+//!
+//! `ProgressIndex` has the maximum event time before and after each group of files, which gives a lower bound. If the
+//! group that contains the cutoff could raise that bound, the cutoff is sent to the group's `clocks` task. This task
+//! has the group's *advances*: the records that raised the maximum event time.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +22,7 @@ struct GroupSpan {
     group: u32,
     /// The offset of the first record, and when it became visible.
     first: (Offset, Timestamp),
+    /// The partition's maximum event time before the group.
     max_before: Timestamp,
     max_after: Timestamp,
 }
@@ -28,12 +33,14 @@ pub(super) struct ProgressIndex(BTreeMap<PartitionId, Vec<GroupSpan>>);
 
 impl ProgressIndex {
     pub(super) fn push(&mut self, partition: PartitionId, group: u32, span: &PartitionSpan) {
-        let span =
-            span.first.map(|first| GroupSpan { group, first, max_before: span.start.max, max_after: span.end.max });
-        self.0.entry(partition).or_default().extend(span);
+        let spans = self.0.entry(partition).or_default();
+        if let Some(first) = span.first {
+            spans.push(GroupSpan { group, first, max_before: span.start.max, max_after: span.end.max });
+        }
     }
 
-    /// A lower bound for the T of a query, and the groups that may raise it.
+    /// Returns a lower bound for the clock of a query, and the group number, partition and cutoff of each group that
+    /// may raise it.
     pub(super) fn locate(
         &self,
         source: SourceId,
@@ -44,28 +51,33 @@ impl ProgressIndex {
             let seen = spans.partition_point(|span| cutoff.sees(span.first.0, span.first.1));
             Some((spans[seen.checked_sub(1)?], *partition, cutoff))
         };
-        let own = self.0.iter().filter(|(partition, _)| partition.source() == source);
-        let spans: Vec<_> = own.filter_map(last_seen).collect();
+        let of_source = self.0.iter().filter(|(partition, _)| partition.source() == source);
+        let spans: Vec<_> = of_source.filter_map(last_seen).collect();
+
         let clock = spans.iter().map(|(span, ..)| span.max_before).fold(Timestamp::MIN, Ord::max);
         let open = spans.into_iter().filter(move |(span, ..)| span.max_after > clock);
         (clock, open.map(|(span, partition, cutoff)| (span.group, partition, cutoff)))
     }
 }
 
-/// Takes the cutoffs within a group and then its advances, and sends the clocks to the buckets of their queries.
+/// The step `clocks`: receives the cutoffs within a group and then its advances, and sends each resulting clock to the
+/// bucket of its query.
 pub(super) fn find(inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
     let mut clocks = QueryClocks::default();
     let mut queries = Vec::new();
     for message in inbox {
         match message? {
-            StepMessage::Cutoffs(cutoffs) => cutoffs.into_iter().for_each(|sent| {
-                clocks.push(queries.len() as u32, sent.partition, sent.cutoff);
-                queries.push((sent.bucket, sent.id));
-            }),
+            StepMessage::Cutoffs(cutoffs) => {
+                for sent in cutoffs {
+                    clocks.push(queries.len() as u32, sent.partition, sent.cutoff);
+                    queries.push((sent.bucket, sent.id));
+                }
+            }
             StepMessage::Advances(partition, advances) => clocks.observe(partition, &advances),
             _ => return Err(misrouted()),
         }
     }
+
     let mut sender = ItemSender::new("replay", StepMessage::Clocks);
     for (query, clock) in clocks.finish() {
         let (bucket, id) = queries[query as usize];

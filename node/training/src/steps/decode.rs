@@ -1,4 +1,7 @@
-//! The first step: decodes a group of files, and sends the rows of queried keys to their buckets.
+//! The step `decode` of a distributed training set: decodes a group of files or a part of a data frame, and sends the
+//! rows of queried keys to their buckets.
+//!
+//! If the events need lookups that have no answers yet, the task only sends the reads, and is run again later.
 
 use std::sync::Arc;
 
@@ -13,13 +16,13 @@ use crate::progress::TrainingProgress;
 use crate::report::TrainingTotals;
 use crate::spill::TemporaryFile;
 
-/// The records of a part of a frame are numbered from its number times this.
+/// The number of offsets reserved for each part of a frame, so that the records of different parts never collide.
 const FRAME_PART_RECORDS: u64 = 1 << 32;
 
 struct DecodeMessages {
     scope: QueryScope,
     filter: Option<KeyFilter>,
-    /// Without one, the events are a part of a frame.
+    /// The files to decode, or `None` if the events are a part of a frame.
     group: Option<GroupTask>,
     looked_up: Vec<LookedUpFacts>,
     answers: ReceivedAnswers,
@@ -50,12 +53,15 @@ impl StepTask<'_> {
             None => Arc::clone(&self.plan),
         };
         let DecodeMessages { scope, filter, group, looked_up, mut answers } = DecodeMessages::read(inbox)?;
+
         let file = Arc::new(TemporaryFile::default());
         let buckets = KeyBuckets::distributed(self.buckets);
         let mut history = TrainingHistory::new(readable, &scope, filter, file.buckets(buckets, self.options.memory, 0));
         let mut options = self.options.clone();
         if let Some(group) = &group {
-            group.starts.iter().try_for_each(|(partition, start)| history.start_partition(*partition, *start))?;
+            for (partition, start) in &group.starts {
+                history.start_partition(*partition, *start)?;
+            }
         } else {
             options.order = Some(EventOrder::Time);
             history.number_from(u64::from(self.number) * FRAME_PART_RECORDS);
@@ -65,6 +71,7 @@ impl StepTask<'_> {
         outbox.order_as_group(number);
         let progress = TrainingProgress::default();
 
+        // Apply the answers received so far to the lookups, and send the reads that are still open.
         let first_offset = |partition| history.next(partition);
         let events = LookupSources { plan: &self.plan, inputs: self.events, options: &options, progress: &progress };
         let mut is_complete = true;
@@ -73,27 +80,36 @@ impl StepTask<'_> {
             let facts = looked_up.iter().find(|facts| facts.source == pass.id);
             pass.first_offset = &first_offset;
             pass.run_with(groups, prepared, &mut |evaluator, events| {
-                events.iter_mut().try_for_each(|event| sender.advance(evaluator, event, &mut answers, outbox))?;
+                for event in events.iter_mut() {
+                    sender.advance(evaluator, event, &mut answers, outbox)?;
+                }
                 if let Some(facts) = facts {
                     facts.settle(events);
                 }
                 Ok(())
             })?;
-            is_complete &= sender.finish(outbox)?;
+            let has_all_answers = sender.finish(outbox)?;
+            if !has_all_answers {
+                is_complete = false;
+            }
             Ok(())
         })?;
         if !is_complete {
             return Ok(());
         }
-        looked_up.into_iter().for_each(|facts| facts.report(&mut lookups));
+        for facts in looked_up {
+            facts.report(&mut lookups);
+        }
 
         let mut sink = EventSink::new(history, lookups, &progress, |partition, advances| match group {
             Some(_) => outbox.send(("clocks", Some(number)), &StepMessage::Advances(partition, advances)),
-            // As known, only a table can be a frame, and its rows count as they happened.
+            // A frame needs no clocks: in as-known mode only a table can be a frame, and its rows are used as they
+            // happened.
             None => Ok(()),
         });
         events::read(&self.plan, self.events, &[files], &options, &mut sink)?;
         let (rows, decoded) = sink.finish()?;
+
         for chunk in rows.chunks() {
             let (bucket, chunk) = chunk?;
             outbox.send(("replay", Some(bucket as u32)), &StepMessage::Rows(chunk))?;

@@ -1,4 +1,8 @@
-//! The steps that run one time. They hold listings, a filter and the progress of partitions, but no events or rows.
+//! The steps of a distributed training set that run as a single task. These steps hold only metadata, never events.
+//!
+//! - `plan` and `lookups` list the groups of files, and send each to a `decode` task.
+//! - `link` checks that each decoded group began where the previous one ended.
+//! - `finish` adds up the report.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,11 +23,12 @@ use crate::lookups::{LookedUpFacts, looked_up_scope};
 use crate::report::{TrainingReport, TrainingTotals};
 use crate::{StoredPast, events};
 
-/// The path of events that the engine has as a frame.
+/// The placeholder path for events that the engine supplies as a data frame.
 const FRAME: &str = "-";
 
 impl StepTask<'_> {
-    /// Returns the warnings about the spine.
+    /// The step `plan`: merges what the parts of the spine need, and lists the groups. Returns warnings about the
+    /// spine.
     pub(super) fn plan_groups(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Vec<String>> {
         let mut scope = QueryScope::new(self.options.known);
         let mut filter = KeyFilter::with_capacity(usize::MAX);
@@ -31,18 +36,24 @@ impl StepTask<'_> {
         for message in &mut inbox {
             match message? {
                 StepMessage::Scope(part) => scope.add(&part),
-                StepMessage::Keys(hashes) => hashes.into_iter().for_each(|hash| filter.insert(hash)),
+                StepMessage::Keys(hashes) => {
+                    for hash in hashes {
+                        filter.insert(hash);
+                    }
+                }
                 StepMessage::Findings(part) => findings.add(part),
                 _ => return Err(misrouted()),
             }
         }
         filter.shrink();
+
         let mut warnings = Vec::new();
         if self.round == 0 {
             warnings = self.checks.judge(&findings, self.events)?;
             outbox.send(("finish", Some(0)), &StepMessage::Findings(findings))?;
         }
-        // All rounds and tasks must have the same past, also if the cluster changes it meanwhile.
+
+        // All rounds and tasks must use the same imports and erasures, even if the cluster changes them meanwhile.
         let past = inbox.past.map_or_else(|| StoredPast::read(&self.plan, self.events), Ok)?;
         outbox.send(("link", None), &StepMessage::Scope(scope.clone()))?;
         self.send_groups(past, None, scope, outbox)?;
@@ -50,13 +61,15 @@ impl StepTask<'_> {
         Ok(warnings)
     }
 
-    /// It sends no filter, because the rows also serve the reads whose keys are not known yet.
+    /// The step `lookups`: lists the groups that a derived source looks up. No key filter is sent, because the rows
+    /// must also answer reads whose keys are not known yet.
     pub(super) fn plan_lookups(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
         let Some(StepMessage::Oldest(source, mut from)) = inbox.next().transpose()? else { return Err(misrouted()) };
         for message in &mut inbox {
             let StepMessage::Oldest(_, oldest) = message? else { return Err(misrouted()) };
             from = from.min(oldest);
         }
+
         outbox.send(("link", None), &StepMessage::Oldest(source, from))?;
         let scope = looked_up_scope(self.evaluator(source)?.readable(), from);
         self.send_groups(inbox.past.ok_or_else(misrouted)?, Some(source), scope, outbox)
@@ -73,6 +86,7 @@ impl StepTask<'_> {
             events::list(&past.apply_without_erasures(&self.plan), self.events, &scope, self.group_records)?;
         self.check_changing_rows()?;
         groups.retain(|group| self.events[group.input].path(&self.plan) != Some(Path::new(FRAME)));
+
         outbox.send(("all", None), &StepMessage::Past(past, lookups_of))?;
         outbox.send(("decode", None), &StepMessage::Scope(scope))?;
         for (number, files) in (0..).zip(groups) {
@@ -84,11 +98,11 @@ impl StepTask<'_> {
         Ok(())
     }
 
-    /// One task must see all changes of a row, in their order.
+    /// Refuses split input for a source with `row_key`, because one task must see all changes of a row in order.
     fn check_changing_rows(&self) -> anyhow::Result<()> {
         for source in self.plan.row_views.iter().map(|rows| rows.source) {
-            let own = self.events.iter().filter(|events| events.source(&self.plan) == Some(source));
-            let paths: Vec<&Path> = own.filter_map(|events| events.path(&self.plan)).collect();
+            let inputs = self.events.iter().filter(|events| events.source(&self.plan) == Some(source));
+            let paths: Vec<&Path> = inputs.filter_map(|events| events.path(&self.plan)).collect();
             if paths.len() > 1 || paths.contains(&Path::new(FRAME)) {
                 let name = &self.plan.sources[usize::from(source.0)].name;
                 bail!(
@@ -104,12 +118,14 @@ impl StepTask<'_> {
         let Some(LinkedGroups { all, progress, spilled_bytes }) = link_groups(&self.plan, inbox, outbox)? else {
             return Ok(());
         };
+
         match planned {
             Some(StepMessage::Scope(scope)) => {
                 scope.check(&self.plan, &all.facts)?;
                 outbox.send(("queries", None), &StepMessage::Progress(progress))?;
                 let facts = StepMessage::Facts(all.facts.clone());
-                ["queries", "replay"].into_iter().try_for_each(|step| outbox.send((step, None), &facts))?;
+                outbox.send(("queries", None), &facts)?;
+                outbox.send(("replay", None), &facts)?;
                 let events = [(self.round, all)].into();
                 outbox.send_totals(TrainingTotals { events, spilled_bytes, ..TrainingTotals::default() })
             }
@@ -142,8 +158,11 @@ struct LinkedGroups {
     spilled_bytes: u64,
 }
 
-/// Lateness and duplicates depend on the maximum event time of the records before. A group assumes the one that was
-/// stored with its files, which is wrong if the definitions now find other times. Such groups are sent to `decode` again.
+/// Chains the decoded groups of each partition. Returns `None` if some groups must be decoded again.
+///
+/// Lateness and deduplication depend on the maximum event time of the preceding records. A group assumes the maximum
+/// that was stored with its files, which is wrong if the current definitions extract other times. Such a group is sent
+/// to `decode` again, with the correct start.
 fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Option<LinkedGroups>> {
     let mut all = EventTotals::default();
     let mut progress = ProgressIndex::default();
@@ -159,6 +178,7 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
             }
             _ => return Err(misrouted()),
         };
+
         if let Some(group) = group {
             let mut starts = BTreeMap::new();
             let mut has_right_starts = true;
@@ -167,24 +187,32 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
                 let start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
                 let end = ends.entry(partition).or_insert(start);
                 starts.insert(partition, *end);
-                has_right_starts &= span.start.max == end.cursor.max && span.start.next >= end.cursor.next;
-                let before = all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |it| it.last_applied_at);
-                // Records from before the first start are known from the maximum event time, so that must be right.
+                if span.start.max != end.cursor.max || span.start.next < end.cursor.next {
+                    has_right_starts = false;
+                }
+
+                let before =
+                    all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |earlier| earlier.last_applied_at);
+                // For records from before the cluster's first start, `applied_at` is derived from the maximum event
+                // time. So the order can only be checked if all starts were right.
                 if applied_at < before && is_linked && has_right_starts {
-                    let is_recorded = plan.source(partition.source()).is_some_and(|it| it.past.derived.is_recorded);
+                    let is_recorded =
+                        plan.source(partition.source()).is_some_and(|source| source.past.derived.is_recorded);
                     let partition = plan.partition_name(partition);
-                    // Only within a group are the times of a derived source raised to the last one of its parent.
+                    // The times of a derived source are raised to the last time of its parent, but only within a group.
                     if is_recorded {
                         bail!("{partition} cannot be split into groups at offset {offset}; increase `group_records`");
                     }
                     bail!(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before });
                 }
-                // A maximum that the group has not raised is only its assumption.
-                let own_max = if span.end.max > span.start.max { span.end.max } else { Timestamp::MIN };
-                end.cursor = LogCursor { next: span.end.next, max: end.cursor.max.max(own_max) };
+
+                // If the group has not raised the maximum, the value is only its assumption and must be ignored.
+                let raised_max = if span.end.max > span.start.max { span.end.max } else { Timestamp::MIN };
+                end.cursor = LogCursor { next: span.end.next, max: end.cursor.max.max(raised_max) };
                 end.first_offset.get_or_insert(offset);
                 progress.push(partition, group.number, span);
             }
+
             if !has_right_starts {
                 is_linked = false;
                 outbox.send(("decode", Some(group.number)), &StepMessage::Group(GroupTask { starts, ..group }))?;

@@ -1,8 +1,11 @@
-//! Computes the lookups that no cluster has recorded. What they read may be in any group or frame.
+//! Computes the lookups of derived sources in a distributed training set, if no cluster has recorded them.
 //!
-//! A task of `decode` that lacks answers sends only reads. The engine then runs `lookups`, `decode` and `link` for what
-//! the derived source looks up, and `answer` for each bucket. It repeats the task with all its answers so far, until
-//! that sends no more reads. The inner `decode` may need lookups in turn.
+//! The looked-up rows may be in any group of files or data frame, so a `decode` task cannot answer its own lookups:
+//!
+//! 1. A `decode` task that lacks answers sends only its reads, each to the bucket of its key.
+//! 2. The engine runs `lookups`, `decode` and `link` for the looked-up sources, which may need lookups in turn.
+//! 3. The engine runs `answer` for each bucket.
+//! 4. The engine repeats the task with all answers so far, until the task sends no more reads.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -32,9 +35,9 @@ pub(super) struct ReadId {
     source: SourceId,
     /// The number of the group, or of the part of a frame.
     task: u32,
-    /// Counts the events of the task.
+    /// The number of the event within the task.
     event: u64,
-    /// Of the read, so that a frame whose rows have moved gets no answer of another row.
+    /// A hash of the read. If the rows of a frame are reordered between runs, no row gets the answer of another.
     hash: u64,
 }
 
@@ -50,7 +53,8 @@ impl ReadId {
     }
 }
 
-/// The answers of a task, on disk. They arrive by bucket, and are needed by event.
+/// The answers that a task has received. Answers arrive in bucket order but are needed in event order, so they are
+/// spilled to disk and loaded one page of consecutive events at a time.
 #[derive(Default)]
 pub(super) struct ReceivedAnswers {
     file: TemporaryFile,
@@ -75,7 +79,8 @@ impl ReceivedAnswers {
     }
 
     fn take(&mut self, id: ReadId) -> anyhow::Result<Option<PastAnswer>> {
-        if self.open_page.replace(id.page()) != Some(id.page()) {
+        if self.open_page != Some(id.page()) {
+            self.open_page = Some(id.page());
             self.open.clear();
             for SpilledList { position, length } in self.pages.remove(&id.page()).unwrap_or_default() {
                 let mut bytes = vec![0; length];
@@ -93,7 +98,7 @@ pub(super) struct ReadSender {
     next: ReadId,
     buckets: KeyBuckets,
     reads: ItemSender<(ReadId, PastRead)>,
-    /// Of the events that lack an answer.
+    /// The oldest time among the events that lack an answer.
     oldest: Option<Timestamp>,
 }
 
@@ -139,12 +144,14 @@ impl StepTask<'_> {
         LookupEvaluator::of_past(&self.plan, source).ok_or_else(misrouted)
     }
 
-    /// Takes the rows of a bucket and then its reads, which it answers in batches that fit in memory.
+    /// The step `answer`: receives the rows of a bucket and then its reads, and answers these in batches that fit in
+    /// memory.
     pub(super) fn answer(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
         let (Some(source), Some(StepMessage::LookedUp(facts))) = (inbox.lookups_of, inbox.next().transpose()?) else {
             return Err(misrouted());
         };
         let evaluator = self.evaluator(source)?;
+
         let mut rows = Arc::new(TemporaryFile::default()).buckets(KeyBuckets::LOCAL, self.options.memory / 2, 0);
         let mut batch = Vec::new();
         let mut has_reads = false;
@@ -173,11 +180,14 @@ impl StepTask<'_> {
         outbox: &mut StepOutbox,
     ) -> anyhow::Result<()> {
         let (ids, reads): (Vec<ReadId>, Vec<PastRead>) = batch.into_iter().unzip();
-        // A task that is repeated must send the same bytes, whichever thread is first.
+        // Store the answers by index, because a repeated task must send the same bytes regardless of thread timing.
         let answers: Vec<OnceLock<PastAnswer>> = ids.iter().map(|_| OnceLock::new()).collect();
         facts.answer(evaluator, rows, &reads, self.options.threads, &|found| {
-            found.for_each(|(read, answer)| drop(answers[read].set(answer)));
+            for (read, answer) in found {
+                let _ = answers[read].set(answer);
+            }
         })?;
+
         let mut sender = ItemSender::new("decode", StepMessage::Answers);
         for (id, answer) in ids.into_iter().zip(answers) {
             let Some(answer) = answer.into_inner() else { unreachable!("a replay answers each of its queries") };

@@ -1,7 +1,9 @@
-//! The messages between steps, as Arrow streams with the columns `step`, `target`, `order` and `data`.
+//! The messages between the steps of a distributed training set, as Arrow streams with the columns `step`, `target`,
+//! `order` and `data`.
 //!
-//! The engine passes a task the messages for the step `all`, then those for its step with the target -1, then its own
-//! in ascending `order`. It never looks into `data`, which only the same release can read.
+//! The engine (Spark) passes a task the messages for the step `all`, then the broadcasts for its step (target -1), then
+//! the messages for its own number in ascending `order`. The engine never looks into `data`, which only the same
+//! release can read.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -35,7 +37,7 @@ use crate::report::TrainingTotals;
 const MESSAGE: &str = "message between the steps of a training set";
 /// A batch of the stream ends at about this size.
 const BATCH_BYTES: usize = 4 << 20;
-/// The small items that a task collects before it sends them.
+/// The number of items that an `ItemSender` collects before it sends them.
 const PENDING_MAX: usize = 1 << 16;
 
 /// A hash of all that determines the result of a query.
@@ -43,7 +45,7 @@ pub(super) type QueryId = u128;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum StepMessage {
-    /// With [`StepInbox::lookups_of`].
+    /// The cluster's imports and erasures, and the value of [`StepInbox::lookups_of`].
     Past(StoredPast, Option<SourceId>),
     /// The [`KeyFilter::hash`] of some queried entities.
     Keys(Vec<u64>),
@@ -53,13 +55,13 @@ pub(super) enum StepMessage {
     Group(GroupTask),
     Rows(EventChunk),
     Advances(PartitionId, Vec<ClockAdvance>),
-    /// Without a task for the part of a frame.
+    /// The result of a `decode` task. The group is `None` for a part of a data frame.
     Decoded(Option<GroupTask>, Box<EventTotals>),
     Progress(ProgressIndex),
     Facts(HistoryFacts),
     Queries(Vec<SentQuery>),
     Cutoffs(Vec<SentCutoff>),
-    /// Lower bounds of T.
+    /// Lower bounds for the clocks of queries. A query's clock is the newest event time that it can see.
     Clocks(Vec<(QueryId, Timestamp)>),
     Results(Vec<(QueryId, ViewReading)>),
     Totals(Box<TrainingTotals>),
@@ -74,7 +76,7 @@ pub(super) enum StepMessage {
 pub(super) struct GroupTask {
     pub(super) number: u32,
     pub(super) files: FileGroup,
-    /// Where the groups before it ended, if that is not what the files state.
+    /// Where the preceding groups ended, if that differs from what the files state.
     pub(super) starts: BTreeMap<PartitionId, PartitionStart>,
 }
 
@@ -89,7 +91,7 @@ pub(super) struct SentQuery {
     pub(super) as_of: Timestamp,
     pub(super) cutoff: VisibilityCutoff,
     pub(super) sent: TypedRequestColumns,
-    /// A lower bound of its T.
+    /// A lower bound for the query's clock.
     pub(super) clock: Timestamp,
 }
 
@@ -123,11 +125,16 @@ impl StepInbox {
             anyhow::Ok(rows.map(move |row| Ok(codec::decode_unbounded(data.value(row), MESSAGE)?)))
         };
         let batches = StreamReader::try_new(BufReader::new(file), None)?.map(decode);
+
+        // Flatten the batches. A batch that cannot be read yields a single error.
         let mut messages = batches.flat_map(|batch| {
-            let (messages, error) =
-                batch.map_or_else(|error| (None, Some(Err(error))), |messages| (Some(messages), None));
+            let (messages, error) = match batch {
+                Ok(messages) => (Some(messages), None),
+                Err(error) => (None, Some(Err(error))),
+            };
             messages.into_iter().flatten().chain(error)
         });
+
         Ok(match messages.next().transpose()? {
             Some(StepMessage::Past(past, lookups_of)) => {
                 Self { past: Some(past), lookups_of, messages: Box::new(messages) }
@@ -154,6 +161,7 @@ pub(super) fn misrouted() -> anyhow::Error {
 
 pub(super) struct StepOutbox {
     writer: StreamWriter<BufWriter<File>>,
+    /// The recipient, order and encoded data of each unwritten message.
     pending: Vec<(StepRecipient, i64, Vec<u8>)>,
     pending_bytes: usize,
     order: i64,
@@ -166,7 +174,7 @@ impl StepOutbox {
         Ok(Self { writer, pending: Vec::new(), pending_bytes: 0, order: 0 })
     }
 
-    /// Orders its messages after those of lower groups, and after all of other steps.
+    /// Orders the following messages after those of lower-numbered groups, and after all messages from other steps.
     pub(super) fn order_as_group(&mut self, group: u32) {
         self.order = (i64::from(group) + 1) << 32;
     }
@@ -228,7 +236,9 @@ impl<T> ItemSender<T> {
 
     pub(super) fn flush(&mut self, outbox: &mut StepOutbox) -> anyhow::Result<()> {
         self.len = 0;
-        let mut lists = std::mem::take(&mut self.lists).into_iter();
-        lists.try_for_each(|(target, items)| outbox.send((self.step, Some(target)), &(self.message)(items)))
+        for (target, items) in std::mem::take(&mut self.lists) {
+            outbox.send((self.step, Some(target)), &(self.message)(items))?;
+        }
+        Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! The second step: replays the rows of a bucket, and sends each result to its part of the spine.
+//! The step `replay` of a distributed training set: replays the rows of one bucket of keys, evaluates their queries,
+//! and sends each result to the task that holds its part of the spine.
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
@@ -25,12 +26,13 @@ struct PendingQuery {
     sent: TypedRequestColumns,
 }
 
-/// The results that wait take this fraction of the memory, and so do those that are being sent.
+/// Buffered results may use the memory divided by this, and so may the results that are being sent.
 const RESULTS_DIVISOR: usize = 16;
 /// How much larger results are once they are unpacked.
 const UNPACKED_FACTOR: usize = size_of::<FeatureReading>().div_ceil(size_of::<PackedReading>());
 
-/// Collects the results of one part. When they fill its share of the memory, it waits until it is the part's turn.
+/// Collects the results of one part of the replay. When they fill its share of the memory, the handler blocks until the
+/// results of all earlier parts have been sent.
 struct PartHandler<'a> {
     queries: &'a [PendingQuery],
     batches: Vec<ResultBatch>,
@@ -72,12 +74,14 @@ impl StepTask<'_> {
         let Some(StepMessage::Facts(facts)) = inbox.next().transpose()? else { return Err(misrouted()) };
         let mut queries = TrainingQueries::new(Arc::clone(&self.plan), self.options.known);
         let mut pending = Vec::new();
+        // A query's clock is the newest event time that it can see: the maximum of all lower bounds received for it.
         let mut clocks: BTreeMap<QueryId, Timestamp> = BTreeMap::new();
-        let mut raise = |(id, clock): (QueryId, Timestamp)| {
+        let mut raise_clock = |id: QueryId, clock: Timestamp| {
             if clock > Timestamp::MIN {
                 clocks.entry(id).and_modify(|known| *known = clock.max(*known)).or_insert(clock);
             }
         };
+
         let file = Arc::new(TemporaryFile::default());
         // The queries and their results take the other half.
         let mut rows = file.buckets(KeyBuckets::LOCAL, self.options.memory / 2, 0);
@@ -87,10 +91,14 @@ impl StepTask<'_> {
                     for SentQuery { id, part, read, view, key, as_of, cutoff, sent, clock } in list {
                         queries.push(view, &key, as_of, &cutoff);
                         pending.push(PendingQuery { id, part, read, sent });
-                        raise((id, clock));
+                        raise_clock(id, clock);
                     }
                 }
-                StepMessage::Clocks(list) => list.into_iter().for_each(&mut raise),
+                StepMessage::Clocks(list) => {
+                    for (id, clock) in list {
+                        raise_clock(id, clock);
+                    }
+                }
                 StepMessage::Rows(chunk) => rows.add(&chunk)?,
                 _ => return Err(misrouted()),
             }
@@ -111,6 +119,7 @@ impl StepTask<'_> {
             bytes_max,
             sender,
         });
+
         totals.replay = std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("training".to_owned());
             let replaying = thread

@@ -1,4 +1,7 @@
-//! The steps of a part of the spine. Each reads its rows again, with the results of the rounds before.
+//! The steps of a distributed training set that work on a part of the spine: `begin`, `keys`, `queries` and `table`.
+//!
+//! Tasks keep no state, so each step reads its spine rows again and receives the results of the earlier rounds. A
+//! result is matched to its row by a hash of the query.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +26,7 @@ use crate::{TrainingSet, memory_beside, output};
 type QueryResults = BTreeMap<QueryId, ViewReading>;
 
 impl StepTask<'_> {
+    /// Writes an empty table with the output columns, and returns the number of rounds.
     pub(super) fn begin(&self) -> anyhow::Result<usize> {
         let spine = self.read_spine()?;
         let rounds = QueryRound::all(&self.plan, &spine, &SpineJoins::new(&self.plan, &spine))?.len();
@@ -30,6 +34,7 @@ impl StepTask<'_> {
         Ok(rounds)
     }
 
+    /// Tells the step `plan` which entities and times this part needs.
     pub(super) fn send_keys(&self, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
         let spine = self.read_spine()?;
         let (results, _) = results_of(inbox)?;
@@ -38,11 +43,15 @@ impl StepTask<'_> {
             queries.push(query.view, query.key, query.as_of, query.cutoff);
             Ok(())
         })?;
+
         let plan = ("plan", Some(0));
         outbox.send(plan, &StepMessage::Scope(queries.scope().clone()))?;
         let mut keys = ItemSender::new("plan", StepMessage::Keys);
-        queries.entity_hashes().try_for_each(|hash| keys.push(outbox, 0, hash))?;
+        for hash in queries.entity_hashes() {
+            keys.push(outbox, 0, hash)?;
+        }
         keys.flush(outbox)?;
+
         if self.round == 0 {
             let findings = self.checks.find(&self.plan, &spine, self.events, self.options.known)?;
             outbox.send(plan, &StepMessage::Findings(findings))?;
@@ -50,10 +59,12 @@ impl StepTask<'_> {
         Ok(())
     }
 
+    /// Sends each query to the bucket of its key.
     pub(super) fn send_queries(&self, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
         let spine = self.read_spine()?;
         let (results, others) = results_of(inbox)?;
         let [StepMessage::Progress(progress), StepMessage::Facts(facts)] = &others[..] else { return Err(misrouted()) };
+
         let buckets = KeyBuckets::distributed(self.buckets);
         let mut queries = ItemSender::new("replay", StepMessage::Queries);
         let mut cutoffs = ItemSender::new("clocks", StepMessage::Cutoffs);
@@ -68,20 +79,25 @@ impl StepTask<'_> {
                 }
                 VisibilityCutoff::At(_) => cutoff.clone(),
             };
+
+            // The clock is the newest event time that the query can see. The step `clocks` may raise this lower bound.
             let mut clock = Timestamp::MIN;
             if self.options.known == TrainingMode::AsKnown {
-                let open;
-                (clock, open) = progress.locate(source, |it| cutoff.in_partition(as_of, it));
-                for (group, partition, cutoff) in open {
+                let (lower_bound, open_groups) =
+                    progress.locate(source, |partition| cutoff.in_partition(as_of, partition));
+                clock = lower_bound;
+                for (group, partition, cutoff) in open_groups {
                     cutoffs.push(outbox, group, SentCutoff { id, bucket, partition, cutoff })?;
                 }
             }
+
             let part = self.number;
             let query = SentQuery { id, part, read, view, key: key.to_vec(), as_of, cutoff, sent, clock };
             queries.push(outbox, bucket, query)
         })?;
         queries.flush(outbox)?;
         cutoffs.flush(outbox)?;
+
         let mut totals = TrainingTotals::default();
         if self.round == 0 {
             totals.summary.add_spine(&self.plan, &spine);
@@ -99,7 +115,7 @@ impl StepTask<'_> {
         memory_beside(&self.plan, &spine, self.options.memory).map(|_| spine)
     }
 
-    /// Visits the queries of this round, and returns its reads.
+    /// Visits the queries of this round, and returns the round's read indexes.
     fn for_each_query(
         &self,
         spine: &Spine,
@@ -122,6 +138,7 @@ impl StepTask<'_> {
         output::write(&set, self.output).map(drop)
     }
 
+    /// Arranges the received `results` of these rounds into columns.
     fn answers(
         &self,
         spine: &Spine,
@@ -138,14 +155,17 @@ impl StepTask<'_> {
                 found.push((query.row, query.read, reading));
                 Ok(())
             })?;
-            found.into_iter().for_each(|(row, read, reading)| answers.put(row, read, &reading.readings, reading.edge));
+
+            for (row, read, reading) in found {
+                answers.put(row, read, &reading.readings, reading.edge);
+            }
             answers.arrange(round.reads());
         }
         Ok(answers)
     }
 }
 
-/// The results, and all other messages.
+/// Splits the inbox into the query results and all other messages.
 fn results_of(inbox: StepInbox) -> anyhow::Result<(QueryResults, Vec<StepMessage>)> {
     let mut results = QueryResults::new();
     let mut others = Vec::new();

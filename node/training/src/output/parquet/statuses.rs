@@ -1,5 +1,5 @@
-//! Encodes a column of statuses as Parquet pages. They are half of all columns, and the Parquet library would look up
-//! the name of each in a dictionary, although it is given the indexes.
+//! Encodes a status column directly as Parquet pages, for speed. Half of all columns are statuses, and the Parquet
+//! library would look up each status name in its dictionary even when it is given dictionary indexes.
 
 use bytes::Bytes;
 use featuregrid_protocol::value::ValueStatus;
@@ -29,6 +29,7 @@ pub(super) fn encode(column: ColumnDescPtr, marks: &[StatusAndFlags]) -> Result<
     });
     let data = dictionary.and(data)?;
     let bytes = Bytes::from(out.into_inner()?);
+
     let metadata = ColumnChunkMetaData::builder(column)
         .set_encodings(vec![Encoding::PLAIN, Encoding::RLE, Encoding::RLE_DICTIONARY])
         .set_num_values(marks.len() as i64)
@@ -37,6 +38,7 @@ pub(super) fn encode(column: ColumnDescPtr, marks: &[StatusAndFlags]) -> Result<
         .set_total_compressed_size(bytes.len() as i64)
         .set_total_uncompressed_size(bytes.len() as i64)
         .build()?;
+
     // The other columns have an index of their pages, and readers expect one for all or none.
     let mut offsets = OffsetIndexBuilder::new();
     offsets.append_row_count(marks.len() as i64);
@@ -52,19 +54,25 @@ pub(super) fn encode(column: ColumnDescPtr, marks: &[StatusAndFlags]) -> Result<
     Ok(StatusChunk { bytes, close })
 }
 
+/// Builds the dictionary page, with the status names in order of first use, and the data page with their indexes.
 fn pages(marks: &[StatusAndFlags]) -> [Page; 2] {
     let mut names = Vec::new();
     let mut name_count = 0u8;
     let mut index_of = [None; ValueStatus::ALL.len()];
     let mut indexes = Vec::with_capacity(marks.len());
     for status in marks.iter().filter_map(|mark| mark.status()) {
-        indexes.push(*index_of[status as usize].get_or_insert_with(|| {
+        let slot = &mut index_of[status as usize];
+        let index = slot.unwrap_or(name_count);
+        if slot.is_none() {
+            *slot = Some(index);
             names.extend((status.name().len() as u32).to_le_bytes());
             names.extend(status.name().bytes());
             name_count += 1;
-            name_count - 1
-        }));
+        }
+        indexes.push(index);
     }
+
+    // A data page has the length of the definition levels, the levels (0 means null), the bit width and the indexes.
     let levels = hybrid_run(&marks.iter().map(|mark| mark.status().is_some().into()).collect::<Vec<_>>(), 1);
     let width = name_count.max(2).next_power_of_two().ilog2() as usize;
     let data =
@@ -91,11 +99,15 @@ fn pages(marks: &[StatusAndFlags]) -> [Page; 2] {
 fn hybrid_run(values: &[u8], width: usize) -> Vec<u8> {
     let mut run = Vec::new();
     let Some((first, rest)) = values.split_first() else { return run };
-    if values.starts_with(rest) {
+
+    // The lowest bit of the run's header is 0 for a repeated value, and 1 for bit-packed groups.
+    let are_all_equal = values.starts_with(rest);
+    if are_all_equal {
         varint::put(&mut run, (values.len() as u128) << 1);
         run.push(*first);
         return run;
     }
+
     varint::put(&mut run, (values.len().div_ceil(8) as u128) << 1 | 1);
     for group in values.chunks(8) {
         let bits = group.iter().rfold(0, |bits, value| bits << width | u64::from(*value));

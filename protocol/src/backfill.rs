@@ -1,4 +1,8 @@
 //! Stored formats of backfills in the control log (PROTOCOLS G).
+//!
+//! A backfill computes new features from past events. One control entry starts it, and all nodes then build hidden
+//! *prepared views*. A second entry ends it, usually with the *switch* that makes these views serve reads. For derived
+//! sources, a *fill* first computes the lookups of the past events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,23 +15,24 @@ use crate::import::{ImportChange, SourceImport};
 use crate::position::{LogCursor, OffsetVector};
 use crate::time::Timestamp;
 
-/// All that nodes need to prepare the same views from the same records.
+/// Everything that the nodes need to build identical prepared views from the same records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackfillRequest {
-    /// Text of the definitions that answer after the switch.
+    /// The text of the definitions that are served after the switch.
     #[serde(with = "crate::shared::text")]
     pub definitions: Arc<str>,
-    /// The views that keep none of their state.
+    /// The views that are recomputed from scratch.
     pub rebuild: BTreeSet<String>,
     pub sources: BTreeMap<SourceId, SourceBackfill>,
     /// What to read. A partition of a prepared view that is not listed is read from its beginning.
     pub partitions: BTreeMap<PartitionId, PartitionBackfill>,
-    /// Where the partitions of new sources ended. The switch waits until live ingest is there.
+    /// The end offsets of the partitions of new sources. The switch waits until live ingest has reached them.
     pub ends: OffsetVector,
-    /// Its stored form depends on the format level ([`ControlChange::backfill`](crate::control::ControlChange::backfill)).
+    /// The import that this backfill applies. Stored separately, in a form that depends on the format level
+    /// ([`ControlChange::backfill`](crate::control::ControlChange::backfill)).
     #[serde(skip)]
     pub import: Option<ImportChange>,
-    /// Stored beside the request too.
+    /// The explicitly requested fills. Also stored separately.
     #[serde(skip)]
     pub fill: FillRequest,
 }
@@ -35,11 +40,11 @@ pub struct BackfillRequest {
 /// The derived sources that get a fill although their definitions may be the same, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FillRequest {
-    /// All their lookups are computed.
+    /// The sources whose lookups are all recomputed.
     pub refill: BTreeSet<String>,
-    /// Their marked values are computed. Only the cluster itself asks for that.
+    /// The sources whose approximate (marked) lookups are recomputed. Only the cluster itself requests this.
     pub repair: BTreeSet<String>,
-    /// Whether fills continue without files of the event history that are gone.
+    /// Whether fills continue if event history files are missing.
     pub allow_gap: bool,
 }
 
@@ -52,7 +57,7 @@ impl FillRequest {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceBackfill {
-    /// T of the source. A new feature uses an existing column only if that is whole at this time.
+    /// The source's newest event time (T). A new feature reuses an existing column only if it is complete at this time.
     pub clock: Timestamp,
     /// The time of the newest event that the prepared views will lack; [`Timestamp::MIN`] if they lack none.
     pub newest_missing: Timestamp,
@@ -72,12 +77,12 @@ impl SourceBackfill {
 pub struct PartitionBackfill {
     pub start: LogCursor,
     pub history_end: Offset,
-    /// Beyond `history_end` if neither has the records in between.
+    /// Greater than `history_end` if the records in between are in neither the history nor the log.
     pub log_start: Offset,
 }
 
 impl PartitionBackfill {
-    /// Reads no history.
+    /// A backfill that reads only the log, starting at `next`.
     #[must_use]
     pub fn from_offset(next: Offset) -> Self {
         Self { start: LogCursor::start(next), history_end: next, log_start: next }

@@ -40,7 +40,7 @@ use crate::wire::v1::admin_client::AdminClient;
 use crate::wire::v1::{GetFeaturesRequest, GetFeaturesResponse, GetMembersRequest, GetRangesRequest};
 use crate::wire::{FeatureMatrix, GET_FEATURES, KnownLayout, OVERLOADED_TRAILER};
 
-/// The lists of features whose names a client remembers.
+/// The maximum number of cached reply layouts, each of which has the feature names for one kind of request.
 const LAYOUTS_MAX: usize = 1024;
 /// Maximum reply size; enough for a full read of a wide view.
 const REPLY_BYTES_MAX: usize = 64 << 20;
@@ -90,9 +90,9 @@ struct ClientState {
     budget: Mutex<RetryBudget>,
     unresponsive_nodes: Mutex<UnresponsiveNodes<String>>,
     stats: Mutex<ClientStats>,
-    /// By the hash of a request's names. The node checks each, so a collision only costs bytes.
+    /// Reply layouts, by the hash of the requested names. The node verifies each, so a collision only enlarges a reply.
     layouts: Mutex<BTreeMap<u64, KnownLayout>>,
-    /// Those that it has logged.
+    /// The deprecation notices that have already been logged.
     deprecations: Mutex<BTreeSet<String>>,
     is_closed: AtomicBool,
 }
@@ -132,6 +132,7 @@ impl Client {
         for address in addresses {
             endpoint(address)?;
         }
+
         let shared = Arc::new(ClientState {
             timeouts,
             credential,
@@ -145,6 +146,7 @@ impl Client {
             deprecations: Mutex::default(),
             is_closed: AtomicBool::new(false),
         });
+
         let refreshed = Arc::downgrade(&shared);
         #[expect(clippy::disallowed_methods, reason = "the client does I/O: a task keeps its map up to date")]
         tokio::spawn(async move {
@@ -162,25 +164,27 @@ impl Client {
         *self.0.stats.lock()
     }
 
-    /// Reads features in a packed reply, which costs less than [`Self::get_features`]. It also works with nodes of earlier
-    /// releases.
+    /// Reads features in a packed reply, which costs less than [`Self::get_features`]. It also works with nodes of
+    /// earlier releases.
     ///
     /// # Errors
     /// As [`Self::get_features`].
     pub async fn read(&self, request: GetFeaturesRequest) -> Result<FeatureMatrix, Status> {
-        let mut names = Xxh3Default::new();
-        (&request.views, &request.service, &request.features).hash(&mut names);
-        let known = self.0.layouts.lock().get(&names.finish()).cloned().unwrap_or_default();
+        let mut hasher = Xxh3Default::new();
+        (&request.views, &request.service, &request.features).hash(&mut hasher);
+        let known = self.0.layouts.lock().get(&hasher.finish()).cloned().unwrap_or_default();
         let known_layout = known.id;
+
         let request = GetFeaturesRequest { packed: true, packed_vectors: true, known_layout, ..request };
         let matrix = FeatureMatrix::new(self.get_features(request).await?, known)
             .ok_or_else(|| Status::internal("cannot read the packed reply; use the client of the node's release"))?;
+
         if matrix.layout().id != known_layout {
             let mut layouts = self.0.layouts.lock();
             if layouts.len() == LAYOUTS_MAX {
                 layouts.pop_first();
             }
-            layouts.insert(names.finish(), matrix.layout().clone());
+            layouts.insert(hasher.finish(), matrix.layout().clone());
         }
         Ok(matrix)
     }
@@ -195,8 +199,12 @@ impl Client {
         let answered = tokio::time::timeout(self.0.timeouts.deadline, in_time).await;
         let reply =
             answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))?;
-        for sentence in reply.deprecations.iter().filter(|it| self.0.deprecations.lock().insert((*it).clone())) {
-            tracing::warn!("{sentence}");
+
+        for sentence in &reply.deprecations {
+            let is_new = self.0.deprecations.lock().insert(sentence.clone());
+            if is_new {
+                tracing::warn!("{sentence}");
+            }
         }
         Ok(reply)
     }
@@ -225,6 +233,7 @@ impl ClientState {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
+
         let endpoint = endpoint(address)?;
         let channel = self.credential.authorize((self.channel_factory)(endpoint.clone())?, endpoint.uri());
         channels.insert(address.to_owned(), channel.clone());
@@ -235,8 +244,8 @@ impl ClientState {
         count(&mut self.stats.lock());
     }
 
-    /// A missed keep-alive ping closes a connection, which makes its requests fail over. If no other node answers, the
-    /// deadline decides how long a read waits.
+    /// Sends a request, and starts over if the nodes were silent. A missed keep-alive ping closes a connection, which
+    /// makes its requests fail over. If no other node answers either, the read is repeated until the caller's deadline.
     #[expect(clippy::disallowed_methods, reason = "the client does I/O: it times its connections")]
     async fn send_while_silent(&self, request: &GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         let encoded = Bytes::from(request.encode_to_vec());
@@ -244,6 +253,7 @@ impl ClientState {
             let began = std::time::Instant::now();
             let order = self.routes.load().order(request);
             match self.send(order, encoded.clone()).await {
+                // A transport error after so long may come from a missed ping.
                 Err(status) if status.source().is_some() && began.elapsed() >= KEEP_ALIVE_INTERVAL => {}
                 answered => return answered,
             }
@@ -254,6 +264,7 @@ impl ClientState {
     async fn send(&self, mut order: Vec<String>, request: Bytes) -> Result<GetFeaturesResponse, Status> {
         self.budget.lock().earn();
         self.unresponsive_nodes().order(&mut order);
+
         let last_error = Mutex::new(None);
         let send = |address| async {
             match self.send_to(address, request.clone()).await {
@@ -276,6 +287,7 @@ impl ClientState {
         let mut request = Request::new(request);
         request.set_timeout(self.timeouts.deadline);
         let reply = client.unary(request, PathAndQuery::from_static(GET_FEATURES), EncodedCodec(PhantomData)).await;
+
         let is_withheld = || endpoint(&address).is_ok_and(|node| self.credential.is_withheld_from(node.uri()));
         let reply = reply.map_err(|status| match status.code() {
             Code::Unauthenticated if is_withheld() => Status::unauthenticated(format!("{address}: {TOKEN_WITHHELD}")),
@@ -285,13 +297,20 @@ impl ClientState {
         Ok(reply.into_inner())
     }
 
+    /// Decides whether another node may be tried. Hedges, and failovers after an overload, are paid from the budget.
     fn may_retry(&self, cause: RetryCause, last_error: Option<&Status>) -> bool {
         let is_overloaded = last_error.is_some_and(|status| status.metadata().contains_key(OVERLOADED_TRAILER));
+        let needs_budget = is_overloaded || matches!(cause, RetryCause::Hedge);
+        if needs_budget {
+            let is_paid = self.budget.lock().spend();
+            if !is_paid {
+                return false;
+            }
+        }
+
         match cause {
-            RetryCause::Failover if is_overloaded && !self.budget.lock().spend() => return false,
             RetryCause::Failover => self.count(|stats| stats.failovers += 1),
-            RetryCause::Hedge if self.budget.lock().spend() => self.count(|stats| stats.hedged += 1),
-            RetryCause::Hedge => return false,
+            RetryCause::Hedge => self.count(|stats| stats.hedged += 1),
         }
         true
     }
@@ -305,6 +324,7 @@ impl ClientState {
         let known = self.routes.load_full();
         let mut addresses = known.addresses().to_vec();
         self.unresponsive_nodes().order(&mut addresses);
+
         for address in &addresses {
             let Ok(channel) = self.channel(address) else { continue };
             let fetch = async {
@@ -315,6 +335,7 @@ impl ClientState {
             };
             #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
             let Ok(Ok((members, ranges))) = tokio::time::timeout(CONNECT_TIMEOUT, fetch).await else { continue };
+
             let routes = RoutingTable::of(&known, &members, &ranges);
             self.routes.store(Arc::new(routes));
             self.unresponsive_nodes().reset();

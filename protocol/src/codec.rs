@@ -3,8 +3,9 @@
 //! Layout: magic `FGR1`, kind u16, version u16, body length u32, crc32c of the body u32 (all little-endian), body in
 //! bincode 2 `standard()`. Clients never see bincode.
 //!
-//! From format level 3 on, the fingerprints of a record's positions follow its fields in the body. Only the newest
-//! version of its kind has them, so a record without any is written as earlier releases wrote it.
+//! A partition position may have a fingerprint of its last log record, which detects a log that has changed. From
+//! format level 3 on, these fingerprints are appended to the body as a list. Only the newest version of each kind has
+//! that list, so a record without fingerprints is written exactly as earlier releases wrote it.
 
 use bincode::config;
 use serde::de::DeserializeOwned;
@@ -36,13 +37,13 @@ pub trait StoredRecord: Serialize + DeserializeOwned {
     const KIND: u16;
     /// Incremented with every layout change.
     const VERSION: u16;
-    /// For error messages.
+    /// The name of the type in error messages.
     const NAME: &'static str;
-    /// Whether its limit is [`READ_MESSAGE_BYTES_MAX`], and not [`OBJECT_BYTES_MAX`].
+    /// Whether the size limit is [`READ_MESSAGE_BYTES_MAX`] instead of [`OBJECT_BYTES_MAX`].
     const IS_LARGE: bool = false;
 
-    /// The version in the header of a record without fingerprints. A type that gained variants returns the lowest one that has this variant, so that
-    /// older releases still read what they know.
+    /// The version in the header of a record without fingerprints. A type that has gained variants returns the lowest
+    /// version with this variant, so that older releases can still read the variants that they know.
     fn version(&self) -> u16 {
         Self::VERSION
     }
@@ -52,7 +53,8 @@ pub trait StoredRecord: Serialize + DeserializeOwned {
         None
     }
 
-    /// The places of [`Self::fingerprints`], in the same order. It is called only if the body has the list.
+    /// The fields that receive the decoded [`Self::fingerprints`], in the same order. Only called if the body has the
+    /// list.
     fn fingerprint_slots(&mut self) -> Vec<&mut Option<RecordFingerprint>> {
         Vec::new()
     }
@@ -60,7 +62,7 @@ pub trait StoredRecord: Serialize + DeserializeOwned {
 
 pub type FingerprintList = Vec<Option<RecordFingerprint>>;
 
-/// The list, unless none of its entries is known.
+/// Collects the fingerprints, or returns `None` if none of them is known.
 pub fn known_fingerprints(all: impl IntoIterator<Item = Option<RecordFingerprint>>) -> Option<FingerprintList> {
     Some(FingerprintList::from_iter(all)).filter(|all| all.iter().any(Option::is_some))
 }
@@ -75,6 +77,7 @@ macro_rules! stored {
     };
 }
 
+// Each line has the kind, the version, the type and the name.
 stored! {
     5 1 PartitionStart, "beginning of a partition";
     16 1 KnownTopic, "identity of a topic";
@@ -122,11 +125,13 @@ impl StoredRecord for Lease {
     }
 
     fn fingerprints(&self) -> Option<FingerprintList> {
-        let lasts = self.record.positions().map(|it| it.last.filter(|_| !enabled(Mutation::A9LeaseLacksLast)));
+        let lasts =
+            self.record.positions().map(|position| position.last.filter(|_| !enabled(Mutation::A9LeaseLacksLast)));
         (self.renewal == LeaseRenewal::Read).then(|| lasts.collect())
     }
 
     fn fingerprint_slots(&mut self) -> Vec<&mut Option<RecordFingerprint>> {
+        // The renewal mode is not a stored field: the presence of the list implies it.
         self.renewal = LeaseRenewal::Read;
         self.record.positions_mut().map(|position| &mut position.last).collect()
     }
@@ -193,7 +198,7 @@ pub enum CodecError {
     /// The body does not decode, or is larger than allowed.
     #[error("{0}: the object is damaged and cannot be decoded")]
     Body(&'static str),
-    /// Another object refers to it, but it is absent or has another length.
+    /// Another object refers to this one, but it is absent or has another length.
     #[error("{0}: the object is missing or truncated")]
     Incomplete(&'static str),
 }
@@ -208,6 +213,7 @@ pub fn encode<T: StoredRecord>(record: &T) -> Result<Vec<u8>, CodecError> {
         None if T::IS_LARGE => (record.version(), encode_within(record, READ_MESSAGE_BYTES_MAX, T::NAME)?),
         None => (record.version(), encode_body(record, T::NAME)?),
     };
+
     let mut bytes = Vec::with_capacity(HEADER + body.len());
     bytes.extend_from_slice(&MAGIC);
     bytes.extend_from_slice(&T::KIND.to_le_bytes());
@@ -229,6 +235,7 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
     if *magic != MAGIC || u32::from_le_bytes(*length) as usize != body.len() {
         return Err(foreign);
     }
+
     let kind = u16::from_le_bytes(*kind);
     let version = u16::from_le_bytes(*version);
     if kind != T::KIND {
@@ -240,8 +247,9 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
     if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
         return Err(CodecError::Damaged(T::NAME));
     }
+
     let (mut record, rest): (T, _) = match T::IS_LARGE {
-        // The limit counts each number at its full width.
+        // bincode's limit counts each variable-length integer at its full width, which is up to 16 bytes.
         true => decode_prefix::<_, { 16 * READ_MESSAGE_BYTES_MAX }>(body, T::NAME)?,
         false => decode_prefix::<_, OBJECT_BYTES_MAX>(body, T::NAME)?,
     };
@@ -252,7 +260,9 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
         if !is_newer || slots.len() != fingerprints.len() {
             return Err(CodecError::Body(T::NAME));
         }
-        slots.into_iter().zip(fingerprints).for_each(|(slot, fingerprint)| *slot = fingerprint);
+        for (slot, fingerprint) in slots.into_iter().zip(fingerprints) {
+            *slot = fingerprint;
+        }
     }
     Ok(record)
 }
@@ -295,7 +305,7 @@ pub fn decode_unbounded<T: DeserializeOwned>(body: &[u8], name: &'static str) ->
     decoded.filter(|(_, used)| *used == body.len()).map(|(value, _)| value).ok_or(CodecError::Body(name))
 }
 
-/// The first value, and the bytes after it.
+/// Decodes the first value, and returns it with the remaining bytes.
 fn decode_prefix<'a, T: Deserialize<'a>, const LIMIT: usize>(
     body: &'a [u8],
     name: &'static str,

@@ -1,5 +1,9 @@
 //! Stored formats of the control log: entries, decisions, and start offsets of partitions discovered later. Each object
 //! is written once.
+//!
+//! The control log is the numbered sequence of changes to a cluster. An entry proposes a change, and its decision
+//! either aborts the change or activates it at certain offsets. Stored variants never change, so a higher format level
+//! adds new variants instead of new fields.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,21 +56,21 @@ pub enum ControlChange {
         ranges: u32,
         v0: OffsetVector,
         definitions: String,
-        /// No deleted event of the source is newer.
+        /// For each source, an upper bound on the times of its deleted events.
         newest_deleted: BTreeMap<SourceId, Timestamp>,
     },
-    /// Starts a backfill, and ends a running one. The `definitions` in force stay.
+    /// Starts a backfill, replacing any running one. `definitions` repeats the active text.
     Backfill { definitions: String, start_offsets: OffsetVector, request: Box<BackfillRequest> },
     /// Ends the running backfill. `definitions` are in force from here on.
     EndBackfill { definitions: String, end: BackfillEnd },
-    /// Splits all ranges, so that there are `ranges`, a power of two. The `definitions` in force stay.
+    /// Splits all ranges, so that there are `ranges`, a power of two. `definitions` repeats the active text.
     Split { definitions: String, ranges: u32 },
     /// Like [`Self::Backfill`], for an import from format level 4 on.
     Import { definitions: String, request: Box<BackfillRequest>, import: Box<ImportChange> },
     /// Replaces the definitions by ones that differ only in metadata. No state depends on that, so the entry is in
     /// force as soon as it exists: it has no decision, pauses nothing, and the plan keeps its index.
     Amendment { definitions: String },
-    /// Like [`Self::Backfill`] or [`Self::Import`], with options for the fills of derived sources.
+    /// Like [`Self::Backfill`] or [`Self::Import`], with options for computing the past lookups of derived sources.
     Fill {
         definitions: String,
         start_offsets: OffsetVector,
@@ -74,7 +78,7 @@ pub enum ControlChange {
         fill: Box<FillRequest>,
         import: Option<Box<ImportChange>>,
     },
-    /// Erases keys. The `definitions` in force stay.
+    /// Erases keys. `definitions` repeats the active text.
     Erase { definitions: String, request: Box<ErasureRequest> },
 }
 
@@ -119,7 +123,7 @@ impl ControlChange {
         Self::Backfill { definitions, start_offsets, request: Box::new(request) }
     }
 
-    /// The request of the backfill that it starts, if any.
+    /// The request of the backfill that this change starts, if any.
     #[must_use]
     pub fn backfill_request(&self) -> Option<BackfillRequest> {
         let (request, import) = match self {
@@ -156,7 +160,7 @@ impl ControlChange {
         if let Self::Erase { request, .. } = self { Some(request) } else { None }
     }
 
-    /// The lowest level that can store the change. A cluster begins at that of its genesis.
+    /// The lowest format level that can store the change. A cluster begins at the level of its genesis entry.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
@@ -167,7 +171,7 @@ impl ControlChange {
         }
     }
 
-    /// Text of the definitions that answer from this entry on.
+    /// The text of the definitions that are served from this entry on.
     #[must_use]
     pub fn definitions(&self) -> &str {
         let (Self::Genesis { definitions, .. }
@@ -199,7 +203,7 @@ impl ControlChange {
         definitions
     }
 
-    /// The text of the definitions that answer after the backfill that this change starts, if any.
+    /// The text of the definitions that are served after the backfill that this change starts, if any.
     pub fn target_definitions_mut(&mut self) -> Option<&mut Arc<str>> {
         match self {
             Self::Backfill { request, .. } | Self::Import { request, .. } | Self::Fill { request, .. } => {
@@ -261,8 +265,8 @@ impl ControlDecision {
 
 /// The start offset of a partition that was discovered after its source was added, and so is in no entry.
 ///
-/// It is stored next to the numbered entries because it needs no barrier: no record of the partition is read before
-/// this object exists, and every replay starts at its offset.
+/// This object is stored outside the numbered entries because it needs no barrier: no record of the partition is read
+/// before the object exists, and every replay starts at its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionStart {
     pub partition: PartitionId,

@@ -1,14 +1,14 @@
 //! Compiles YAML definitions to a checked [`Plan`], and reports errors with line and column.
 //!
-//! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types,
-//! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
-//! compares two plans, with `side_effects`. `running` checks a change for a running cluster, and `activation` follows
-//! the control log, with the caches of `log_compiler`.
-//! `written` finds the text of a feature, and `meaning` one that stands for its values.
+//! The stages are `document` (a YAML tree), `draft` (syntax checks, using `shape`) and `compile` (names, types and the
+//! layout of state). Each continues after an error where possible, so that one run reports all errors.
 //!
-//! People hand in a `set` of files, which `merge` and `variables` turn into the one text that `entry` compiles. `owned`
-//! replaces the `objects` of one owner, and `rights` limits who may change them. `metadata` reads owners and
-//! descriptions, and `redefinition` guards what is protected.
+//! - Input: users provide a `set` of files, which `merge` and `variables` turn into the one text that `entry` compiles.
+//! - Changes: `change` and `side_effects` compare two plans, and `running` checks a change for a running cluster.
+//! - Control log: `activation` computes the plan after each entry, and `log_compiler` caches the compilations.
+//! - Teams: `owned` replaces the `objects` of one owner, and `rights` limits who may change them. `metadata` reads
+//!   owners and descriptions, and `redefinition` guards protected features.
+//! - Features: `written` finds the source text of a feature, and `meaning` builds a canonical text of its semantics.
 
 mod activation;
 mod change;
@@ -83,7 +83,8 @@ pub fn compile_at_level(
     EntryCompiler { level, ..EntryCompiler::new(previous, index) }.compile(text, file)
 }
 
-/// Compiles a [`visible_text`], without the objects that name missing ones. Its ids are not those of the cluster.
+/// Compiles a [`visible_text`], the part of the definitions that a caller may see. Objects that refer to missing ones
+/// are left out. The ids in the plan differ from those of the cluster.
 ///
 /// # Errors
 /// The text is from a later release.
@@ -92,7 +93,7 @@ pub fn compile_part(text: &str) -> Result<Plan, DefinitionErrors> {
     compiler.compile(&rights::complete_part(text), owned::CLUSTER_FILE)
 }
 
-/// Compiles the definitions that answer after a backfill that begins at entry `index`.
+/// Compiles the definitions that will be served after a backfill that begins at entry `index`.
 ///
 /// # Errors
 /// All errors in the file.
@@ -106,17 +107,20 @@ pub fn compile_backfill(
     backfill_target(request, served, index, || compiler.compile(&request.definitions, file))
 }
 
+/// The plan after a backfill: the compiled definitions, plus the imports, coverage and fills that the request adds.
 fn backfill_target(
     request: &BackfillRequest,
     served: &Plan,
     index: ControlIndex,
     compile: impl FnOnce() -> Result<Plan, DefinitionErrors>,
 ) -> Result<Plan, DefinitionErrors> {
+    // An import that only appends events keeps all existing state, so nothing is compiled.
     let is_addition = request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition);
     let mut plan = match is_addition {
         true => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
         false => compile()?,
     };
+
     for (source, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
         let newest_missing = request.sources.get(&source).map_or(Timestamp::MIN, |source| source.newest_missing);
         if served.source(source).is_none() {
@@ -128,6 +132,7 @@ fn backfill_target(
         }
         plan.coverage.push(CoverageStart { since: index, source, newest_missing });
     }
+
     plan.inherit_pasts();
     for source in FillPlan::all(served, &plan, request).into_keys() {
         plan.sources[usize::from(source.0)].past.derived.fill = Some(index);

@@ -1,5 +1,5 @@
-//! Retry budget: in the long run at most 10 % of requests are hedged, or repeated after a node has refused them, so that
-//! clients add little load to an overloaded cluster.
+//! Retry budget: in the long run at most 10 % of requests are hedged, or repeated after a node has refused them, so
+//! that clients add little load to an overloaded cluster.
 //!
 //! Dean and Barroso, "The Tail at Scale" (2013).
 
@@ -26,9 +26,9 @@ impl RetryBudget {
 
     /// Takes the credits for one further attempt; `false` if there are too few.
     pub(super) fn spend(&mut self) -> bool {
-        let left = self.0.checked_sub(RETRY_COST);
-        self.0 = left.unwrap_or(self.0);
-        left.is_some()
+        let Some(left) = self.0.checked_sub(RETRY_COST) else { return false };
+        self.0 = left;
+        true
     }
 }
 

@@ -18,7 +18,7 @@ pub const TOKEN_WITHHELD: &str = "the token is not sent, because it goes only ov
 /// A channel that adds the token to each call that has none.
 pub type AuthorizedChannel = InterceptedService<Channel, ClientCredential>;
 
-/// The default has no token.
+/// The source of a client's token. The default sends no token.
 #[derive(Clone, Default)]
 pub struct ClientCredential {
     token: Option<Arc<dyn Fn() -> String + Send + Sync>>,
@@ -28,7 +28,7 @@ pub struct ClientCredential {
 }
 
 impl ClientCredential {
-    /// `token` is asked for each call, so it may return a renewed JWT.
+    /// `token` is called for each request, so it may return a renewed JWT.
     pub fn new(token: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self { token: Some(Arc::new(token)), ..Self::default() }
     }
@@ -42,7 +42,7 @@ impl ClientCredential {
         token.map_or_else(Self::default, |token| Self::new(move || token.clone()))
     }
 
-    /// Declares that all channels use TLS, which a channel does not tell.
+    /// Declares that all channels use TLS, which cannot be detected from a `Channel`.
     #[must_use]
     pub fn over_tls(self) -> Self {
         Self { is_over_tls: true, ..self }
@@ -54,7 +54,7 @@ impl ClientCredential {
         self.token.is_some() && !self.is_over_tls && !is_loopback(node)
     }
 
-    /// `channel` must lead to `node`.
+    /// Wraps `channel`, which must lead to `node`, so that its calls carry the token if that is safe.
     #[must_use]
     pub fn authorize(&self, channel: Channel, node: &Uri) -> AuthorizedChannel {
         InterceptedService::new(channel, Self { is_exposed: !self.is_over_tls && !is_loopback(node), ..self.clone() })
@@ -67,9 +67,11 @@ impl Interceptor for ClientCredential {
             request.metadata_mut().remove(HEADER);
             return Ok(request);
         }
-        let Some(token) = self.token.as_ref().filter(|_| !request.metadata().contains_key(HEADER)) else {
+        if request.metadata().contains_key(HEADER) {
             return Ok(request);
-        };
+        }
+        let Some(token) = &self.token else { return Ok(request) };
+
         let header = AsciiMetadataValue::try_from(format!("Bearer {}", token().trim()));
         let mut header = header.map_err(|_| Status::unauthenticated("the token has a control character"))?;
         header.set_sensitive(true);
@@ -78,7 +80,7 @@ impl Interceptor for ClientCredential {
     }
 }
 
-/// By the host as it is written: another name could resolve to any address.
+/// Whether the host is literally `localhost` or a loopback address. Any other name could resolve to any address.
 #[must_use]
 pub fn is_loopback(url: &Uri) -> bool {
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);

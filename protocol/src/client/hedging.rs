@@ -1,4 +1,5 @@
-//! The loop of a hedged read, for clients and for nodes that forward reads.
+//! Hedged reads: if a node is slow, the request is also sent to the next node, and the first result wins. Used by
+//! clients, and by nodes that forward reads.
 
 use std::time::Duration;
 
@@ -20,8 +21,9 @@ pub enum RetryCause {
     Hedge,
 }
 
-/// Asks the nodes in order until `send` has a result: the next one when a request fails or has taken `hedge_after`, if
-/// `may_retry` agrees. Returns `None` if all requests fail. The caller sets the deadline.
+/// Calls `send` for the nodes in order, until one call returns `Some`. The next node is tried when a request fails or
+/// has taken `hedge_after`, provided that `may_retry` agrees. Returns `None` if all requests fail. The caller must
+/// enforce a deadline.
 #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
 pub async fn hedged<N: Clone + Ord, T, F: Future<Output = Option<T>>>(
     nodes: Vec<N>,
@@ -31,23 +33,32 @@ pub async fn hedged<N: Clone + Ord, T, F: Future<Output = Option<T>>>(
     may_retry: impl Fn(RetryCause) -> bool,
 ) -> Option<T> {
     let mut in_flight = FuturesUnordered::new();
-    let mut left = nodes.into_iter();
-    let mut next = left.next();
+    let mut untried = nodes.into_iter();
+    let mut next = untried.next();
     loop {
-        in_flight.extend(next.clone().map(&send));
-        let waited = match next.filter(|_| left.len() > 0) {
+        if let Some(node) = next.clone() {
+            in_flight.push(send(node));
+        }
+
+        // The hedge timer runs only if a request has just been sent and another node is left.
+        let waited = match next.filter(|_| untried.len() > 0) {
             Some(node) => {
                 let replies = unresponsive.lock().replies(&node);
                 let waited = tokio::time::timeout(hedge_after, in_flight.next()).await;
-                waited.inspect_err(|_| unresponsive.lock().record_timeout(&node, replies))
+                if waited.is_err() {
+                    unresponsive.lock().record_timeout(&node, replies);
+                }
+                waited
             }
             None => Ok(in_flight.next().await),
         };
+
         let cause = match waited {
             Ok(Some(None)) => RetryCause::Failover,
+            // Either a request has succeeded, or none is left in flight.
             Ok(result) => return result.flatten(),
             Err(_) => RetryCause::Hedge,
         };
-        next = if left.len() > 0 && may_retry(cause) { left.next() } else { None };
+        next = if untried.len() > 0 && may_retry(cause) { untried.next() } else { None };
     }
 }

@@ -19,11 +19,12 @@ impl RoutingTable {
 
     /// Builds the table from a node's reply. Keeps `known` if the reply has no reachable member, as from a single node.
     pub(super) fn of(known: &Self, members: &[Member], ranges: &[Range]) -> Self {
-        let answers = |member: &&Member| !member.address.is_empty() && member.state != "down";
-        let mut reachable: Vec<&Member> = members.iter().filter(answers).collect();
+        let is_reachable = |member: &&Member| !member.address.is_empty() && member.state != "down";
+        let mut reachable: Vec<&Member> = members.iter().filter(is_reachable).collect();
         if reachable.is_empty() {
             return known.clone();
         }
+
         // Leaving and suspected nodes are tried last.
         reachable.sort_by_key(|member| member.state != "alive");
         let place = |name: &String| reachable.iter().position(|member| member.name == *name);
@@ -42,7 +43,7 @@ impl RoutingTable {
     /// All nodes by descending score: a node scores for each requested entity of which it has a replica, and more if it
     /// is the owner.
     pub(super) fn order(&self, request: &GetFeaturesRequest) -> Vec<String> {
-        let mut points = vec![0; self.addresses.len()];
+        let mut scores = vec![0; self.addresses.len()];
         let mut bytes = Vec::new();
         let mut spread = 0;
         for entity in &request.entities {
@@ -53,13 +54,14 @@ impl RoutingTable {
             let bits = RangeId::bits_of(self.holders.len());
             let holders = self.holders.get(RangeId::of(hash, bits).index()).map_or(&[][..], Vec::as_slice);
             for (rank, place) in holders.iter().enumerate() {
-                points[*place] += if rank == 0 { 2 } else { 1 };
+                scores[*place] += if rank == 0 { 2 } else { 1 };
             }
         }
+
         let count = self.addresses.len().max(1);
         let mut order: Vec<usize> = (0..self.addresses.len()).collect();
         // Break ties by key hash to spread the load.
-        order.sort_by_key(|place| (std::cmp::Reverse(points[*place]), (place + spread) % count));
+        order.sort_by_key(|place| (std::cmp::Reverse(scores[*place]), (place + spread) % count));
         order.into_iter().map(|place| self.addresses[place].clone()).collect()
     }
 }

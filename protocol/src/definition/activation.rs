@@ -1,4 +1,8 @@
-//! The plan after each control entry. Nodes, tools and the simulator all follow the control log through it.
+//! Computes the plan that follows each entry of the control log. Nodes, tools and the simulator all use this code.
+//!
+//! Most entries are just compiled. A backfill takes two entries. The first keeps the served plan, and adds hidden
+//! *prepared views* in which the new state (ladders of tiles) is built from past events. The second is the *switch*,
+//! which replaces the served plan with the backfill's *target* plan.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +28,7 @@ use crate::time::Timestamp;
 /// The plan from `entry` on, which was activated at `at` and `level`.
 ///
 /// # Errors
-/// Its text does not compile, although the node that proposed it has checked that.
+/// The entry's text does not compile, although the proposing node has checked it.
 pub fn next_plan(
     previous: Option<&Plan>,
     entry: &ControlEntry,
@@ -34,7 +38,7 @@ pub fn next_plan(
     next_plan_with(previous, entry, level, at, |compiler, text| compiler.compile(text, CLUSTER_FILE))
 }
 
-/// Like [`next_plan`]. If the entry needs a text compiled, it calls `compile`.
+/// Like [`next_plan`], but calls `compile` if a text must be compiled.
 pub(super) fn next_plan_with(
     previous: Option<&Plan>,
     entry: &ControlEntry,
@@ -56,6 +60,7 @@ pub(super) fn next_plan_with(
         },
         (change, _) => compile(EntryCompiler::new(previous, index), change.definitions())?,
     };
+
     if let Some(request) = entry.change.erasure().cloned() {
         plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len() });
     }
@@ -66,6 +71,8 @@ pub(super) fn next_plan_with(
         plan.inherit_pasts();
         plan.cover_from_start();
     }
+
+    // If a source's lateness or deduplication rules change, remember the rules that applied to earlier records.
     for (source, before) in plan.sources.iter_mut().zip(previous.iter().flat_map(|plan| &plan.sources)) {
         let spans = |source: &SourcePlan| (source.lateness_horizon(), source.id_retention());
         if spans(source) != spans(before) {
@@ -77,21 +84,30 @@ pub(super) fn next_plan_with(
     Ok(plan.activated_at(level, at))
 }
 
-/// The served plan with prepared views, and with the new sources that they need.
+/// Starts a backfill: returns the served plan, extended by the prepared views and the new sources that they need.
 fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: FormatLevel, at: &ActivationPoint) -> Plan {
     let index = target.index;
-    target.sources.iter_mut().for_each(|source| source.level = level);
-    if let Some(import) = request.import.as_ref().filter(|_| level >= FormatLevel::FOUR) {
+    for source in &mut target.sources {
+        source.level = level;
+    }
+    if level >= FormatLevel::FOUR
+        && let Some(import) = &request.import
+    {
         let past = &mut target.sources[usize::from(import.source.0)].past;
-        past.import = past.import.as_ref().map(|it| it.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
+        past.import = past
+            .import
+            .as_ref()
+            .map(|imported| imported.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
     }
     target.inherit_pasts();
     let at = &start_derived_sources(served, &mut target, at);
+
+    // Choose the views to prepare, and the partitions to read for them.
     let mut partitions = request.partitions.clone();
     let views: Vec<ViewPlan> = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
         Some(import) => {
-            let own = target.views.iter().filter(|view| target.root_source(view.source) == import.source);
-            own.map(|view| prepared(view, 0, index, &partitions)).collect()
+            let affected = target.views.iter().filter(|view| target.root_source(view.source) == import.source);
+            affected.map(|view| prepared(view, 0, index, &partitions)).collect()
         }
         None => {
             let views = || target.served_views().filter(|view| view.is_backfilled_at(index));
@@ -105,13 +121,15 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
             views().map(|view| prepared(view, existing(view), index, &partitions)).collect()
         }
     };
-    partitions.retain(|partition, it| partition.is_import() || it.start.next < at.offsets.get(*partition));
-    // The fill of a derived source waits until the event history has all records before the entry.
-    for (partition, read) in partitions.iter_mut().filter(|(it, _)| target.derived(it.source()).is_some()) {
+
+    partitions.retain(|partition, read| partition.is_import() || read.start.next < at.offsets.get(*partition));
+    // The fill (the lookups of past events) waits until the event history has all records before the entry.
+    for (partition, read) in partitions.iter_mut().filter(|(id, _)| target.derived(id.source()).is_some()) {
         read.history_end = at.offsets.get(*partition);
         read.log_start = read.history_end;
     }
 
+    // New sources are added as pending: they are ingested, but not served before the switch.
     let mut plan = Plan { index, backfills: served.backfills.after_end(false), ..served.clone() };
     let pending = |source: &SourcePlan| SourcePlan {
         past: SourcePast { is_pending: true, ..source.past.clone() },
@@ -120,7 +138,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     plan.sources.extend(target.sources.iter().skip(served.sources.len()).map(pending));
     for source in target.derived_sources().into_iter().map(|id| usize::from(id.0)) {
         if plan.sources[source].past.is_pending {
-            // Its loader copies by the parent's definition in force.
+            // The derived source's loader must decode records as the parent's active definition does.
             let parent = &plan.sources[usize::from(target.root_source(SourceId(source as u16)).0)];
             plan.sources[source] = SourcePlan {
                 format: parent.format.clone(),
@@ -130,16 +148,18 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
             plan.sources[source].past.derived.fill = None;
         }
     }
+
     for table in views.iter().filter(|view| view.table.is_some()) {
         let source = &mut plan.sources[usize::from(table.source.0)];
         if table.is_row_view() {
-            // After a cancelled attempt, any of its settings may have changed.
+            // The source may be left from a cancelled attempt, and any of its settings may have changed since.
             let keys = target.source_of(table).past.keys.clone();
             *source =
                 SourcePlan { past: SourcePast { keys, ..source.past.clone() }, ..target.source_of(table).clone() };
         }
         source.past.unserved_stages.insert(index);
     }
+
     let imported = target.sources.iter().filter_map(|source| source.past.import.as_ref()).map(ImportedPast::rows);
     let longest = at.offsets.0.values().copied().chain(imported).max().unwrap_or(0);
     let offsets = plan.backfills.begin(level, longest);
@@ -157,13 +177,14 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     plan
 }
 
-/// Lets the derived sources that have no loader yet begin where their parents are. Returns `at` with their partitions.
+/// Starts each derived source that has no loader yet at the offsets of its parent. Returns `at`, extended by the
+/// partitions of these sources.
 fn start_derived_sources(served: &Plan, target: &mut Plan, at: &ActivationPoint) -> ActivationPoint {
     let mut at = at.clone();
-    for source in target.derived_sources().into_iter().filter(|it| served.declaring(*it).next().is_none()) {
+    for source in target.derived_sources().into_iter().filter(|id| served.declaring(*id).next().is_none()) {
         at.raise_source(source, target.root_source(source));
-        let own = at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
-        let start = own.map(|(partition, next)| {
+        let offsets = at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
+        let start = offsets.map(|(partition, next)| {
             let max = at.maxima.get(partition).copied().unwrap_or(Timestamp::MIN);
             (partition.number(), LogCursor { next: *next, max })
         });
@@ -182,12 +203,13 @@ fn prepared(
     let id = prepared_id(view.id, index);
     let moved =
         |feature: &FeaturePlan| Some(FeaturePlan { ladder: feature.ladder.checked_sub(existing)?, ..feature.clone() });
-    let own = partitions.iter().filter(|(partition, _)| partition.source() == view.source);
-    let intervals = own.map(|(partition, it)| (*partition, it.start.next..Offset::MAX)).collect();
+    let of_source = partitions.iter().filter(|(partition, _)| partition.source() == view.source);
+    let intervals = of_source.map(|(partition, read)| (*partition, read.start.next..Offset::MAX)).collect();
     let features = match existing {
         0 => view.features.clone(),
         _ => view.features.iter().filter_map(moved).collect(),
     };
+
     ViewPlan {
         id,
         ladders: view.ladders[existing..].to_vec(),
@@ -198,19 +220,25 @@ fn prepared(
     }
 }
 
-/// The target of the backfill as entry `index`.
+/// Ends a backfill successfully: returns its target as the plan of entry `index`.
 fn switch(served: &Plan, backfill: &BackfillPlan, index: ControlIndex, at: &ActivationPoint) -> Plan {
     let mut plan = Plan { index, backfills: served.backfills.after_end(true), ..backfill.target.clone() };
     // A new sink sends nothing for the events before the switch (trace G8).
     for sink in plan.sinks.iter_mut().filter(|sink| sink.since == backfill.index) {
         Arc::make_mut(sink).since = index;
     }
+
+    // Record in each view which offsets the backfill has read.
     for view in plan.views.iter_mut().filter(|view| view.is_backfilled_at(backfill.index)) {
         let prepared = backfill.views.iter().find(|prepared| prepared.name == view.name);
-        let (Some(own), Some(read)) = (&mut view.backfilled, prepared.and_then(|it| it.backfilled.as_ref())) else {
+        let (Some(backfilled), Some(read)) =
+            (&mut view.backfilled, prepared.and_then(|hidden| hidden.backfilled.as_ref()))
+        else {
             continue;
         };
-        own.intervals.extend(read.intervals.iter().map(|(of, read)| (*of, read.start..at.offsets.get(*of))));
+        backfilled.intervals.extend(
+            read.intervals.iter().map(|(partition, read)| (*partition, read.start..at.offsets.get(*partition))),
+        );
     }
     plan
 }

@@ -49,11 +49,11 @@ pub enum ChangeEffect {
     FromActivation,
     /// Starts at the earliest records of the topic.
     FromEarliest,
-    /// Is computed from the past events after this time before it answers; [`Timestamp::MIN`] is all of them.
+    /// Backfilled from the events after this time before it is served. [`Timestamp::MIN`] means all events.
     Backfill(Timestamp),
-    /// A table gets the rows of its source before it answers.
+    /// A table is loaded from its source before it is served.
     Load,
-    /// Lookups are computed for the past events before their views answer.
+    /// Lookups are computed for the past events before their views are served.
     Fill,
     /// The state is deleted. If the subject is added again, it starts empty.
     StateDeleted,
@@ -90,7 +90,8 @@ impl fmt::Display for ChangeEffect {
     }
 }
 
-/// Lists the differences in sources, views, results, tables, joined views, services and sinks. `new` must have been compiled after `old`.
+/// Lists the differences in sources, views, results, tables, joined views, services and sinks. `new` must have been
+/// compiled after `old`.
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     let mut found = ChangeCollector::default();
@@ -101,6 +102,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
         }
     }
     found.derived_sources(old, new);
+
     for view in new.views.iter().filter(|view| view.table.is_none()) {
         let effect = match old.source(view.source) {
             _ if view.is_backfilled_at(new.index) => ChangeEffect::Backfill(new.newest_missing(view.source, new.index)),
@@ -117,6 +119,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
         let kind = if view.table.is_some() { "table" } else { "view" };
         found.add(ChangeKind::Removed, format!("{kind} {}", view.name), ChangeEffect::StateDeleted);
     }
+
     found.tables(old, new);
     found.joined_views(old, new);
     found.services(old, new);
@@ -125,31 +128,34 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     found.0
 }
 
-/// A feature that is whole, and would have partial coverage after a change that does not concern it.
+/// A feature with full coverage that would get partial coverage, although its own definition does not change.
 #[derive(Clone, Copy, Debug)]
 pub struct LostCoverage<'p> {
     pub view: &'p ViewPlan,
     pub feature: &'p FeaturePlan,
-    /// The name that its view had, if that was another one.
+    /// The previous name of the view, if it was renamed.
     pub renamed_from: Option<&'p str>,
 }
 
-/// The features that do not change, are whole at the time that `clock` has for their view, and would not be under `new`.
+/// The unchanged features that have full coverage under `old` but not under `new`, at the time that `clock` returns for
+/// their view.
 #[must_use]
 pub fn lost_coverage<'p>(
     old: &'p Plan,
     new: &'p Plan,
     clock: impl Fn(&ViewPlan) -> Timestamp,
 ) -> Vec<LostCoverage<'p>> {
+    // The id of the first measure identifies the view's rows: their source, keys and filter.
     let rows = |view: &ViewPlan| (view.source, view.measures.first().map(|measure| measure.id));
     let mut lost = Vec::new();
     for view in &new.views {
         let was_renamed = |before: &&ViewPlan| new.view(&before.name).is_none() && rows(before) == rows(view);
         let Some(before) = old.view(&view.name).or_else(|| old.views.iter().find(was_renamed)) else { continue };
         let renamed_from = Some(before.name.as_str()).filter(|name| *name != view.name);
+
         let known = signatures(before);
         for (feature, signature) in view.features.iter().zip(signatures(view)) {
-            let same = known.iter().position(|it| *it == signature).and_then(|at| before.features.get(at));
+            let same = known.iter().position(|other| *other == signature).and_then(|at| before.features.get(at));
             let was_whole = same.is_some_and(|same| old.whole_from(before, same) <= clock(view));
             if was_whole && new.whole_from(view, feature) > clock(view) {
                 lost.push(LostCoverage { view, feature, renamed_from });
@@ -200,43 +206,50 @@ impl ChangeCollector {
     }
 
     fn derived_sources(&mut self, old: &Plan, new: &Plan) {
-        let [were, are] = [old, new].map(Plan::derived_sources);
-        for id in were.iter().filter(|id| !are.contains(id)) {
+        let [old_ids, new_ids] = [old, new].map(Plan::derived_sources);
+        for id in old_ids.iter().filter(|id| !new_ids.contains(id)) {
             let name = &old.sources[usize::from(id.0)].name;
             self.add(ChangeKind::Removed, format!("source {name}"), ChangeEffect::StateDeleted);
         }
-        for (id, now) in are.into_iter().filter_map(|id| Some((id, new.derived(id)?))) {
+
+        for (id, now) in new_ids.into_iter().filter_map(|id| Some((id, new.derived(id)?))) {
             let source = &new.sources[usize::from(id.0)];
-            let Some(before) = old.derived(id).filter(|_| were.contains(&id)) else {
+            let Some(before) = old.derived(id).filter(|_| old_ids.contains(&id)) else {
                 self.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::Fill);
                 continue;
             };
             if before.every != now.every {
                 self.add(ChangeKind::Changed, format!("every of source {}", source.name), ChangeEffect::Immediate);
             }
-            let subject = |of: &DerivedPlan, input: &LookupInput| {
-                format!("lookup {}:{}.{}", source.name, of.lookups[input.lookup].name, input.result)
+
+            let subject = |derived: &DerivedPlan, input: &LookupInput| {
+                format!("lookup {}:{}.{}", source.name, derived.lookups[input.lookup].name, input.result)
             };
             let gone = before.inputs.iter().filter(|input| !now.has_input(input.id));
             let mut gone: BTreeSet<String> = gone.map(|input| subject(before, input)).collect();
-            for added in now.inputs.iter().filter(|input| !before.has_input(input.id)).map(|it| subject(now, it)) {
-                let kind = if gone.remove(&added) { ChangeKind::Changed } else { ChangeKind::Added };
+            for added in now.inputs.iter().filter(|input| !before.has_input(input.id)).map(|input| subject(now, input))
+            {
+                let replaces_one = gone.remove(&added);
+                let kind = if replaces_one { ChangeKind::Changed } else { ChangeKind::Added };
                 self.add(kind, added, ChangeEffect::Fill);
             }
-            gone.into_iter().for_each(|subject| self.add(ChangeKind::Removed, subject, ChangeEffect::Immediate));
+            for removed in gone {
+                self.add(ChangeKind::Removed, removed, ChangeEffect::Immediate);
+            }
         }
     }
 
-    /// `begins` is the effect on the results that get new columns.
-    fn view(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex, begins: ChangeEffect) {
+    /// Compares two versions of a view. `new_state_effect` is the effect on results that cannot reuse existing state.
+    fn view(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex, new_state_effect: ChangeEffect) {
         let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
         if before.id != now.id || rows(before) != rows(now) {
             // Different keys or a different filter change the meaning of all results.
-            self.add(ChangeKind::Changed, format!("view {}", now.name), begins);
+            self.add(ChangeKind::Changed, format!("view {}", now.name), new_state_effect);
             return;
         }
+
         if now.is_backfilled_at(index) && now.ids() != before.ids() {
-            self.add(ChangeKind::Changed, format!("view {}", now.name), begins);
+            self.add(ChangeKind::Changed, format!("view {}", now.name), new_state_effect);
         }
         if before.max_age != now.max_age {
             self.add(ChangeKind::Changed, format!("max_age of view {}", now.name), ChangeEffect::Immediate);
@@ -245,17 +258,19 @@ impl ChangeCollector {
             self.add(ChangeKind::Changed, format!("missing of view {}", now.name), ChangeEffect::Immediate);
         }
         self.request(before, now);
+
         let old = signatures(before);
         let new = signatures(now);
         for (place, (name, signature)) in new.iter().enumerate() {
             let subject = format!("feature {}:{name}", now.name);
-            let effect = if start_index(now, place) == index { begins } else { ChangeEffect::Immediate };
+            let effect = if start_index(now, place) == index { new_state_effect } else { ChangeEffect::Immediate };
             match old.iter().find(|(other, _)| other == name) {
                 None => self.add(ChangeKind::Added, subject, effect),
                 Some((_, other)) if other != signature => self.add(ChangeKind::Changed, subject, effect),
                 Some(_) => {}
             }
         }
+
         for (place, (name, _)) in old.iter().enumerate().filter(|(_, (name, _))| now.result_index(name).is_none()) {
             let is_retained = before.features.get(place).is_none_or(|feature| {
                 let column = before.measures[before.ladders[feature.ladder].columns[feature.column].measure].id;
@@ -278,6 +293,7 @@ impl ChangeCollector {
                 Some(_) => {}
             }
         }
+
         let is_gone = |name: &str| now.request.iter().all(|value| value.name != name);
         for value in before.request.iter().filter(|value| is_gone(&value.name)) {
             self.add(ChangeKind::Removed, subject(&value.name), ChangeEffect::Immediate);
@@ -298,23 +314,26 @@ impl ChangeCollector {
                 Some(_) => {}
             }
         }
+
         for sink in old.sinks.iter().filter(|sink| new.sink(&sink.name).is_none()) {
             self.add(ChangeKind::Removed, format!("sink {}", sink.name), ChangeEffect::StateDeleted);
         }
     }
 
-    /// Of the objects and results that both plans have.
+    /// Compares the metadata of the objects and results that exist in both plans.
     fn metadata(&mut self, old: &Plan, new: &Plan) {
         for kind in ObjectKind::ALL {
             let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.declared_names(kind)));
             for name in before.intersection(&now).filter(|name| kind != ObjectKind::Source || !new.has_table(name)) {
-                let [were, are] = [old, new].map(|plan| {
+                let [old_results, new_results] = [old, new].map(|plan| {
                     let view = plan.readable_index(name).filter(|_| kind == ObjectKind::View);
                     BTreeSet::from_iter(view.into_iter().flat_map(|view| plan.readable(view).results()))
                 });
                 let differs =
                     |result: &&str| old.metadata.of_result(name, result) != new.metadata.of_result(name, result);
-                if old.metadata.of(kind, name) != new.metadata.of(kind, name) || were.intersection(&are).any(differs) {
+                if old.metadata.of(kind, name) != new.metadata.of(kind, name)
+                    || old_results.intersection(&new_results).any(differs)
+                {
                     self.add(
                         ChangeKind::Changed,
                         format!("metadata of {} {name}", kind.name()),
@@ -329,30 +348,33 @@ impl ChangeCollector {
         for rows in old.row_views.iter().filter(|rows| new.view(&rows.name).is_none()) {
             self.add(ChangeKind::Removed, format!("source {}", old.source_of(rows).name), ChangeEffect::StateDeleted);
         }
+
         for table in new.tables() {
             let subject = format!("{} {}", new.source_of(table).noun(), new.source_of(table).name);
             let Some(before) = old.view(&table.name) else {
                 self.add(ChangeKind::Added, subject, ChangeEffect::Load);
                 continue;
             };
-            let [was, is] = [old.source_of(before), new.source_of(table)];
-            let effect = if before.measures == table.measures && was.loading_rules() != is.loading_rules() {
-                ChangeEffect::Load
-            } else if before.ladders != table.ladders {
-                ChangeEffect::Backfill(Timestamp::MIN)
-            } else if was.format != is.format
-                || was.table != is.table && !table.is_row_view()
-                || !before.results().eq(table.results())
-            {
-                ChangeEffect::Immediate
-            } else {
-                continue;
-            };
+
+            let [old_source, new_source] = [old.source_of(before), new.source_of(table)];
+            let effect =
+                if before.measures == table.measures && old_source.loading_rules() != new_source.loading_rules() {
+                    ChangeEffect::Load
+                } else if before.ladders != table.ladders {
+                    ChangeEffect::Backfill(Timestamp::MIN)
+                } else if old_source.format != new_source.format
+                    || old_source.table != new_source.table && !table.is_row_view()
+                    || !before.results().eq(table.results())
+                {
+                    ChangeEffect::Immediate
+                } else {
+                    continue;
+                };
             self.add(ChangeKind::Changed, subject, effect);
         }
     }
 
-    /// They have no state, so changes apply immediately.
+    /// Joined views have no state, so changes apply immediately.
     fn joined_views(&mut self, old: &Plan, new: &Plan) {
         let find =
             |plan: &Plan, name: &str| Some(joined_signature(plan, plan.joined_view(plan.readable_index(name)?)?));
@@ -364,6 +386,7 @@ impl ChangeCollector {
             };
             self.add(kind, format!("joined view {}", view.name), ChangeEffect::Immediate);
         }
+
         for view in old.joined_views.iter().filter(|view| find(new, &view.name).is_none()) {
             self.add(ChangeKind::Removed, format!("joined view {}", view.name), ChangeEffect::Immediate);
         }
@@ -383,13 +406,15 @@ impl ChangeCollector {
                 Some(_) => {}
             }
         }
+
         for service in old.services.iter().filter(|service| new.service(&service.name).is_none()) {
             self.add(ChangeKind::Removed, format!("service {}", service.name), ChangeEffect::Immediate);
         }
     }
 }
 
-/// Without the indexes of views, results and fields, which shift when others are added. The slots have their names.
+/// A sink in comparable form: without the indexes of views, results and fields, which shift when others are added. The
+/// sink's slots still identify these by name.
 pub(super) fn declared_sink(sink: &SinkPlan) -> SinkPlan {
     SinkPlan { views: Vec::new(), inputs: Vec::new(), ..sink.clone() }
 }
@@ -415,6 +440,7 @@ pub(super) fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
         let field = feature.field.as_ref().map_or_else(String::new, |field| format!(" field {:?}", field.place));
         format!("{operator:?} of {measure}{field} over {window} shifted {shift:?} default {:?}", feature.default)
     });
+
     let derived = view.derived.iter().map(|derived| {
         let input = |input| match view.formula_input(input) {
             FormulaInput::Result(result) => view.results().nth(result).unwrap_or_default().to_owned(),
@@ -427,7 +453,7 @@ pub(super) fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
     view.results().zip(features.chain(derived)).collect()
 }
 
-/// A joined view by names, because indexes shift when other views and results are added.
+/// Describes a joined view by names, for comparison. Indexes would shift when other views and results are added.
 fn joined_signature(plan: &Plan, view: &JoinedViewPlan) -> Vec<String> {
     let inputs = view.inputs.iter().map(|input| {
         let join = &view.joins[input.join];
@@ -436,8 +462,14 @@ fn joined_signature(plan: &Plan, view: &JoinedViewPlan) -> Vec<String> {
     let derived = view.derived.iter().map(|derived| derived.name.clone());
     let request = view.request.iter().map(|value| format!("request.{} {:?}", value.name, value.kind));
     let names: Vec<String> = inputs.chain(derived).chain(request).collect();
-    let formulas = view.joins.iter().flat_map(|join| join.key.iter().flatten()).chain(&view.derived).map(|it| {
-        format!("{} = {} default {:?}", it.name, canonical(&it.formula, &|input| names[input].clone()), it.default)
+
+    let formulas = view.joins.iter().flat_map(|join| join.key.iter().flatten()).chain(&view.derived).map(|feature| {
+        format!(
+            "{} = {} default {:?}",
+            feature.name,
+            canonical(&feature.formula, &|input| names[input].clone()),
+            feature.default
+        )
     });
     let joins =
         view.joins.iter().map(|join| format!("{}: {} {}", join.name, plan.views[join.view].name, join.key.is_some()));

@@ -1,10 +1,11 @@
-//! Compiles a draft to a plan.
+//! Compiles a draft (parsed definitions) to a plan.
 //!
-//! `fields`, `view`, `sequence`, `table`, `derived`, `joined`, `service` and `sink` resolve names and types;
-//! `constant` parses numbers; `canonical`
-//! computes ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings;
-//! `wide` finds the expressions that need 38 digits. `derived_source` orders those sources, and `lookups` resolves one.
-//! `row_key` has the rules for changing rows, and `record_keys` those for erasures.
+//! - `fields`, `view`, `sequence`, `table`, `derived`, `joined`, `service` and `sink` resolve names and types.
+//! - `constant` parses numbers, and `wide` finds the expressions that need 38 digits.
+//! - `canonical` computes stable ids, and `planning` and `ladder` lay out the state of each view.
+//! - `derived_source` orders the derived sources, and `lookups` resolves each of them.
+//! - `unchanged` rejects changes of immutable settings.
+//! - `row_key` has the rules for sources with changing rows, and `record_keys` finds the key fields for erasures.
 
 mod canonical;
 mod constant;
@@ -56,16 +57,21 @@ pub(super) fn plan(
         .iter()
         .map(|source| FieldResolver::new(source.and_then(|source| source.fields.as_deref()), errors))
         .collect();
+
+    // Resolve the views and tables, except the views of derived sources. `placed` pairs each view with its source
+    // index.
     let placed: Vec<(usize, &ViewDraft)> =
         draft.views.iter().flatten().filter_map(|view| Some((find_source(view, &sources, errors)?, view))).collect();
     let is_derived = |at: usize| sources[at].is_some_and(|source| source.derived.is_some());
     let mut resolved = Vec::new();
     for &(at, view) in placed.iter().filter(|(at, _)| !is_derived(*at)) {
-        let Some(own) = view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors) else { continue };
+        let Some(resolved_view) = view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors) else {
+            continue;
+        };
         if sources[at].is_some_and(|source| source.row_key().is_some()) {
-            row_key::check_view(view, &own, errors);
+            row_key::check_view(view, &resolved_view, errors);
         }
-        resolved.push(own);
+        resolved.push(resolved_view);
     }
     let origin = table::PlanOrigin { previous, index, backfill };
     let tables = (0..)
@@ -74,18 +80,23 @@ pub(super) fn plan(
         .zip(&mut fields)
         .filter_map(|((id, source), fields)| table::resolve(draft, id, (*source)?, fields, origin, errors));
     let tables: Vec<_> = tables.collect();
+
     if let (Some(project), Some(previous)) = (&draft.project, previous) {
         unchanged::check(project, &sources, previous, errors);
     }
     service::check_views(draft, errors);
+
+    // Plan the sources, and then their views. Derived sources remain `None` for now.
     let plans = (0..).map(SourceId).zip(&sources).map(|(id, draft)| {
         let before = previous.and_then(|plan| plan.source(id));
         let Some(draft) = draft else {
-            return before.filter(|it| may_be_absent(it)).map(absent);
+            return before.filter(|source| may_be_absent(source)).map(absent);
         };
         let key = row_key::resolve(draft, &mut fields[usize::from(id.0)], errors);
         let plan = source_plan(draft, key, origin.past_of(id))?;
-        before.inspect(|before| row_key::check_unchanged(draft, &plan, before, errors));
+        if let Some(before) = before {
+            row_key::check_unchanged(draft, &plan, before, errors);
+        }
         Some(plan)
     });
     let mut plans: Vec<Option<SourcePlan>> = plans.collect();
@@ -97,25 +108,29 @@ pub(super) fn plan(
         let slack = plans[usize::from(view.source.0)].as_ref()?.slack;
         views.push(plan_view(view, slack, origin, errors));
     }
-    // The fields of a derived source have the types of the results that it looks up.
-    for DerivedEntry { at, parent, name, draft: own } in derived_source::in_order(&sources, &placed, errors) {
+
+    // Derived sources come last, because their fields have the types of the results that they look up.
+    for DerivedEntry { at, parent, name, draft: derived_draft } in derived_source::in_order(&sources, &placed, errors) {
         let id = SourceId(at as u16);
         fields[at] = fields[usize::from(parent.0)].clone();
         let scope = lookups::LookupScope { file: draft, sources: &plans, views: &views };
-        let Some(source) = scope.resolve(own, parent, &mut fields[at], errors) else { continue };
-        for (_, view) in placed.iter().filter(|(of, _)| *of == at) {
-            let resolved = view::resolve(draft, view, id, &mut fields[at], errors);
-            views.extend(resolved.map(|view| plan_view(view, source.slack, origin, errors)));
+        let Some(source) = scope.resolve(derived_draft, parent, &mut fields[at], errors) else { continue };
+        for (_, view) in placed.iter().filter(|(source_index, _)| *source_index == at) {
+            if let Some(resolved) = view::resolve(draft, view, id, &mut fields[at], errors) {
+                views.push(plan_view(resolved, source.slack, origin, errors));
+            }
         }
         plans[at] = Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), ..source });
     }
+
     let sources: Vec<SourcePlan> = plans.into_iter().collect::<Option<_>>()?;
     views.sort_by(|left, right| left.name.cmp(&right.name));
     let joined_views = joined::resolve_all(draft, &views, errors);
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
     let project = draft.project.as_ref().map(|project| project.value.clone()).unwrap_or_default();
     let backfills = previous.map(|previous| previous.backfills.after_end(false)).unwrap_or_default();
-    let row_views = (0..).map(SourceId).zip(&sources).filter_map(|(id, it)| table::row_view(&project, id, it, origin));
+    let row_views =
+        (0..).map(SourceId).zip(&sources).filter_map(|(id, source)| table::row_view(&project, id, source, origin));
     let mut plan = Plan {
         index,
         row_views: row_views.collect(),
@@ -130,9 +145,10 @@ pub(super) fn plan(
         erasures: previous.map(|previous| previous.erasures.clone()).unwrap_or_default(),
         metadata: Arc::default(),
     };
+
     record_keys::resolve(draft, &fields, previous, &mut plan);
     plan.services = draft.services.iter().map(|service| service::resolve(service, &plan, errors)).collect();
-    // A view or sink with an error is missing, and each use of it would be another error.
+    // After an error, a view or sink may be missing, and each use of it would be reported as another error.
     if errors.is_empty() {
         plan.sinks = sink::resolve_all(&draft.sinks, &plan, previous, &fields, errors);
     }
@@ -146,17 +162,20 @@ fn plan_view(
     errors: &mut ErrorCollector,
 ) -> ViewPlan {
     let table::PlanOrigin { previous, index, backfill } = origin;
-    // A training set plans the view anew, and then has the large features in the tiles of all windows.
+    // Also check the size limits without the previous plan. A training set plans the view from scratch, which puts the
+    // large features into the tiles of all windows.
     let anew = (previous.is_some() && view.has_large_tiles()).then(|| view.clone());
     let planned = planning::plan(view, previous, slack, index, backfill, errors);
-    if let Some(view) = anew.filter(|_| errors.is_empty()) {
+    if errors.is_empty()
+        && let Some(view) = anew
+    {
         planning::plan(view, None, slack, index, None, errors);
     }
     planned
 }
 
-/// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is
-/// `None` and has been reported. So is one that may be absent and that the file lacks, which is no mistake.
+/// Orders sources by id: existing sources keep their index, and new ones follow by name. An entry is `None` if the
+/// source is invalid or missing from the file. A missing source is reported unless `may_be_absent` allows it.
 fn sources_by_id<'d>(
     draft: &'d DefinitionsDraft,
     previous: Option<&Plan>,
@@ -167,7 +186,7 @@ fn sources_by_id<'d>(
     let known = previous.map_or(&[][..], |plan| &plan.sources);
     let mut sources: Vec<Option<&SourceDraft>> = known.iter().map(|source| find(&source.name)).collect();
     for (source, _) in known.iter().zip(&sources).filter(|(source, found)| found.is_none() && !may_be_absent(source)) {
-        // Its offsets are part of every token and page, and an unused source costs almost nothing.
+        // A source's offsets are part of every token and page, and an unused source costs almost nothing.
         let message = format!(
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
             quoted(&source.name)
@@ -176,6 +195,7 @@ fn sources_by_id<'d>(
         let advice = if has_owner { "; for the files of one owner, add --only" } else { "" };
         errors.add(drafts.first().map_or(TextLocation::START, |source| source.name.at), message + advice);
     }
+
     let mut new: Vec<&SourceDraft> =
         drafts.iter().filter(|source| !known.iter().any(|known| known.name == source.name.value)).collect();
     new.sort_by(|left, right| left.name.value.cmp(&right.name.value));
@@ -189,11 +209,13 @@ fn sources_by_id<'d>(
         errors.add(extra.name.at, message);
         sources.truncate(limits::SOURCES_MAX);
     }
+
     check_topics(known, &sources, errors);
     sources
 }
 
-/// A table or a derived source keeps its id when it is removed.
+/// Whether the definitions may omit a known source: one that is not served, a table or a derived source. Such a source
+/// keeps its id.
 fn may_be_absent(source: &SourcePlan) -> bool {
     source.past.is_pending || source.has_segments()
 }
@@ -210,9 +232,11 @@ fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: 
         .zip(sources)
         .filter(|(source, draft)| source.past.is_pending && !source.has_segments() && draft.is_none());
     let mut seen: BTreeMap<&str, &str> = pending.map(|(source, _)| (&*source.topic, &*source.name)).collect();
+
     for source in sources.iter().flatten().filter(|source| source.table.is_none()) {
         let Some(topic) = &source.topic else { continue };
-        if let Some(other) = seen.insert(&topic.value, &source.name.value) {
+        let earlier_reader = seen.insert(&topic.value, &source.name.value);
+        if let Some(other) = earlier_reader {
             let message = format!(
                 "topic {} is already read by source {}; define the views on that source, or use another topic",
                 quoted(&topic.value),
@@ -228,6 +252,7 @@ fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut 
     let word = view.source.as_ref()?;
     let names = || sources.iter().flatten().map(|source| source.name.value.as_str());
     let found = sources.iter().position(|source| source.is_some_and(|source| source.name.value == word.value));
+
     if found.and_then(|at| sources[at]).is_some_and(SourceDraft::is_readable_table) {
         let advice = "a feature view aggregates events; read the table itself, or in a joined view, or declare its topic as a source with `row_key`";
         errors.add(word.at, format!("{} is a table, and {advice}", quoted(&word.value)));

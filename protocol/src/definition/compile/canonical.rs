@@ -1,4 +1,5 @@
-//! Canonical texts of views and measures. Their hashes are the view and column ids.
+//! Builds canonical texts of views and measures (a filter and an input that are aggregated). The hashes of these texts
+//! are the view and column ids, under which state is stored.
 //!
 //! Two definitions share a column iff they yield the same rows and values for any events. Fields are identified by path
 //! and type, not by name; order and repetition of the operands of `&&` and `||` are ignored. Strings are
@@ -75,6 +76,7 @@ pub(super) fn table_id(
         let field = text(&(timestamp.place_settings() + &timestamp.rules.settings()));
         format!("{field} delay {} ttl {}", delay.0, ttl.map_or(0, |ttl| ttl.0))
     });
+
     let rows = rows(name, keys, row.delete_if.as_ref(), fields);
     let deletes = row.delete_if.is_some();
     let all = format!("table {rows} {deletes} values({}) keep {} {dated}", values.collect::<String>(), table.keep.0);
@@ -89,7 +91,8 @@ pub(super) fn row_key_id(
     ColumnId(xxh3_64(format!("row key {} {}", rows("", parts, delete_if, fields), delete_if.is_some()).as_bytes()))
 }
 
-/// The id of the result of a lookup that has this `meaning`. `request` has the request values that the result needs.
+/// The id of a looked-up value. `meaning` is the canonical text of the result that is looked up, and `request` has the
+/// request values that this result needs.
 pub(super) fn lookup_id(
     lookup: &LookupPlan,
     meaning: &str,
@@ -97,7 +100,8 @@ pub(super) fn lookup_id(
     fields: &FieldResolver<'_>,
 ) -> LookupId {
     let key: Vec<_> = lookup.key.iter().map(|part| (String::new(), part.clone())).collect();
-    let request: String = request.iter().map(|(name, it)| text(name) + &text(&expression_text(it, fields))).collect();
+    let request: String =
+        request.iter().map(|(name, value)| text(name) + &text(&expression_text(value, fields))).collect();
     let read = rows(&lookup.view, &key, None, fields);
     LookupId(xxh3_64(format!("lookup {read} wait {} {} {request}", lookup.wait.0, text(meaning)).as_bytes()))
 }
@@ -106,7 +110,8 @@ fn text(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
 
-/// Rules appear only if they are not the defaults, so columns that were stored before there were rules keep their ids.
+/// The canonical text of a field. Parsing rules appear only if they are not the defaults, so that columns from before
+/// these rules existed keep their ids.
 fn path(slot: FieldSlot, fields: &FieldResolver<'_>) -> String {
     let Some(field) = fields.field(slot) else { return String::new() };
     let steps = field.path.iter().map(|step| match step {
@@ -114,6 +119,7 @@ fn path(slot: FieldSlot, fields: &FieldResolver<'_>) -> String {
         PathStep::Index(index) => format!("#{index};"),
     });
     let steps: String = steps.collect();
+
     if field.from == RecordPart::Payload && field.rules == FieldRules::default() {
         return format!("[{steps}]");
     }
@@ -151,7 +157,7 @@ fn condition(filter: Option<&Expression>, fields: &FieldResolver<'_>) -> String 
 }
 
 fn expression_text(expression: &Expression, fields: &FieldResolver<'_>) -> String {
-    // A wide field has the type of a narrow one in expressions, but more of its values are valid.
+    // A wide (38-digit) field has the type of a narrow one in expressions, but more of its values are valid.
     let width = |slot| if fields.field(slot).is_some_and(FieldPlan::is_wide) { " wide" } else { "" };
     canonical(expression, &|slot| path(slot, fields) + width(slot))
 }

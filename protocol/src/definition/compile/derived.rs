@@ -1,4 +1,7 @@
-//! Resolves the names in derived features and sorts the features by dependency.
+//! Resolves derived features, which are formulas over other results of a view and over request values.
+//!
+//! A depth-first search type-checks each formula after its dependencies, which also sorts the features and finds
+//! cycles. Functions return `None` after an error has been reported.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +23,15 @@ pub(super) fn resolve(
 ) -> Option<Vec<DerivedFeature>> {
     let results: Vec<_> = view.features.iter().flat_map(draft::FeatureDraft::result_names).collect();
     let results = results.iter().map(|name| name.value.as_str());
-    let is_sequence = |it: &&draft::FeatureDraft| {
-        !it.fields.is_empty() && it.operator.as_ref().is_some_and(|(operator, _)| operator.list_length().is_some())
+    let is_sequence = |feature: &&draft::FeatureDraft| {
+        !feature.fields.is_empty()
+            && feature.operator.as_ref().is_some_and(|(operator, _)| operator.list_length().is_some())
     };
     let sequences = view.features.iter().filter(is_sequence).flat_map(|feature| {
         let fields = || feature.fields.iter().map(|field| field.value.clone()).collect();
         feature.results.iter().map(move |window| (window.name.value.clone(), fields()))
     });
+
     let scope = FormulaScope {
         derived: &view.derived,
         sequences: &sequences.collect(),
@@ -41,7 +46,7 @@ pub(super) fn resolve(
 #[derive(Clone, Copy)]
 pub(super) struct FormulaScope<'d> {
     pub(super) derived: &'d [draft::DerivedDraft],
-    /// `None` where the section could not be read.
+    /// The declared request values, or `None` if their section is invalid.
     pub(super) request: Option<&'d [draft::RequestValueDraft]>,
     pub(super) are_results_known: bool,
     /// The fields of each list of records among the results.
@@ -53,7 +58,7 @@ pub(super) struct FormulaScope<'d> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum VisitState {
     Unvisited,
-    /// Its dependencies are being resolved.
+    /// The feature's dependencies are being resolved.
     InProgress,
     Done,
     /// An error has been reported.
@@ -125,6 +130,7 @@ impl<'d> DerivedResolver<'d> {
             }
             VisitState::Unvisited => {}
         }
+
         self.state[at] = VisitState::InProgress;
         path.push(at);
         let done = self.resolve_one(at, path, errors);
@@ -141,21 +147,23 @@ impl<'d> DerivedResolver<'d> {
             let message = "the expression must use a result or a request value";
             return reject(errors, name.at, format!("derived {}: {message}", quoted(&name.value)));
         }
+
         self.resolve_dependencies(formula, path, errors)?;
-        let (formula, of) = match &formula.shape {
+        let (formula, result_type) = match &formula.shape {
             SyntaxKind::Name(name) if view.is_joined && self.record_fields(name).is_empty() => {
-                let (input, of) = self.find(name)?;
-                (Expression::input(input, of.item()), of)
+                let (input, result_type) = self.find(name)?;
+                (Expression::input(input, result_type.item()), result_type)
             }
             _ => {
                 let formula =
                     expression::check_result(formula, (!view.is_joined).then_some(TypeClass::Number), self, errors)?;
                 let list = formula.length_max().map(|max| ResultType::List(ListType::native(formula.of, max)));
-                let of = list.unwrap_or(formula.of.into());
-                (formula, of)
+                let result_type = list.unwrap_or(formula.of.into());
+                (formula, result_type)
             }
         };
-        if !view.is_joined && !of.is_scalar() {
+
+        if !view.is_joined && !result_type.is_scalar() {
             let advice =
                 "only a joined view returns a computed list; move it to one, or use size(...), sum(...) or [0]";
             return reject(
@@ -167,11 +175,12 @@ impl<'d> DerivedResolver<'d> {
         if !view.is_joined && !formula.of.is_number() {
             errors.require_level(FormatLevel::FOUR, name.at, "a derived feature that is no number");
         }
+
         let default = match written {
             None => None,
-            Some(word) => Some(default(word, of, errors)?),
+            Some(word) => Some(default(word, result_type, errors)?),
         };
-        self.result_types.push(Some(of));
+        self.result_types.push(Some(result_type));
         self.result_indexes.insert(&name.value, self.first + self.sorted.len());
         self.sorted.push(DerivedFeature { name: name.value.clone(), formula, default });
         Some(())
@@ -208,6 +217,7 @@ impl<'d> DerivedResolver<'d> {
         if let Some(at) = self.drafts.get(name).copied() {
             return self.visit(at, path, errors);
         }
+
         if self.view.are_results_known {
             let message = format!("this view has no result {}", quoted(name));
             let known = self.result_indexes.keys().chain(self.drafts.keys());
@@ -222,6 +232,7 @@ impl<'d> DerivedResolver<'d> {
         if let Some((_, of)) = self.request_values.get(name) {
             return of.map(|_| ());
         }
+
         let list = self.view.request?;
         let message = format!("this view has no request value {}", quoted(name));
         if list.is_empty() {
@@ -275,8 +286,8 @@ impl NameResolver for DerivedResolver<'_> {
 
     fn record_fields(&self, name: &str) -> Vec<String> {
         let Some(name) = request_name(name) else { return self.view.sequences.get(name).cloned().unwrap_or_default() };
-        let lists =
-            self.view.request.into_iter().flatten().filter(|it| it.records.as_ref().is_some_and(|it| it.value == name));
+        let values = self.view.request.into_iter().flatten();
+        let lists = values.filter(|value| value.records.as_ref().is_some_and(|records| records.value == name));
         record_fields(name, lists.map(|list| list.name.value.as_str()))
     }
 

@@ -1,4 +1,7 @@
-//! Finds the parents of derived sources, and an order in which each follows the views that it looks up.
+//! Finds the parents of derived sources, and sorts these sources topologically.
+//!
+//! A derived source extends the events of its parent with values that are looked up in views. If such a view belongs to
+//! another derived source, that source must be compiled first.
 
 use crate::definition::draft::derived_source::{DerivedSourceDraft, LookupDraft};
 use crate::definition::draft::{SourceDraft, ViewDraft};
@@ -9,14 +12,15 @@ use crate::ids::SourceId;
 
 #[derive(Clone, Copy)]
 pub(super) struct DerivedEntry<'d> {
-    /// Its index among the sources.
+    /// The index of the derived source among all sources.
     pub(super) at: usize,
     pub(super) parent: SourceId,
     pub(super) name: &'d str,
     pub(super) draft: &'d DerivedSourceDraft,
 }
 
-/// Leaves out those with an error. `views` has each view with the index of its source.
+/// The derived sources in dependency order, without those that have an error. `views` pairs each view with the index of
+/// its source.
 pub(super) fn in_order<'d>(
     sources: &[Option<&'d SourceDraft>],
     views: &[(usize, &ViewDraft)],
@@ -28,15 +32,21 @@ pub(super) fn in_order<'d>(
         let parent = find_parent(&name.value, draft.parent.as_ref()?, sources, errors)?;
         Some(DerivedEntry { at, parent, name: &name.value, draft })
     });
-    let mut left: Vec<DerivedEntry<'d>> = entries.collect();
+    let mut remaining: Vec<DerivedEntry<'d>> = entries.collect();
+
     let mut ordered = Vec::new();
-    while let Some(next) = left.iter().position(|entry| entry.waits_for(&left, views).is_none()) {
-        ordered.push(left.remove(next));
+    while let Some(next) = remaining.iter().position(|entry| entry.waits_for(&remaining, views).is_none()) {
+        ordered.push(remaining.remove(next));
     }
-    // Each of the others waits for one of them, so that many steps end inside a cycle.
-    let step = |entry: &DerivedEntry<'d>| entry.waits_for(&left, views);
-    let cyclic = std::iter::successors(left.first().copied(), |it| step(it).map(|(_, next)| next)).nth(left.len());
-    if let Some((entry, (LookupDraft { join, .. }, _))) = cyclic.and_then(|entry| Some((entry, step(&entry)?))) {
+
+    // Each remaining source waits for another remaining one. Following as many edges as there are sources therefore
+    // ends inside a cycle.
+    let step = |entry: &DerivedEntry<'d>| entry.waits_for(&remaining, views);
+    let cyclic = std::iter::successors(remaining.first().copied(), |entry| step(entry).map(|(_, next)| next))
+        .nth(remaining.len());
+    if let Some(entry) = cyclic
+        && let Some((LookupDraft { join, .. }, _)) = step(&entry)
+    {
         let [name, lookup, view] = [entry.name, &join.name.value, &join.view.value].map(quoted);
         let advice = "look up a view of the parent, or move this lookup to a second derived source";
         errors.add(
@@ -48,7 +58,7 @@ pub(super) fn in_order<'d>(
 }
 
 impl<'d> DerivedEntry<'d> {
-    /// A lookup of a view of one of the `others`, and that source.
+    /// The first lookup that reads a view of one of the `others`, together with that source.
     fn waits_for(&self, others: &[Self], views: &[(usize, &ViewDraft)]) -> Option<(&'d LookupDraft, Self)> {
         self.draft.lookups.iter().flatten().find_map(|lookup| {
             let (source, _) = views.iter().find(|(_, view)| view.name.value == lookup.join.view.value)?;
@@ -65,15 +75,17 @@ fn find_parent(
 ) -> Option<SourceId> {
     let owner = format!("source {}, `from`", quoted(name));
     let shown = quoted(&parent.value);
-    let Some(at) = sources.iter().position(|source| source.is_some_and(|it| it.name.value == parent.value)) else {
-        let known = sources.iter().flatten().filter(|it| it.table.is_none() && it.derived.is_none());
+    let Some(at) = sources.iter().position(|source| source.is_some_and(|source| source.name.value == parent.value))
+    else {
+        let known = sources.iter().flatten().filter(|source| source.table.is_none() && source.derived.is_none());
         let message = format!("{owner}: there is no source {shown}");
-        errors.add_unknown(parent.at, message, &parent.value, known.map(|it| it.name.value.as_str()));
+        errors.add_unknown(parent.at, message, &parent.value, known.map(|source| source.name.value.as_str()));
         return None;
     };
+
     let problem = match sources[at]? {
         _ if parent.value == name => "is this source itself, which is a cycle; name the source of a topic",
-        it if it.row_key().is_some() => {
+        source if source.row_key().is_some() => {
             "has `row_key`, and so no events; name a source of events, and put its views under `with`"
         }
         SourceDraft { table: Some(_), .. } => "is a table; name the source of a topic, and put the table under `with`",

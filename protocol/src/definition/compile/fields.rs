@@ -18,7 +18,7 @@ pub(super) struct FieldResolver<'d> {
     /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
     list: Option<Vec<(DeclaredType, Cow<'d, FieldPlan>)>>,
     by_name: BTreeMap<String, FieldSlot>,
-    /// `None` for a computed field with a reported error.
+    /// The expression of each computed field; `None` if it has a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
     /// Type class and location of the first use of each field without a declared type.
     used: BTreeMap<FieldSlot, (TypeClass, TextLocation)>,
@@ -34,9 +34,11 @@ impl<'d> FieldResolver<'d> {
                 FieldOrigin::Computed(tree) => computed.push((field.name.value.as_str(), tree)),
             }
         }
+
         let by_name = list.iter().enumerate().map(|(slot, (_, field))| (field.name.clone(), slot)).collect();
         let list = all.map(|_| list);
         let mut fields = Self { list, by_name, computed: BTreeMap::new(), used: BTreeMap::new() };
+
         let names: Vec<&str> = computed.iter().map(|(name, _)| *name).collect();
         for (name, tree) in computed {
             let expression = tree.as_ref().and_then(|tree| fields.computed_field(tree, &names, errors));
@@ -61,16 +63,17 @@ impl<'d> FieldResolver<'d> {
         expression::check(tree, None, self, errors)
     }
 
-    /// Adds the value of a looked-up result, and then its mark, which definitions cannot name.
+    /// Adds two fields for a looked-up result: its value, and a hidden mark that says whether the value is approximate.
     pub(super) fn add_lookup(&mut self, value: FieldPlan, mark: FieldPlan) {
         let list = self.list.get_or_insert_default();
         self.by_name.insert(value.name.clone(), list.len());
-        list.extend(
-            [value, mark].map(|it| (it.kind.map_or(DeclaredType::Invalid, DeclaredType::Kind), Cow::Owned(it))),
-        );
+        for field in [value, mark] {
+            let declared = field.kind.map_or(DeclaredType::Invalid, DeclaredType::Kind);
+            list.push((declared, Cow::Owned(field)));
+        }
     }
 
-    /// Adds a field of a derived source; `None` after an error in it.
+    /// Adds a computed field of a derived source. `expression` is `None` if the field has a reported error.
     pub(super) fn add_computed(&mut self, name: &'d str, expression: Option<Expression>) {
         self.computed.insert(name, expression);
     }
@@ -118,7 +121,7 @@ impl<'d> FieldResolver<'d> {
     pub(super) fn possible_key(&self, name: &str) -> Option<JoinKey> {
         match self.computed.get(name) {
             Some(computed) => {
-                computed.clone().filter(|it| matches!(it.of, ValueType::Text | ValueType::Int)).map(JoinKey::Computed)
+                computed.clone().filter(|key| matches!(key.of, ValueType::Text | ValueType::Int)).map(JoinKey::Computed)
             }
             None => self.slot(name).map(JoinKey::Field),
         }
@@ -138,6 +141,7 @@ impl<'d> FieldResolver<'d> {
                 ),
             };
         }
+
         let Some(slot) = self.by_name.get(word.value.as_str()).copied() else {
             self.report_unknown(word, errors);
             return None;
@@ -195,6 +199,7 @@ impl NameResolver for FieldResolver<'_> {
             self.report_unknown(word, errors);
             return None;
         };
+
         let name = quoted(&word.value);
         let of = match self.declared(slot) {
             DeclaredType::Invalid => return None,
@@ -213,6 +218,7 @@ impl NameResolver for FieldResolver<'_> {
                         format!("the type of {name} is unknown here; declare the field with a `type`"),
                     );
                 };
+
                 let (first, at) = *self.used.entry(slot).or_insert((class, word.at));
                 if first != class {
                     let first = first.name();
@@ -223,6 +229,8 @@ impl NameResolver for FieldResolver<'_> {
                     );
                     return reject(errors, word.at, message);
                 }
+
+                // With `reading: 2`, a number must declare its type. Report this only at the first use.
                 if let Some(field) = self.field(slot).filter(|field| field.rules.reading == ReadingVersion::Two)
                     && first == TypeClass::Number
                     && known.is_none()
@@ -234,12 +242,13 @@ impl NameResolver for FieldResolver<'_> {
                 inferred_type(first)
             }
         };
+
         match wanted {
             Some(wanted) if of.class() != wanted => {
-                let is = of.class().name();
+                let actual = of.class().name();
                 let wanted = wanted.name();
                 let advice = "change its `type` or its use";
-                reject(errors, word.at, format!("{name} is {is} and cannot be used as {wanted}; {advice}"))
+                reject(errors, word.at, format!("{name} is {actual} and cannot be used as {wanted}; {advice}"))
             }
             _ => Some(Expression::input(slot, of)),
         }

@@ -1,4 +1,7 @@
 //! Resolves the joins, keys and results of joined views.
+//!
+//! A joined view computes its results at read time from other views, its joins. A join uses either the join keys of the
+//! request, or a `key` of formulas over request values and over the joins without `key`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +15,7 @@ use crate::expression::{Expression, SyntaxTree, ValueType, field_name, request_n
 use crate::limits::{FEATURES_PER_VIEW_MAX, REQUEST_VALUES_PER_VIEW_MAX};
 use crate::plan::{DerivedFeature, JoinInput, JoinPlan, JoinedViewPlan, RequestValue, ViewPlan};
 
-/// Returns them in order of name, without those that have an error.
+/// Returns the joined views in order of name, without those that have an error.
 pub(super) fn resolve_all(
     file: &DefinitionsDraft,
     views: &[ViewPlan],
@@ -20,9 +23,13 @@ pub(super) fn resolve_all(
 ) -> Vec<JoinedViewPlan> {
     let mut all: Vec<_> = file.joined_views.iter().filter_map(|draft| resolve(draft, file, views, errors)).collect();
     all.sort_by(|left, right| left.name.cmp(&right.name));
+
+    // Each join with a `key` gets its own read index, after those of all views and joined views.
     let first = views.len() + all.len();
     let keyed = all.iter_mut().flat_map(|view| &mut view.joins).filter(|join| join.key.is_some());
-    keyed.zip(first..).for_each(|(join, read)| join.read = read);
+    for (join, read) in keyed.zip(first..) {
+        join.read = read;
+    }
     all
 }
 
@@ -33,6 +40,7 @@ fn resolve(
     errors: &mut ErrorCollector,
 ) -> Option<JoinedViewPlan> {
     check_shape(draft, file, errors)?;
+    // Collect in two steps, here and below, so that all errors are reported and not only the first.
     let found: Vec<_> = draft.joins.iter().map(|join| find_view("join", join, file, views, errors)).collect();
     let found: Vec<usize> = found.into_iter().collect::<Option<_>>()?;
     let joined: Vec<&ViewPlan> = found.iter().map(|view| &views[*view]).collect();
@@ -83,7 +91,7 @@ fn check_shape(draft: &JoinedViewDraft, file: &DefinitionsDraft, errors: &mut Er
     reject(errors, draft.name.at, format!("joined view {} {problem}", quoted(&draft.name.value)))
 }
 
-/// A view that is declared, but has an error, is not reported again.
+/// The index of the view that a join or lookup names. A view that is declared but has an error is not reported again.
 pub(super) fn find_view(
     noun: &str,
     join: &JoinDraft,
@@ -97,6 +105,7 @@ pub(super) fn find_view(
     if declared().any(|known| known == name) || file.views.is_none() {
         return views.iter().position(|view| view.name == *name);
     }
+
     if file.joined_views.iter().any(|view| view.name.value == *name) {
         let verb = if noun == "join" { noun } else { "look up" };
         return reject(errors, *at, format!("{owner}: {} is a joined view; {verb} its feature views", quoted(name)));
@@ -123,6 +132,7 @@ fn find_inputs(
             errors.add_unknown(at, format!("this view has no join {}", quoted(name)), name, known);
             continue;
         };
+
         let view = joined[join];
         let fields = view.sequence_fields(result);
         let mut results: Vec<String> = fields.iter().map(|field| field_name(result, field)).collect();
@@ -131,6 +141,7 @@ fn find_inputs(
         } else {
             sequences.insert(value.clone(), fields);
         }
+
         for used in results {
             let Some(result) = view.result_index(&used) else {
                 let message = format!("there is no result {} in feature view {}", quoted(&used), quoted(&view.name));
@@ -157,7 +168,8 @@ fn resolve_key(
 ) -> Option<Vec<DerivedFeature>> {
     let owner = format!("join {}, `key`", quoted(&join.name.value));
     check_key_names(&owner, parts, view, errors)?;
-    let is_early = |name: &str| {
+
+    let is_available = |name: &str| {
         let is_of = |join: &JoinDraft| name.split_once('.').is_some_and(|(prefix, _)| prefix == join.name.value);
         request_name(name).is_some() || draft.joins.iter().any(|join| join.key.is_none() && is_of(join))
     };
@@ -166,7 +178,7 @@ fn resolve_key(
             let message = format!("{owner}: {} is missing, a join key of {}; add it", quoted(name), quoted(&view.name));
             return reject(errors, join.name.at, message);
         };
-        if let Some(used) = formula.names().iter().find(|used| !is_early(&used.value)) {
+        if let Some(used) = formula.names().iter().find(|used| !is_available(&used.value)) {
             let advice = "use only request values and results of joins without `key`";
             return reject(errors, used.at, format!("{owner}: {} is not known yet; {advice}", quoted(&used.value)));
         }
@@ -174,6 +186,7 @@ fn resolve_key(
         let checked = check_key_type(&owner, formula, checked, errors)?;
         Some(DerivedFeature { name: name.to_owned(), formula: checked, default: None })
     };
+
     let key: Vec<_> = view.keys.iter().map(|(name, _)| name.as_str()).map(part).collect();
     key.into_iter().collect()
 }
@@ -206,18 +219,20 @@ pub(super) fn check_key_type(
     reject(errors, formula.at, format!("{owner}: this is {}; {advice}", checked.of))
 }
 
+/// The request values that the joined view declares, followed by the other ones of the views that it joins.
 fn request_values(
     draft: &JoinedViewDraft,
     joined: &[&ViewPlan],
     errors: &mut ErrorCollector,
 ) -> Option<Vec<RequestValue>> {
-    let own = draft.request.iter().map(|value| value.resolved());
-    let mut values: Vec<RequestValue> = own.collect::<Option<_>>()?;
+    let declared = draft.request.iter().map(|value| value.resolved());
+    let mut values: Vec<RequestValue> = declared.collect::<Option<_>>()?;
     for value in joined.iter().flat_map(|view| &view.request) {
         if values.iter().all(|known| known.name != value.name) {
             values.push(value.clone());
         }
     }
+
     if values.len() > REQUEST_VALUES_PER_VIEW_MAX {
         let limit = format!("the limit is {REQUEST_VALUES_PER_VIEW_MAX}; split the joined view");
         return reject(

@@ -1,5 +1,8 @@
 //! Derives the levels of a ladder (hops and spans) from its windows.
 //!
+//! A ladder stores an entity's aggregates as tiles, each for one slice of time. Each level has tiles of one length, its
+//! hop, and keeps them for its span.
+//!
 //! Windows are processed from the finest hop to the coarsest. A window that existing levels cover needs no new level.
 //! The hop of a new level must be a multiple of the previous one, so that its tiles are merges of whole finer tiles.
 
@@ -12,7 +15,7 @@ use crate::time::Span;
 /// The tail edge of a window that a ladder must cover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WindowRequirement {
-    /// How far back it reaches.
+    /// How far back the window reaches.
     pub(super) span: Span,
     pub(super) hop: Span,
     /// The term for the hop in error messages.
@@ -31,6 +34,7 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
     let step = limits::EVALUATION_TIME_STEP;
     let mut wanted = wanted.to_vec();
     wanted.sort_by_key(|window| (window.hop, window.span, window.at));
+
     let mut levels: Vec<LadderLevel> = Vec::new();
     // Evaluation times are rounded to the step, so the newest tiles must be at least as fine.
     match wanted.first() {
@@ -45,6 +49,8 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
         }
         _ => levels.push(LadderLevel { hop: step, span: Span(0) }),
     }
+
+    // The window that determined the last level, for the location of an error.
     let mut level_origin: Option<WindowRequirement> = None;
     for window in wanted {
         if let Some(last) = levels.last_mut() {
@@ -74,6 +80,7 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
                 return None;
             }
         }
+
         // A window that is only coarser, not longer, gets the few tiles its coarser tail edge needs.
         let span = levels.last().map_or(window.span, |last| last.span.max(window.span));
         levels.push(LadderLevel { hop: window.hop, span });

@@ -1,4 +1,8 @@
-//! Resolves the lookups and the fields of one derived source.
+//! Resolves the lookups and the computed fields of one derived source.
+//!
+//! A derived source extends the events of its parent with values from tables and views. Fields can use looked-up
+//! results, and the key of a lookup can use fields. So lookups are resolved in their written order, and each field as
+//! soon as all its names are known. Functions return `None` after an error has been reported.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +27,10 @@ use crate::time::Span;
 
 /// The default `wait` for a table from a topic, whose row is often produced together with the event.
 const TOPIC_WAIT: Span = Span::seconds(2);
-/// Fields are inlined into each other, so a chain of them could double in size with each.
+/// The limit of operations in a field. Fields are inlined into each other, so a chain could grow exponentially.
 const FIELD_PARTS_MAX: usize = 256;
 
-/// What is compiled so far.
+/// The sources and views that have been compiled so far.
 pub(super) struct LookupScope<'a> {
     pub(super) file: &'a DefinitionsDraft,
     pub(super) sources: &'a [Option<SourcePlan>],
@@ -38,15 +42,16 @@ struct LookupResolver<'a, 'd> {
     errors: &'a mut ErrorCollector,
     /// The fields that use a name which is not known yet.
     waiting: Vec<&'d ComputedFieldDraft>,
-    /// Each `LOOKUP.RESULT` of the source.
+    /// Each distinct name `LOOKUP.RESULT` that the source's keys and fields use.
     uses: Vec<LocatedText>,
+    /// The fields of the new source: the parent's, then a value and a mark (for approximate values) for each use.
     slots: Vec<FieldPlan>,
     derived: DerivedPlan,
 }
 
 impl LookupScope<'_> {
-    /// Returns the source with the name and the past of its parent. `fields` has those of the parent, and gets the
-    /// rest.
+    /// Returns the plan of the derived source, still with the `name` and `past` of its parent. `fields` must contain
+    /// the parent's fields, and is extended by the new ones.
     pub(super) fn resolve<'d>(
         &self,
         draft: &'d DerivedSourceDraft,
@@ -55,17 +60,20 @@ impl LookupScope<'_> {
         errors: &mut ErrorCollector,
     ) -> Option<SourcePlan> {
         let lookups = draft.lookups.as_ref()?;
-        let own = draft.fields.as_ref()?;
+        let computed = draft.fields.as_ref()?;
         let inherited = self.sources[usize::from(parent.0)].as_ref()?;
+
         let errors_before = errors.len();
-        for ComputedFieldDraft { name, .. } in own.iter().filter(|field| fields.contains(&field.name.value)) {
+        for ComputedFieldDraft { name, .. } in computed.iter().filter(|field| fields.contains(&field.name.value)) {
             let [field, parent] = [name.value.as_str(), &inherited.name].map(quoted);
             errors.add(name.at, format!("the field {field} is inherited from {parent}; remove or rename this one"));
         }
-        let uses = find_uses(lookups, own, errors);
-        let views = lookups.iter().map(|it| joined::find_view("lookup", &it.join, self.file, self.views, errors));
+        let uses = find_uses(lookups, computed, errors);
+        let views =
+            lookups.iter().map(|lookup| joined::find_view("lookup", &lookup.join, self.file, self.views, errors));
         let views: Option<Vec<usize>> = Vec::from_iter(views).into_iter().collect();
         let views = views.filter(|_| errors.len() == errors_before)?;
+
         let derived = DerivedPlan {
             parent,
             parent_name: inherited.name.clone(),
@@ -75,11 +83,12 @@ impl LookupScope<'_> {
             inputs: Vec::new(),
         };
         let slots = inherited.fields.to_vec();
-        let mut resolver = LookupResolver { fields, errors, waiting: own.iter().collect(), uses, slots, derived };
+        let mut resolver = LookupResolver { fields, errors, waiting: computed.iter().collect(), uses, slots, derived };
         for (lookup, view) in lookups.iter().zip(views.into_iter().map(|view| &self.views[view])) {
             resolver.add_ready_fields();
             resolver.add_lookup(lookup, self.sources[usize::from(view.source.0)].as_ref()?, view)?;
         }
+
         resolver.add_ready_fields();
         if let Some(ComputedFieldDraft { name, .. }) = resolver.waiting.first() {
             let problem = "is computed from fields that use each other, which is a cycle; write one without the others";
@@ -107,20 +116,23 @@ fn find_uses(lookups: &[LookupDraft], fields: &[ComputedFieldDraft], errors: &mu
 }
 
 impl LookupResolver<'_, '_> {
-    /// Whether a name is that of a result or a field which comes later.
+    /// Whether a name refers to a looked-up result or a field that is not resolved yet.
     fn is_later(&self, name: &str) -> bool {
-        let mut own = self.uses.iter().chain(self.waiting.iter().map(|field| &field.name));
-        own.any(|it| it.value == name) && !self.fields.contains(name)
+        let mut declared = self.uses.iter().chain(self.waiting.iter().map(|field| &field.name));
+        declared.any(|other| other.value == name) && !self.fields.contains(name)
     }
 
     fn add_ready_fields(&mut self) {
         while let Some(at) =
-            self.waiting.iter().position(|it| it.formula.names().iter().all(|name| !self.is_later(&name.value)))
+            self.waiting.iter().position(|field| field.formula.names().iter().all(|name| !self.is_later(&name.value)))
         {
             let ComputedFieldDraft { name, formula } = self.waiting.remove(at);
             let mut checked = expression::check(formula, None, self.fields, self.errors);
             let mut parts = 0;
-            checked.iter().for_each(|checked| checked.visit(&mut |part| parts += part.arguments().len().min(1)));
+            if let Some(checked) = &checked {
+                // Count the operations, which are the nodes that have arguments.
+                checked.visit(&mut |part| parts += part.arguments().len().min(1));
+            }
             if parts > FIELD_PARTS_MAX {
                 let problem = format!("has more than {FIELD_PARTS_MAX} operations with the fields that it uses");
                 checked = reject(self.errors, name.at, format!("{} {problem}; simplify it", quoted(&name.value)));
@@ -139,6 +151,7 @@ impl LookupResolver<'_, '_> {
             request: BTreeMap::new(),
             wait: draft.wait.unwrap_or(if follows_topic { TOPIC_WAIT } else { Span(0) }),
         };
+
         let mut uses = self.uses.clone();
         uses.retain(|used| used.value.split_once('.').is_some_and(|(prefix, _)| prefix == name));
         if uses.is_empty() {
@@ -146,6 +159,7 @@ impl LookupResolver<'_, '_> {
             let advice = format!("add one such as `{example}: {name}.{example}`, or remove the lookup");
             return reject(self.errors, *at, format!("no field uses lookup {}; {advice}", quoted(name)));
         }
+
         let added: Vec<_> = uses.iter().map(|used| self.add_input(used, &mut lookup, source, view)).collect();
         added.into_iter().collect::<Option<()>>()?;
         self.derived.lookups.push(lookup);
@@ -157,6 +171,7 @@ impl LookupResolver<'_, '_> {
         Some(())
     }
 
+    /// The round in which a lookup can run: one after the latest lookup that it depends on, counted from 1.
     fn round(&self, lookup: usize) -> usize {
         let earlier = self.derived.needs(lookup).into_iter().map(|input| self.derived.inputs[input].lookup);
         1 + earlier.map(|lookup| self.round(lookup)).max().unwrap_or(0)
@@ -166,6 +181,7 @@ impl LookupResolver<'_, '_> {
         let owner = format!("lookup {}", quoted(&join.name.value));
         let written = join.key.as_deref().unwrap_or_default();
         joined::check_key_names(&format!("{owner}, `key`"), written, view, self.errors)?;
+
         let parts = view.keys.iter().map(|(name, _)| {
             if let Some((_, formula)) = written.iter().find(|(part, _)| part.value == *name) {
                 return self.written_key(&owner, formula);
@@ -180,7 +196,10 @@ impl LookupResolver<'_, '_> {
 
     fn written_key(&mut self, owner: &str, formula: &SyntaxTree) -> Option<JoinKey> {
         let names = formula.names();
-        names.iter().try_for_each(|name| self.require_earlier(owner, name))?;
+        for name in &names {
+            self.require_earlier(owner, name)?;
+        }
+
         if let (SyntaxKind::Name(_), [name]) = (&formula.shape, &names[..]) {
             return self.fields.key(name, self.errors);
         }
@@ -196,7 +215,7 @@ impl LookupResolver<'_, '_> {
         reject(self.errors, name.at, format!("{owner}: {} is not known yet; {advice}", quoted(&name.value)))
     }
 
-    /// `purpose` says what the field is needed as, and what to do.
+    /// Checks that a field is available. `purpose` ends the error message with the field's role and a remedy.
     fn require_field(&mut self, owner: &str, name: &LocatedText, purpose: &str) -> Option<()> {
         self.require_earlier(owner, name)?;
         if self.fields.contains(&name.value) {
@@ -225,10 +244,12 @@ impl LookupResolver<'_, '_> {
             let advice = "a lookup gives single values, so compute one in its view, or read this in a joined view";
             return reject(self.errors, used.at, format!("{} is {of}; {advice}", quoted(&used.value)));
         };
+
         let request = self.request_values(used, lookup, view, result)?;
         let id = canonical::lookup_id(lookup, &result_meaning(source, view, result), &request, self.fields);
         lookup.request.extend(request);
-        // Column ids have the path of a field, and so change with the lookup.
+
+        // Put the lookup's id into the field's path. Column ids include that path, so they change with the lookup.
         let field = |name: &str, part: &str, kind| FieldPlan {
             from: RecordPart::Lookups,
             ..FieldPlan::plain(name, &[&format!("{:016x}", id.0), part], Some(kind))
@@ -287,6 +308,7 @@ fn is_wide(source: &SourcePlan, view: &ViewPlan, result: usize) -> bool {
     if let Some(TableValue::Scalar(value)) = view.table.as_ref().map(|row| &row.fields[result].value) {
         return wide::is_wide(value, &|slot| source.fields[slot].is_wide());
     }
-    let mut measures = view.features_behind(result).map(|it| view.ladders[it.ladder].columns[it.column].measure);
+    let mut measures =
+        view.features_behind(result).map(|feature| view.ladders[feature.ladder].columns[feature.column].measure);
     measures.any(|measure| matches!(view.measures[measure].items(), MeasureType::WideDecimals(_)))
 }

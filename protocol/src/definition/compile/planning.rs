@@ -1,11 +1,16 @@
 //! Plans the ladders and columns of a view, reusing those of the previous plan.
 //!
+//! A *ladder* holds an entity's tiles (aggregates of time slices) at several resolutions. A *column* of a ladder has
+//! the accumulators of one *measure*, which is a filter and an input, and contains the events since a certain control
+//! index. Measure 0 always counts the view's rows.
+//!
 //! Ladders still in use keep their levels and the start indexes of their columns. A window is assigned to a ladder that
 //! covers it, preferably the one with the longest history of the accumulators it needs. The remaining windows share a
 //! new ladder; exact windows get a separate one, because its tiles store rows, and so do the quarters and years of each
 //! zone. Missing accumulators get a new column.
 //!
-//! A backfill adds no column to an existing ladder: a new result that has no whole column gets a new ladder.
+//! A backfill adds no column to an existing ladder: a new result gets a new ladder unless an existing column already
+//! has all events of its window.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +28,7 @@ use crate::plan::{
 };
 use crate::time::{Span, Timestamp};
 
-/// [`LadderPlan::exact`] and [`LadderPlan::quarters`].
+/// The properties that all windows of a ladder must share: [`LadderPlan::exact`] and [`LadderPlan::quarters`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct LadderKind {
     exact: bool,
@@ -39,24 +44,30 @@ pub(super) fn plan(
     backfill: Option<&BackfillRequest>,
     errors: &mut ErrorCollector,
 ) -> ViewPlan {
-    let namesake = previous.and_then(|plan| plan.views.iter().find(|before| before.id == view.id));
+    let previous_view = previous.and_then(|plan| plan.views.iter().find(|before| before.id == view.id));
     // Different keys or a different filter yield different rows, so the old state cannot be reused.
     let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
-    let before = namesake.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
-    let before = before.filter(|before| backfill.is_none_or(|it| !it.rebuild.contains(&before.name)));
-    // Each measure can reject a row, which must then not be retracted from any column (trace U8).
+    let before = previous_view.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
+    let before = before.filter(|before| backfill.is_none_or(|request| !request.rebuild.contains(&before.name)));
+    // With `row_key`, state is only reused if the measures are the same. Each measure can reject a row, which must then
+    // not be retracted from any column (trace U8).
     let retracts = previous.is_some_and(|plan| plan.has_row_key(view.source)) && !enabled(Mutation::U8KeepsColumns);
     let ids = |measures: &[Measure]| BTreeSet::from_iter(measures.iter().map(|measure| measure.id));
     let before = before.filter(|before| !retracts || ids(&before.measures) == ids(&view.measures));
+
+    // Assign each result to an existing ladder, if one covers it.
     let mut candidates: Vec<CandidateLadder> = before.map_or(Vec::new(), CandidateLadder::all);
-    let clock = backfill.map(|it| it.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock));
+    let clock = backfill.map(|request| request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock));
     let earlier = previous.zip(before).map(|(plan, view)| EarlierView { plan, view, clock });
     let mut assignments: Vec<Option<usize>> =
         view.results.iter().map(|result| earlier.as_ref()?.choose(&candidates, &view, result)).collect();
+    // If existing and new ladders together would exceed the limit, a backfill rebuilds all of them.
     let ladders = view.results.iter().zip(&assignments).map(|(result, at)| at.ok_or(result.ladder_kind()));
     if backfill.is_some() && count_distinct(ladders) > limits::LADDERS_PER_VIEW_MAX {
         assignments.fill(None);
     }
+
+    // Create one new ladder of each kind for the remaining results.
     let mut kinds = [false, true].map(|exact| LadderKind { exact, quarters: None }).to_vec();
     kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|kind| kind.quarters.is_some()));
     for kind in kinds {
@@ -64,29 +75,34 @@ pub(super) fn plan(
         let unassigned = results.filter(|(result, assignment)| assignment.is_none() && result.ladder_kind() == kind);
         let (unassigned, assignments): (Vec<&ResolvedResult>, Vec<&mut Option<usize>>) = unassigned.unzip();
         if let Some(added) = new_ladder(&unassigned, kind, errors) {
-            assignments.into_iter().for_each(|assignment| *assignment = Some(candidates.len()));
+            for assignment in assignments {
+                *assignment = Some(candidates.len());
+            }
             candidates.push(added);
         }
     }
+
+    // Add the columns, and drop the ladders that no result uses.
     for (result, assignment) in view.results.iter().zip(&assignments) {
         if let Some(assignment) = assignment {
             candidates[*assignment].assign(&view, result, index);
         }
     }
     let mut ladders = Vec::new();
-    let mut places = BTreeMap::new();
+    let mut final_indexes = BTreeMap::new();
     for (at, mut candidate) in candidates.into_iter().enumerate().filter(|(_, candidate)| !candidate.wanted.is_empty())
     {
         candidate.add_row_column(&view, index);
         candidate.add_mark_columns(&view, index);
-        places.insert(at, ladders.len());
+        final_indexes.insert(at, ladders.len());
         ladders.push(candidate.ladder());
     }
     check_bounds(&view, &ladders, slack, errors);
     check_ttl(&view, slack, errors);
-    let backfilled = backfilled(&view, &ladders, namesake, backfill.map(|_| index));
+
+    let backfilled = backfilled(&view, &ladders, previous_view, backfill.map(|_| index));
     let features = view.results.iter().zip(assignments).filter_map(|(result, assignment)| {
-        let ladder = *places.get(&assignment?)?;
+        let ladder = *final_indexes.get(&assignment?)?;
         let answers =
             |column: &ColumnPlan| column.measure == result.measure && column.accumulators.has(view.needs(result));
         let column = ladders[ladder].columns.iter().position(answers)?;
@@ -128,7 +144,7 @@ fn count_distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> usize {
     items.iter().enumerate().filter(|(at, item)| !items[..*at].contains(item)).count()
 }
 
-/// What the view has from backfills, with that of entry `backfill`.
+/// The view's record of its backfills. `backfill` is the index of this entry, if it begins one.
 fn backfilled(
     view: &ResolvedView,
     ladders: &[LadderPlan],
@@ -146,20 +162,20 @@ fn backfilled(
             Some(ViewBackfill { since, ..earlier.unwrap_or(first) })
         }
         None => {
-            // Without one of its measures, the view may accept records that it rejected in those intervals.
+            // If a measure was removed, the view may now accept records that it rejected in the backfilled intervals.
             let stays = |old: &Measure| view.measures.iter().any(|measure| measure.id == old.id);
             let is_stricter = before.is_some_and(|before| before.measures.iter().all(stays));
-            earlier.map(|it| if is_stricter { it } else { ViewBackfill { intervals: Vec::new(), ..it } })
+            earlier.map(|record| if is_stricter { record } else { ViewBackfill { intervals: Vec::new(), ..record } })
         }
     }
 }
 
 impl ResolvedView {
-    /// Whether it has sequences, long lists or its own limits of exact counts.
+    /// Whether the view has sequences, long lists or a custom `exact_up_to`.
     pub(super) fn has_large_tiles(&self) -> bool {
         let is_long = |result| self.needs(result).rows().iter().any(|n| *n > limits::SHORT_LIST_ITEMS_MAX);
-        self.measures.iter().any(|it| it.exact_up_to.is_some())
-            || self.results.iter().any(|it| it.field.is_some() || is_long(it))
+        self.measures.iter().any(|measure| measure.exact_up_to.is_some())
+            || self.results.iter().any(|result| result.field.is_some() || is_long(result))
     }
 
     /// The accumulators that a result needs.
@@ -183,8 +199,8 @@ impl ResolvedResult {
     fn reach(&self, ttl: Span) -> Option<Span> {
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
         let baseline = baseline.filter(|window| window.tail().is_none_or(|tail| tail.span != ttl));
-        let own = Some(self.named.window).filter(|_| !self.named.is_lifetime);
-        let windows = own.into_iter().chain(baseline);
+        let main = Some(self.named.window).filter(|_| !self.named.is_lifetime);
+        let windows = main.into_iter().chain(baseline);
         windows.filter_map(|window| Some(self.named.shift.reach(window.tail()?.span))).max()
     }
 
@@ -196,9 +212,9 @@ impl ResolvedResult {
 
 /// A ladder that may be part of the plan.
 struct CandidateLadder {
-    /// Without columns.
+    /// The ladder without its columns.
     shape: LadderPlan,
-    /// Its columns in the previous plan.
+    /// The ladder's columns in the previous plan.
     existing: Vec<ExistingColumn>,
     /// The accumulators that features need, by measure, decay and start index.
     wanted: BTreeMap<(usize, Option<ExponentialDecay>, ControlIndex), AccumulatorSet>,
@@ -259,7 +275,7 @@ impl CandidateLadder {
         *keeps = keeps.and(self.rows);
     }
 
-    /// The marks of a measure are counted for as long as the measure itself.
+    /// Adds the columns that count a measure's approximate lookups (marks), which are needed as long as the measure is.
     fn add_mark_columns(&mut self, view: &ResolvedView, index: ControlIndex) {
         let all: Vec<usize> = self.wanted.keys().filter_map(|(measure, ..)| view.measures[*measure].marks).collect();
         for marks in all {
@@ -283,7 +299,7 @@ impl CandidateLadder {
 struct EarlierView<'p> {
     plan: &'p Plan,
     view: &'p ViewPlan,
-    /// For a backfill, the time at which the column of a new result must be whole.
+    /// For a backfill, the time at which a column must have full coverage for a new result to reuse it.
     clock: Option<Timestamp>,
 }
 
@@ -292,14 +308,18 @@ impl EarlierView<'_> {
     fn choose(&self, candidates: &[CandidateLadder], view: &ResolvedView, result: &ResolvedResult) -> Option<usize> {
         let since = |at: usize| candidates[at].since(view, result.measure, view.needs(result));
         let missing = |at: usize| since(at).map(|since| self.plan.newest_missing(view.source, since));
-        let unchanged = self.view.features.iter().find(|it| self.is_same(it, view, result)).map(|it| it.ladder);
-        // After a backfill, a later ladder may have the longer history. A feature still never moves to another.
+        let unchanged =
+            self.view.features.iter().find(|feature| self.is_same(feature, view, result)).map(|feature| feature.ladder);
+
+        // After a backfill, a later ladder may have the longer history, but an unchanged feature must stay in its
+        // ladder.
         let is_backfilled = self.view.backfilled.is_some();
         let order = |at: &usize| {
             let rank = is_backfilled.then(|| (unchanged != Some(*at), missing(*at)));
             (since(*at).is_none(), rank, since(*at))
         };
         let chosen = (0..candidates.len()).filter(|at| candidates[*at].covers(view, result)).min_by_key(order)?;
+
         let Some(clock) = self.clock else { return Some(chosen) };
         let whole_from = first_whole_time(missing(chosen)?, result.operator, result.named.window, result.named.shift);
         (unchanged.is_some() || whole_from <= clock).then_some(chosen)
@@ -320,7 +340,10 @@ fn new_ladder(
     LadderKind { exact, quarters }: LadderKind,
     errors: &mut ErrorCollector,
 ) -> Option<CandidateLadder> {
-    unassigned.first()?;
+    if unassigned.is_empty() {
+        return None;
+    }
+
     let windows = unassigned.iter().flat_map(|result| result.windows().map(move |window| (result, window)));
     let windows: Vec<(&&ResolvedResult, Window)> = windows.collect();
     let wanted = windows.iter().filter_map(|(result, window)| {
@@ -339,6 +362,7 @@ fn new_ladder(
         Some(WindowRequirement { span, hop: tail.hop, noun, at: result.named.name.at, hop_at })
     });
     let wanted: Vec<WindowRequirement> = wanted.collect();
+
     let lifetime = windows.iter().any(|(_, window)| window.tail().is_none());
     let levels = ladder::levels(&wanted, errors)?;
     let shape = LadderPlan { levels, lifetime, exact, quarters, columns: Vec::new() };
@@ -371,6 +395,7 @@ fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors
         );
         errors.add(view.name.at, message);
     }
+
     for ladder in ladders {
         if ladder.levels.len() > limits::LEVELS_MAX {
             let message =
@@ -391,6 +416,7 @@ fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors
             return;
         }
     }
+
     let largest = LargestEntity::new(ladders, &view.measures, slack);
     if largest.bytes() > limits::ENTITY_BYTES_MAX {
         let of_page = |page: &LargestPage| {

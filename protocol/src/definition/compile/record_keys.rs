@@ -1,4 +1,7 @@
 //! Finds the fields by which an erasure recognizes the records of a key (PROTOCOLS X R4).
+//!
+//! An erasure names a join key and a value. For each source, the plan therefore lists how to extract each join key from
+//! a record. When such a definition changes, the old one remains as a fallback for older records.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +10,8 @@ use crate::definition::draft::DefinitionsDraft;
 use crate::ids::SourceId;
 use crate::plan::{FallbackKey, JoinKey, NamedKey, Plan, SourcePlan};
 
-/// `fields` are those of each source. One that is no longer declared keeps its keys, because it keeps its history.
+/// Sets the keys of each source in `plan`, given the sources' `fields`. A source that is no longer declared keeps its
+/// keys, because it keeps its history.
 pub(super) fn resolve(
     draft: &DefinitionsDraft,
     fields: &[FieldResolver<'_>],
@@ -17,6 +21,7 @@ pub(super) fn resolve(
     let declared = draft.entities.iter().flatten().flat_map(|entity| entity.join_keys.iter().flatten());
     let of_entities = BTreeSet::from_iter(declared.map(|name| name.value.clone()));
     let names = &of_entities | plan.erasures.join_keys();
+
     for (id, fields) in (0..).map(SourceId).zip(fields) {
         let keys = keys_of(plan, id, fields, &names);
         let log = Some(plan.root_source(id));
@@ -33,18 +38,20 @@ pub(super) fn resolve(
     plan.find_former_fields();
 }
 
+/// The earlier key definitions of a source that differ from the current ones, newest first.
 fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
-    let is_needed =
-        |key: &NamedKey, then: &SourcePlan| match now.past.keys.declared.iter().find(|it| it.is_version_of(key)) {
-            Some(new) => {
-                let are_fields = matches!((&key.value, &new.value), (JoinKey::Field(_), JoinKey::Field(_)));
-                !((are_fields || key.value == new.value) && key.fields(then).eq(new.fields(now)))
-            }
-            // The records after a removed lookup, and the rows of a table with another entity, are those of others.
-            None => key.lookup.is_none() && (now.table.is_none() || now.row_key().is_some()),
+    let is_needed = |key: &NamedKey, earlier_source: &SourcePlan| {
+        let Some(new) = now.past.keys.declared.iter().find(|declared| declared.is_version_of(key)) else {
+            // A removed key remains, except that of a lookup or of a table: later records belong to other entities.
+            return key.lookup.is_none() && (now.table.is_none() || now.row_key().is_some());
         };
+        let are_fields = matches!((&key.value, &new.value), (JoinKey::Field(_), JoinKey::Field(_)));
+        let is_unchanged = (are_fields || key.value == new.value) && key.fields(earlier_source).eq(new.fields(now));
+        !is_unchanged
+    };
+
     let changed = before.past.keys.declared.iter().filter(|key| is_needed(key, before));
-    let older = before.past.keys.fallbacks.iter().filter(|it| is_needed(&it.key, &it.source));
+    let older = before.past.keys.fallbacks.iter().filter(|fallback| is_needed(&fallback.key, &fallback.source));
     changed.map(|key| FallbackKey { source: before.without_past(), key: key.clone() }).chain(older.cloned()).collect()
 }
 
@@ -54,8 +61,9 @@ fn keys_of(plan: &Plan, source: SourceId, fields: &FieldResolver<'_>, names: &BT
     if let Some(table) = plan.views.iter().find(|view| view.source == source && view.table.is_some()) {
         return table.keys.iter().map(|(name, value)| named(name, value)).collect();
     }
+
     let mut keys = Vec::from_iter(names.iter().filter_map(|name| Some(named(name, &fields.possible_key(name)?))));
-    // The record has the values of the entity that it has looked up (trace L16).
+    // A derived record contains values of the entities that it has looked up, so their keys count too (trace L16).
     for lookup in plan.derived(source).into_iter().flat_map(|derived| &derived.lookups) {
         let of_view = plan.view(&lookup.view).into_iter().flat_map(|view| &view.keys);
         let parts = of_view.zip(&lookup.key).map(|((name, _), value)| named(name, value));

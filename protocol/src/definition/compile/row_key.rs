@@ -1,4 +1,7 @@
-//! Resolves the row key of a source, and refuses what changing rows do not allow (PROTOCOLS U R5 and R6).
+//! Resolves the `row_key` of a source, and rejects definitions that cannot work with it (PROTOCOLS U R5 and R6).
+//!
+//! In such a source, a record replaces the earlier row with the same key. The earlier row is then retracted (subtracted
+//! from the aggregates), which only some operators and windows support.
 
 use super::canonical;
 use super::fields::FieldResolver;
@@ -10,7 +13,7 @@ use crate::plan::{BinaryFormat, MeasureType, Operator, RecordFormat, RowKeyPlan,
 
 const AS_EVENTS: &str = "or define it on a second source over the same topic, without `row_key`";
 
-/// `None` for other sources, and after an error.
+/// Returns `None` if the source has no `row_key`, or after reporting an error.
 pub(super) fn resolve(
     source: &SourceDraft,
     fields: &mut FieldResolver<'_>,
@@ -26,13 +29,14 @@ pub(super) fn resolve(
         Some((name.value.clone(), fields.key(name, errors)?))
     });
     let parts: Vec<_> = parts.collect();
+
     let delete_if = view::optional_filter(source.table.as_ref()?.delete_if.as_ref(), fields, errors)?;
     let parts: Vec<_> = parts.into_iter().collect::<Option<_>>()?;
     let id = canonical::row_key_id(&parts, delete_if.as_ref(), fields);
     Some(RowKeyPlan { parts, delete_if, id })
 }
 
-/// For a view of a source with `row_key`.
+/// Reports the parts of a view that do not support retraction.
 pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut ErrorCollector) {
     let mut refuse = |at: TextLocation, what: &str, why: &str| {
         errors.add(at, format!("{what} does not work with `row_key`, because {why}"));
@@ -41,10 +45,11 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
     if let Some(max_age) = draft.max_age {
         refuse(max_age.at, "`max_age`", &no_times("remove it, and `count` the rows of such a window"));
     }
+
     let mut results = view.results.iter();
     for feature in &draft.features {
-        let own: Vec<_> = results.by_ref().take(feature.result_names().count()).collect();
-        let Some(first) = own.first() else { continue };
+        let feature_results: Vec<_> = results.by_ref().take(feature.result_names().count()).collect();
+        let Some(first) = feature_results.first() else { continue };
         let at = feature.name.at;
         if !first.operator.is_retractable() {
             let remedy = match first.operator {
@@ -59,7 +64,8 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
         } else if first.named.shift == WindowShift::Current {
             refuse(at, "`exclude_current`", &no_times("remove it"));
         }
-        for named in own.iter().map(|result| &result.named) {
+
+        for named in feature_results.iter().map(|result| &result.named) {
             let what = match named.window {
                 Window::Session { .. } => "a session",
                 Window::LastN { .. } => "a window of the last events",
@@ -71,29 +77,37 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
     }
 }
 
-/// A stored record must yield the same row when it is retracted as when it was added.
+/// Rejects changes of how records are read: a stored record must yield the same row when it is retracted as when it was
+/// added.
 pub(super) fn check_unchanged(draft: &SourceDraft, now: &SourcePlan, before: &SourcePlan, errors: &mut ErrorCollector) {
-    let Some((key, was)) = now.row_key().zip(before.row_key()) else { return };
-    // The records of a cancelled `apply` do not count.
+    let Some((key, old_key)) = now.row_key().zip(before.row_key()) else { return };
+    // A source that only a cancelled `apply` has added was never served, so it may change freely.
     if before.past.is_pending && !before.past.was_removed {
         return;
     }
+
     let key_at = draft.row_key().and_then(<[_]>::first).map(|name| name.at);
     let has_other_schemas = now.format.is_binary() && now.topic != before.topic;
+    // For each immutable setting: its location if it has changed, and its name.
     let changes = [
-        (key_at.filter(|_| key.id != was.id), "`row_key`, `delete_if` and their fields"),
+        (key_at.filter(|_| key.id != old_key.id), "`row_key`, `delete_if` and their fields"),
         (
-            draft.format.as_ref().map(|it| it.at).filter(|_| !only_gains_schemas(&before.format, &now.format)),
+            draft.format.as_ref().map(|format| format.at).filter(|_| !only_gains_schemas(&before.format, &now.format)),
             "`format`",
         ),
-        (draft.topic.as_ref().map(|it| it.at).filter(|_| has_other_schemas), "the `topic` of Avro or Protobuf"),
+        (draft.topic.as_ref().map(|topic| topic.at).filter(|_| has_other_schemas), "the `topic` of Avro or Protobuf"),
         (
-            draft.event_timestamp.as_ref().map(|it| it.at).filter(|_| now.event_timestamp != before.event_timestamp),
+            draft
+                .event_timestamp
+                .as_ref()
+                .map(|field| field.at)
+                .filter(|_| now.event_timestamp != before.event_timestamp),
             "`event_timestamp`",
         ),
         ((now.max_skew != before.max_skew).then_some(draft.max_skew.at), "`max_skew`"),
         ((now.slack != before.slack).then_some(draft.slack.at), "`slack`"),
     ];
+
     for (at, what) in changes.into_iter().filter_map(|(at, what)| Some((at?, what))) {
         let why = "the rows and the history of a source with `row_key` depend on that";
         errors.add(at, format!("{what} cannot change, because {why}; rename the source, which loads its topic again"));

@@ -1,4 +1,4 @@
-//! Resolves the fields of a sequence.
+//! Resolves the fields of a sequence: a feature that keeps several fields of each event, packed into one record.
 
 use super::fields::FieldResolver;
 use super::view;
@@ -9,17 +9,17 @@ use crate::diagnostics::location::LocatedText;
 use crate::expression::{Expression, NameResolver as _, SyntaxKind, SyntaxTree, TypeClass, ValueType};
 use crate::plan::{Operator, OperatorArgument, SequenceField};
 
-/// The event's time, unless the source has a field of this name.
+/// The name that selects the event's time, unless the source has a field of this name.
 const EVENT_TIME: &str = "event_time";
 
 #[derive(Default)]
 pub(super) struct ResolvedRecord {
     pub(super) fields: Vec<SequenceField>,
-    /// The values of those that have a place.
+    /// The values that are packed into the record, indexed by each field's `place`. The event time needs no place.
     pub(super) packed: Vec<Expression>,
 }
 
-/// The record is empty if the feature is no sequence.
+/// Returns an empty record if the feature is not a sequence, and `None` after reporting an error.
 pub(super) fn resolve(
     feature: &FeatureDraft,
     operator: Operator,
@@ -53,6 +53,7 @@ fn value(
     if source.class(&name.value) == Some(TypeClass::Timestamp) {
         return source.resolve(name, None, errors);
     }
+
     let tree = SyntaxTree { at: name.at, shape: SyntaxKind::Name(name.value.clone()) };
     view::value(operator, OperatorArgument::Any, &tree, source, errors).map(|(value, _)| value)
 }

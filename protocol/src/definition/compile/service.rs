@@ -12,6 +12,7 @@ pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut ErrorCollector)
     if draft.views.is_none() {
         return;
     }
+
     let joined = draft.joined_views.iter().map(|view| view.name.value.as_str());
     let names: Vec<&str> = draft.view_names().chain(joined).collect();
     for entry in draft.services.iter().flat_map(|service| &service.entries) {
@@ -30,20 +31,23 @@ pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut ErrorCollector)
 /// Resolves a service. Unknown views are reported by [`check_views`].
 pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCollector) -> ServicePlan {
     let mut results: Vec<ServiceResult> = Vec::new();
+    // Maps each result name to the view that first provided it.
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in &service.entries {
         let (name, wanted) = split(entry);
         let Some(at) = plan.readable_index(name) else { continue };
         let view = plan.readable(at);
-        let mut all = view.results().enumerate().filter(|(at, result)| {
+
+        let mut matching = view.results().enumerate().filter(|(at, result)| {
             wanted.is_none_or(|wanted| wanted == *result || view.sequence_of(*at) == Some(wanted))
         });
-        let first = all.next();
+        let first = matching.next();
         if let (None, Some(wanted)) = (first, wanted) {
             let message = format!("there is no result {} in feature view {}", quoted(wanted), quoted(name));
             errors.add_unknown(entry.at, message, wanted, view.results());
         }
-        for (result, name) in first.into_iter().chain(all) {
+
+        for (result, name) in first.into_iter().chain(matching) {
             let before = *seen.entry(name).or_insert(at);
             let is_new = before == at && !results.contains(&ServiceResult { view: at, result });
             if !is_new {

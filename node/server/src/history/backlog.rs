@@ -8,15 +8,19 @@ use featuregrid_protocol::plan::Plan;
 
 use crate::state::progress::IngestProgress;
 
-/// Must be called when a new cluster has found the ends of its log, and only then.
+/// Stores the end offset of each topic partition that already has records. Must be called when a new cluster has first
+/// sampled the ends of its log, and only then.
 pub(crate) async fn record_backlog(store: &dyn ObjectStore, plan: &Plan, progress: &IngestProgress) {
     let mut backlog = FirstBacklog::default();
     for (partition, end) in progress.last_log_end_sample().map(|sample| sample.ends.0).unwrap_or_default() {
-        let source = plan.source(partition.source()).filter(|source| !source.has_segments());
-        if let Some(source) = source.filter(|_| end > progress.start_offset(partition)) {
+        if let Some(source) = plan.source(partition.source())
+            && !source.has_segments()
+            && end > progress.start_offset(partition)
+        {
             backlog.sources.entry(source.name.clone()).or_default().insert(partition.number(), end);
         }
     }
+
     if !backlog.sources.is_empty()
         && let Err(error) = get_or_create(store, ObjectKey::FirstBacklog, &backlog).await
     {

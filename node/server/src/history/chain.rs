@@ -3,6 +3,9 @@
 //! A file's name is derived from the end of its predecessor, and no writer replaces a file. If two writers race, the
 //! first write wins and the other writer continues from the end of that file, so there are no overlaps or gaps. A write
 //! with an unknown outcome needs no cleanup: if it lands later, it either wins or has no effect.
+//!
+//! The *bookmark* is a small object that points at or shortly before the end of the chain, so that a writer can find
+//! the end without listing the files.
 
 use std::sync::Arc;
 
@@ -63,7 +66,7 @@ impl HistoryChain {
         partition: PartitionId,
         begin: HistoryLink,
     ) -> Result<Self, EventHistoryError> {
-        let body = encoded(partition, begin, None)?;
+        let body = encode_bookmark(partition, begin, None)?;
         // The outcome is irrelevant: the first bookmark that lands defines the start.
         try_put(&*store, &ObjectKey::Bookmark(partition), body, PutCondition::Absent).await;
         let undecided = EventHistoryError::UnknownOutcome(store.location());
@@ -92,7 +95,7 @@ impl HistoryChain {
                     if ObjectKey::History(contents.to.file(&self.source, self.partition)) == key {
                         return Err(damaged("it contains no offsets".to_owned()));
                     }
-                    self.pass(&contents);
+                    self.advance_past(&contents);
                 }
             }
         }
@@ -108,7 +111,7 @@ impl HistoryChain {
         self.is_end_known = false;
         match try_put(&*self.store, &self.key(), file.bytes.into(), PutCondition::Absent).await {
             PutOutcome::Done(_) => {
-                self.pass(&file.contents);
+                self.advance_past(&file.contents);
                 self.is_end_known = true;
                 self.advance_bookmark().await;
                 Ok(true)
@@ -121,7 +124,7 @@ impl HistoryChain {
         }
     }
 
-    fn pass(&mut self, file: &HistoryFileMetadata) {
+    fn advance_past(&mut self, file: &HistoryFileMetadata) {
         self.end = file.to;
         if file.records > 0 || file.is_missing {
             self.last = file.last;
@@ -136,7 +139,9 @@ impl HistoryChain {
             self.bookmark =
                 found.ok().flatten().filter(|(stored, _)| stored.link.next <= self.end.next).map(|(_, etag)| etag);
         }
-        let (Some(etag), Ok(body)) = (self.bookmark.take(), encoded(self.partition, self.end, self.last)) else {
+
+        let (Some(etag), Ok(body)) = (self.bookmark.take(), encode_bookmark(self.partition, self.end, self.last))
+        else {
             return;
         };
         let key = ObjectKey::Bookmark(self.partition);
@@ -167,7 +172,7 @@ async fn bookmark(
     Ok(Some((codec::decode(&object.bytes).map_err(damaged)?, object.etag)))
 }
 
-fn encoded(
+fn encode_bookmark(
     partition: PartitionId,
     link: HistoryLink,
     last: Option<RecordFingerprint>,

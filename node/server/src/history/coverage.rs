@@ -13,13 +13,14 @@ use featuregrid_protocol::position::OffsetVector;
 
 use crate::state::progress::IngestProgress;
 
-/// Enough for a few conflicts with other nodes. The writer waits meanwhile, so the rest is left to its next interval.
+/// Allows for a few write conflicts with other nodes. The history writer is blocked meanwhile, so further attempts are
+/// left to its next interval.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The coverage of a history whose files end at `written`.
 ///
-/// Its time is that of the newest sample of log ends that the files cover. A sample reads the clock before the ends; in
-/// the other order, the time would cover a record that was appended in between.
+/// A source is complete until the time of the newest sample of log ends that the files cover. A sample reads the clock
+/// before the ends; in the other order, the time would cover a record that was appended in between.
 pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVector) -> HistoryCoverage {
     let written = progress.with_starts(written);
     let now = clock::wall();

@@ -28,7 +28,7 @@ use super::raw_columns::RawColumns;
 
 /// Rows handed to the writer at a time.
 const BATCH_ROWS: usize = 8192;
-/// Bytes of payloads handed to the writer at a time, unless one is larger: a column of text ends at 2 GiB.
+/// Payload bytes handed to the writer at a time, unless a single payload is larger. A text column is limited to 2 GiB.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 /// The decimal precision that holds any `i64`.
 const DIGITS: u8 = 19;
@@ -68,7 +68,9 @@ pub(super) struct EventEncoder {
     admit: BooleanBuilder,
     raw: RawColumns,
     declared: Vec<FieldPlan>,
+    /// The number of rows in the current batch.
     rows: usize,
+    /// The size of the records in the current batch.
     payload_bytes: usize,
     /// The approximate encoded size of the flushed batches.
     bytes: usize,
@@ -95,11 +97,12 @@ impl EventEncoder {
         let mut fields = Vec::new();
         for (slot, field) in source.fields.iter().enumerate() {
             let is_reserved =
-                RESERVED_COLUMNS.iter().chain(&row_column).any(|own| own.eq_ignore_ascii_case(&field.name));
+                RESERVED_COLUMNS.iter().chain(&row_column).any(|reserved| reserved.eq_ignore_ascii_case(&field.name));
             if !is_reserved && !matches!(field.kind, Some(FieldKind::Vector(_) | FieldKind::List(_))) {
                 fields.push((slot, ColumnBuilder::of(field.kind)?));
             }
         }
+
         let timestamp_type = || DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into()));
         let declared =
             fields.iter().map(|(slot, builder)| Column::new(&source.fields[*slot].name, builder.kind(), true));
@@ -118,6 +121,7 @@ impl EventEncoder {
         columns.extend(row_column.map(|name| Column::new(name, DataType::Int32, false)));
         columns.extend(RawColumns::schema(source));
         let schema = Arc::new(Schema::new(columns));
+
         Ok(Self {
             writer: ArrowWriter::try_new(Vec::new(), Arc::clone(&schema), Some(history_format::properties()?))?,
             schema,
@@ -140,7 +144,8 @@ impl EventEncoder {
         })
     }
 
-    /// Appends an event, visible since `applied_at`. The record itself is stored with its first `row` only.
+    /// Appends an event, visible since `applied_at`. `row` numbers the events of an exploded record; the raw record is
+    /// stored only with row 0.
     pub(super) fn push(
         &mut self,
         event: &ParsedRecord<'_>,
@@ -151,6 +156,7 @@ impl EventEncoder {
         for (slot, builder) in &mut self.fields {
             builder.push(&event.fields[*slot], &self.declared[*slot]);
         }
+
         // An accepted event has an event time.
         self.event_timestamp.append_value(event.event_time.unwrap_or(Timestamp::MIN).0);
         self.event_id.append_option(self.id_slot.and_then(|slot| event.fields[slot].text()));
@@ -163,6 +169,7 @@ impl EventEncoder {
         if let Some(rows) = &mut self.row {
             rows.append_value(row);
         }
+
         if row == 0 {
             self.payload_bytes += self.raw.push(record);
         } else {
@@ -171,6 +178,7 @@ impl EventEncoder {
             self.payload_bytes +=
                 event.fields.iter().filter_map(DecodedField::text).map(|text| text.len()).sum::<usize>();
         }
+
         if self.rows == BATCH_ROWS || self.payload_bytes >= memory::share(128, BATCH_BYTES_MAX) {
             self.flush_batch()
         } else {
@@ -178,7 +186,7 @@ impl EventEncoder {
         }
     }
 
-    /// Appends the only line of an erased record.
+    /// Appends the single row that remains of an erased record, with its offset and times but no fields.
     pub(super) fn push_remains(&mut self, remains: &RawRecord<'_>, applied_at: Timestamp) -> Result<(), ParquetError> {
         let RawRecord { offset, log_timestamp, admit, .. } = *remains;
         let event_time = Some(remains.erased_times().map_or(applied_at, |times| times.newest));
@@ -204,6 +212,7 @@ impl EventEncoder {
         ]);
         columns.extend(self.row.as_mut().map(|row| Arc::new(row.finish()) as ArrayRef));
         columns.extend(self.raw.finish());
+
         (self.rows, self.payload_bytes) = (0, 0);
         self.writer.write(&RecordBatch::try_new(Arc::clone(&self.schema), columns)?)?;
         self.bytes = self.writer.bytes_written() + self.writer.in_progress_size();

@@ -17,13 +17,15 @@ use super::encoder::EventEncoder;
 
 /// A file being written, under one plan.
 pub struct HistoryFileBuilder {
-    passage: HistorySegment,
+    /// Decodes the records and selects the events that belong in the file.
+    segment: HistorySegment,
     encoder: EventEncoder,
-    /// Knows the erasures that have followed the records.
+    /// A decoder with the erasures that were activated after these records, if there are any.
     eraser: Option<RecordDecoder>,
     /// The size at which the file is closed.
     bytes_max: usize,
     is_open: bool,
+    /// The first encoding error, which `finish` returns.
     failed: Option<ParquetError>,
 }
 
@@ -47,17 +49,18 @@ impl HistoryFileBuilder {
     ) -> Result<Self, EventHistoryError> {
         let source = plan.source(partition.source()).ok_or(EventHistoryError::NoSource(partition))?;
         let encoder = EventEncoder::new(source, partition)?;
-        let passage = HistorySegment::new(Arc::clone(plan), partition, from);
-        Ok(Self { passage, encoder, eraser: None, bytes_max, is_open: true, failed: None })
+        let segment = HistorySegment::new(Arc::clone(plan), partition, from);
+        Ok(Self { segment, encoder, eraser: None, bytes_max, is_open: true, failed: None })
     }
 
-    /// Leaves out the records that the erasures of a `later` plan concern.
+    /// Excludes the records that are erased under the `later` plan.
     pub(super) fn apply_erasures(&mut self, later: &Plan) {
-        let own = self.passage.decoder();
-        // Segments are rewritten themselves, and a derived record is needed until its fills are.
-        if later.erasures.last_index() > own.plan().index && !later.has_segments(own.partition().source()) {
-            let plan = Arc::new(later.as_under(own.plan()));
-            self.eraser = Some(RecordDecoder::without_views(plan, own.partition(), PartitionPosition::start(0)));
+        let decoder = self.segment.decoder();
+        // Sources with segments are exempt: an erasure rewrites the segments themselves, and needs a derived record
+        // until the fills of that record have been rewritten.
+        if later.erasures.last_index() > decoder.plan().index && !later.has_segments(decoder.partition().source()) {
+            let plan = Arc::new(later.as_under(decoder.plan()));
+            self.eraser = Some(RecordDecoder::without_views(plan, decoder.partition(), PartitionPosition::start(0)));
         }
     }
 
@@ -68,43 +71,48 @@ impl HistoryFileBuilder {
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let mut row = 0;
-        let step = self.passage.record(record, applied_at, |event, applied| {
+        let step = self.segment.record(record, applied_at, |event, applied| {
             if failed.is_none() && remains.is_none() {
                 *failed = encoder.push(event, applied, row, record).err();
                 row += 1;
             }
         });
+
+        // An erased record has produced no row, so its remains are stored instead.
         if step == SegmentStep::Archived
             && row == 0
             && failed.is_none()
-            && let Some(remains) = remains.or_else(|| self.passage.decoder().erased().cloned())
+            && let Some(remains) = remains.or_else(|| self.segment.decoder().erased().cloned())
         {
-            *failed = encoder.push_remains(&record.with_content(&remains), self.passage.applied_at()).err();
+            *failed = encoder.push_remains(&record.with_content(&remains), self.segment.applied_at()).err();
         }
+
         self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.encoder.bytes() < self.bytes_max;
         self.is_open
     }
 
-    /// Must precede [`Self::record`] if records have schema ids.
+    /// Loads the schemas that `record` refers to. Must precede [`Self::record`] if records have schema ids.
     pub fn load_schemas(
         &mut self,
         record: &RawRecord<'_>,
         schemas: &mut OfflineSchemas,
     ) -> Result<(), EventHistoryError> {
-        let mut decoders = [self.passage.decoder()].into_iter().chain(&mut self.eraser);
-        let loaded = decoders.try_for_each(|decoder| decoder.load_schemas(record, |needed| schemas.get(needed)));
-        loaded.map_err(|error| EventHistoryError::Schema(format!("{error:#}")))
+        for decoder in [self.segment.decoder()].into_iter().chain(&mut self.eraser) {
+            let loaded = decoder.load_schemas(record, |needed| schemas.get(needed));
+            loaded.map_err(|error| EventHistoryError::Schema(format!("{error:#}")))?;
+        }
+        Ok(())
     }
 
     /// Skips to `next`; the log has no more records before it. `later` is the plan in force there.
     pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
-        self.passage.advance_towards(next, later);
+        self.segment.advance_towards(next, later);
     }
 
     /// The first offset that the file does not cover.
     #[must_use]
     pub fn next(&self) -> Offset {
-        self.passage.next()
+        self.segment.next()
     }
 
     /// Whether the file accepts more records.
@@ -118,13 +126,13 @@ impl HistoryFileBuilder {
         if let Some(error) = self.failed {
             return Err(error.into());
         }
-        let contents = self.passage.end();
+        let contents = self.segment.end();
         Ok(EncodedHistoryFile { contents, bytes: self.encoder.finish(&contents)? })
     }
 
     /// Encodes a file that marks the offsets up to `to` as lost.
     pub fn missing(self, to: HistoryLink) -> Result<EncodedHistoryFile, EventHistoryError> {
-        let contents = HistoryFileMetadata { to, is_missing: true, ..self.passage.end() };
+        let contents = HistoryFileMetadata { to, is_missing: true, ..self.segment.end() };
         Ok(EncodedHistoryFile { contents, bytes: self.encoder.finish(&contents)? })
     }
 }

@@ -1,5 +1,8 @@
-//! A node that starts does not know when the cluster applied the events that no file has yet. So the nodes that were
-//! there before write these at once, each its share of the partitions.
+//! Decides which partitions of the event history are written early because another node has started.
+//!
+//! History files record when the cluster applied each event. A starting node does not have these times for the events
+//! that are not in a file yet. The nodes that were already running therefore write those events immediately, each for
+//! its share of the partitions.
 
 use featuregrid_actors::ownership::placement::{PlacementMember, reader_of};
 use featuregrid_protocol::ids::{NodeId, PartitionId};
@@ -8,24 +11,25 @@ use featuregrid_protocol::position::OffsetVector;
 #[derive(Debug, Default)]
 pub(super) struct HistoryHandover {
     members: Vec<PlacementMember>,
-    /// How far this node has to write.
+    /// The offsets up to which this node has to write early.
     goals: OffsetVector,
 }
 
 impl HistoryHandover {
-    /// `members` are the nodes that apply events as they arrive, and `visible` what this one has applied.
+    /// Sets new goals if a member has joined. `members` are the nodes that apply events as they arrive, and `visible`
+    /// holds the offsets that this node has applied.
     pub(super) fn update(&mut self, me: NodeId, members: Vec<PlacementMember>, visible: OffsetVector) {
-        let is_known = |member: &&PlacementMember| self.members.iter().any(|it| it.incarnation == member.incarnation);
+        let is_known =
+            |member: &&PlacementMember| self.members.iter().any(|known| known.incarnation == member.incarnation);
         let earlier: Vec<_> = members.iter().filter(is_known).map(|member| member.candidate(false)).collect();
         if earlier.len() < members.len() {
-            self.goals
-                .0
-                .extend(visible.0.into_iter().filter(|(partition, _)| reader_of(*partition, &earlier) == Some(me)));
+            let share = visible.0.into_iter().filter(|(partition, _)| reader_of(*partition, &earlier) == Some(me));
+            self.goals.0.extend(share);
         }
         self.members = members;
     }
 
-    /// The partitions that cannot wait for the end of the interval.
+    /// Drops the goals that are reached, and returns the partitions that cannot wait for the next write interval.
     pub(super) fn due(&mut self, written: &OffsetVector) -> Vec<PartitionId> {
         self.goals.0.retain(|partition, goal| written.get(*partition) < *goal);
         self.goals.0.keys().copied().collect()

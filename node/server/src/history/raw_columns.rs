@@ -29,7 +29,8 @@ impl RawColumns {
         }
     }
 
-    /// A declared field keeps the name of its column, which existing queries use; the column here then begins with `_`.
+    /// The schema of these columns. If a declared field has the same name as one of them, the field keeps the name,
+    /// which existing queries use, and the raw column is prefixed with `_`.
     pub(super) fn schema(source: &SourcePlan) -> [Column; 4] {
         let column = |name: &str, kind| {
             let mut name = name.to_owned();
@@ -54,6 +55,7 @@ impl RawColumns {
         self.payload.append_option(text);
         self.payload_bytes.append_option(record.payload.filter(|_| text.is_none()));
         self.key.append_option(record.key);
+
         let mut bytes = payload.len() + record.key.map_or(0, <[u8]>::len);
         let header = self.headers.values();
         record.headers.for_each(|name, value| {

@@ -42,11 +42,11 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// If the log has more records but delivers none for this long, the partition is skipped until the next interval.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause before each write that a caller waits for. Within it, the ends of the log are sampled again.
+/// The pause before each write that a caller waits for, which allows the ends of the log to be sampled again.
 const FLUSH_DELAY: Duration = Duration::from_millis(500);
-/// How often the writer looks for nodes that have started, and for a fill that waits.
+/// How often the writer checks for newly started nodes and for a requested flush.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How often in an interval it looks for the files of others, while it knows of unwritten events.
+/// How many times per interval the writer looks for files of other nodes, while there are unwritten events.
 const FOLLOWS_PER_INTERVAL: u32 = 10;
 /// The minimum time between two warnings.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
@@ -70,9 +70,10 @@ pub struct HistoryContext {
     pub store: Arc<dyn ObjectStore>,
     /// Returns the offsets that are visible to reads.
     pub visible_offsets: Box<dyn Fn() -> OffsetVector + Send + Sync>,
-    /// Set if the history of events is off. Some sources [need one](featuregrid_protocol::plan::Plan::needs_history).
+    /// Set if the event history is disabled. Only the sources that [need
+    /// one](featuregrid_protocol::plan::Plan::needs_history) are then written.
     pub is_minimal: bool,
-    /// Set by whatever waits for the next round, in which no partition is left to another node.
+    /// Requests an immediate round of writes, in which no partition is left to another node.
     pub is_flush_due: Arc<AtomicBool>,
     pub cluster_members: Option<Arc<ClusterMembers>>,
 }
@@ -98,7 +99,7 @@ struct WriteCounters {
     bytes: AtomicU64,
     files: AtomicU64,
     missing: AtomicU64,
-    /// By partition, where the history ends.
+    /// The offset at which the history of each partition ends.
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
     /// The time until which all sources are complete.
     complete_until: Mutex<Option<Timestamp>>,
@@ -138,13 +139,14 @@ type VisibilityByPartition = Arc<Mutex<BTreeMap<PartitionId, VisibilityTracker>>
 pub struct HistoryWriter {
     context: Arc<HistoryContext>,
     counters: Arc<WriteCounters>,
-    /// Not joined: an upload to an unresponsive store may take long, and the next writer handles either outcome.
+    /// The thread is not joined: an upload to an unresponsive store may take long, and the next writer handles either
+    /// outcome.
     thread: ThreadHandle,
     _sampler: TaskHandle,
 }
 
 impl HistoryWriter {
-    /// Must be called within a tokio runtime.
+    /// Starts the writer thread and the task that samples visible offsets. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// The thread cannot be spawned.
@@ -152,20 +154,22 @@ impl HistoryWriter {
         let counters = Arc::new(WriteCounters::default());
         let visibility = VisibilityByPartition::default();
         let context = Arc::new(context);
+
         let sampled = Arc::clone(&visibility);
         let sampler = tasks::spawn(TaskKind::History, Arc::clone(&context), move |context| {
             sample_visibility(context, Arc::clone(&sampled))
         });
-        let own_context = Arc::clone(&context);
-        let own_counters = Arc::clone(&counters);
+
+        let thread_context = Arc::clone(&context);
+        let thread_counters = Arc::clone(&counters);
         let runtime = Handle::current();
         let thread = tasks::spawn_thread(TaskKind::History, move |cancellation| {
             let writer = WriterThread {
-                context: Arc::clone(&own_context),
+                context: Arc::clone(&thread_context),
                 settings,
                 visibility: Arc::clone(&visibility),
                 cancellation,
-                counters: Arc::clone(&own_counters),
+                counters: Arc::clone(&thread_counters),
                 runtime: runtime.clone(),
                 chains: BTreeMap::new(),
                 started: BTreeSet::new(),
@@ -192,13 +196,13 @@ impl HistoryWriter {
         }
     }
 
-    /// Whether it has yet to write events that were applied before another node started.
+    /// Whether the writer has yet to write events that were applied before another node started.
     #[must_use]
     pub fn is_handing_over(&self) -> bool {
         !self.counters.due_handovers(&self.context).is_empty()
     }
 
-    /// Returns the thread, which ends some time later.
+    /// Cancels the writer and returns its thread, which ends some time later.
     pub fn stop(self) -> ThreadHandle {
         self.thread.cancel();
         self.thread
@@ -257,6 +261,8 @@ enum ScanItem<'r, 'a> {
 impl WriterThread<'_> {
     fn run(mut self) {
         let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
+        // The goals of the last two rounds, oldest first. A partition is left to another node as long as that node has
+        // reached the older goal.
         let mut earlier_goals = <[OffsetVector; 2]>::default();
 
         let mut last_round = Instant::now();
@@ -266,10 +272,13 @@ impl WriterThread<'_> {
             // A round ends at the offsets of its start. On a busy topic, it would otherwise never end.
             let goal = self.context.recorded_offsets();
             self.write(handovers, &goal);
+
             let is_flush = self.context.is_flush_due.swap(false, Ordering::Relaxed);
             if is_flush || last_round.elapsed() >= every {
                 let mut partitions = self.context.progress.partitions();
-                partitions.retain(|it| is_flush || !self.follows_reader(*it, earlier_goals[0].get(*it)));
+                if !is_flush {
+                    partitions = self.unfollowed(partitions, &earlier_goals[0]);
+                }
                 self.write(partitions, &goal);
                 earlier_goals.rotate_left(1);
                 earlier_goals[1] = goal;
@@ -283,16 +292,32 @@ impl WriterThread<'_> {
         }
     }
 
-    /// Round robin, one file each, so that a lagging partition does not delay the rest.
+    /// Returns the partitions that this node must write itself, because no other node has written them up to
+    /// `expected`.
+    fn unfollowed(&mut self, partitions: Vec<PartitionId>, expected: &OffsetVector) -> Vec<PartitionId> {
+        let mut unfollowed = Vec::new();
+        for partition in partitions {
+            let is_followed = self.follow_reader(partition, expected.get(partition));
+            if !is_followed {
+                unfollowed.push(partition);
+            }
+        }
+        unfollowed
+    }
+
+    /// Writes the partitions up to `goal`, one file each in turn, so that a lagging partition does not delay the rest.
     fn write(&mut self, mut behind: Vec<PartitionId>, goal: &OffsetVector) {
         while !behind.is_empty() {
-            behind.retain(|partition| match self.next_file(*partition) {
-                Ok(is_more) => is_more && self.counters.ends.lock().get(partition) < goal.0.get(partition),
-                Err(error) => {
-                    self.log_failure(*partition, &error);
-                    false
+            for partition in std::mem::take(&mut behind) {
+                match self.next_file(partition) {
+                    Ok(has_more) => {
+                        if has_more && self.counters.ends.lock().get(&partition) < goal.0.get(&partition) {
+                            behind.push(partition);
+                        }
+                    }
+                    Err(error) => self.log_failure(partition, &error),
                 }
-            });
+            }
         }
     }
 
@@ -300,16 +325,17 @@ impl WriterThread<'_> {
     fn follow_others(&mut self, visible: &OffsetVector) {
         let written = self.counters.written();
         for (partition, next) in visible.0.iter().filter(|(partition, next)| written.get(**partition) < **next) {
-            self.follows_reader(*partition, *next);
+            self.follow_reader(*partition, *next);
         }
         if self.counters.written() != written {
             self.publish_coverage();
         }
     }
 
-    /// Whether the partition is left to the node that reads it for this one, because its files have reached `expected`.
-    /// If all nodes wrote, each would read and encode the whole log.
-    fn follows_reader(&mut self, partition: PartitionId, expected: Offset) -> bool {
+    /// If another node reads the partition for this one, refreshes the end of its chain from the store. Returns whether
+    /// the files have reached `expected`, in which case the writing is left to that node. If all nodes wrote, each
+    /// would read and encode the whole log.
+    fn follow_reader(&mut self, partition: PartitionId, expected: Offset) -> bool {
         let HistoryContext { plans, progress, store, .. } = &*self.context;
         let plan = plans.latest();
         let is_shared = progress.is_fed_remotely(partition) && self.visibility.lock().contains_key(&partition);
@@ -318,11 +344,13 @@ impl WriterThread<'_> {
         else {
             return false;
         };
+
         let is_followed = chain.end().next >= expected;
         self.keep(partition, chain);
         is_followed
     }
 
+    /// Caches the chain, publishes its end, and drops the visibility samples before that end.
     fn keep(&mut self, partition: PartitionId, chain: HistoryChain) {
         let end = chain.end().next;
         self.chains.insert(partition, chain);
@@ -337,6 +365,7 @@ impl WriterThread<'_> {
         if self.is_stopped() || !ownership.is_leased() {
             return;
         }
+
         let written = self.counters.written();
         let plan = plans.latest();
         let mut covered = coverage::measure(&plan, progress, written);
@@ -346,13 +375,15 @@ impl WriterThread<'_> {
                 return;
             }
         }
+
         if plans.format_level() >= FormatLevel::TWO
             && let Err(error) = self.runtime.block_on(coverage::publish(&**store, &covered))
         {
             tracing::warn!(%error, "cannot record how far the event history is complete");
             return;
         }
-        *self.counters.complete_until.lock() = covered.sources.values().map(|it| it.complete_until).min().flatten();
+        *self.counters.complete_until.lock() =
+            covered.sources.values().map(|source| source.complete_until).min().flatten();
     }
 
     fn is_stopped(&self) -> bool {
@@ -370,6 +401,7 @@ impl WriterThread<'_> {
                 None => return Ok(false),
             },
         };
+
         let written =
             self.record_start(&chain, partition).and_then(|()| self.append(&mut chain, partition, &visibility));
         self.keep(partition, chain);
@@ -388,6 +420,7 @@ impl WriterThread<'_> {
         self.context.plans.format_level() >= FormatLevel::FOUR
     }
 
+    /// Builds and uploads the next file of the chain. Returns false if nothing can be written now.
     fn append(
         &self,
         chain: &mut HistoryChain,
@@ -399,11 +432,13 @@ impl WriterThread<'_> {
         if visibility.next() <= chain.end().next || !self.may_write(partition) {
             return Ok(false);
         }
+
         let Some(file) = self.build_file(chain, partition, visibility)? else { return Ok(false) };
         // If the topic was re-created meanwhile, these records may differ from the applied ones.
         if !self.may_write(partition) {
             return Ok(false);
         }
+
         let contents = file.contents;
         let bytes = file.bytes.len() as u64;
         if self.runtime.block_on(chain.append(file))? {
@@ -443,35 +478,38 @@ impl WriterThread<'_> {
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
         let plans = plans.history();
         let plan = plans.plan_at(partition, from.next);
-        let mut draft = HistoryFileBuilder::new(plan, partition, from, memory::share(64, HISTORY_FILE_BYTES))?;
+        let mut builder = HistoryFileBuilder::new(plan, partition, from, memory::share(64, HISTORY_FILE_BYTES))?;
         // An erasure may have been completed while the source had no history.
-        draft.apply_erasures(&plans.latest().plan);
+        builder.apply_erasures(&plans.latest().plan);
+
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
         if earliest > from.next {
             let PartitionPosition { next, max, .. } = self.resume_position(partition, from.next, earliest)?;
-            return draft.missing(HistoryLink { next, max, ..from }).map(Some);
+            return builder.missing(HistoryLink { next, max, ..from }).map(Some);
         }
+
         // A file has the columns of one plan.
         let switch = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
-        // The files of the parent take the place of those before the start of a derived source.
+        // A file also ends at the start of a derived source, because readers use the parent's files before that offset.
         let start = plan.source(partition.source()).map(|source| source.past.derived.start_of(partition).next);
         let until = visibility.next().min(switch).min(start.filter(|start| *start > from.next).unwrap_or(Offset::MAX));
+
         // These records have been applied, so their schemas are stored.
         let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.context.store)), None);
         let mut loaded = Ok(());
         let is_whole = self.scan(partition, from.next, chain.last, until, &mut |item| match item {
             // All offsets below `until` have been sampled as visible.
             ScanItem::Record(record) => {
-                loaded = draft.load_schemas(record, &mut schemas);
-                loaded.is_ok() && draft.record(record, visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX))
+                loaded = builder.load_schemas(record, &mut schemas);
+                loaded.is_ok() && builder.record(record, visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX))
             }
             ScanItem::SkipTo(before) => {
-                draft.advance_towards(before, plans.plan_at(partition, before));
+                builder.advance_towards(before, plans.plan_at(partition, before));
                 true
             }
         })?;
         loaded?;
-        if is_whole { draft.finish().map(Some) } else { Ok(None) }
+        if is_whole { builder.finish().map(Some) } else { Ok(None) }
     }
 
     /// Opens or creates the chain of a partition. Returns `None` if there is nothing to write yet.
@@ -487,10 +525,12 @@ impl WriterThread<'_> {
         if found.is_some() || !self.may_write(partition) {
             return Ok(found);
         }
+
         let begin = progress.start_position(partition);
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
         let PartitionPosition { next, max, .. } =
             if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
+
         let mut first = None;
         let is_whole = self.scan(partition, next, None, visibility.next(), &mut |item| {
             if let ScanItem::Record(record) = item {
@@ -498,16 +538,19 @@ impl WriterThread<'_> {
             }
             first.is_none()
         })?;
+
         // If the history begins late, its bookmark tells readers which events it lacks, even before the next record.
         // The backfill of a derived source reads no log, and so needs a file for every offset.
         let is_needed = visibility.next() > next && source.table.is_none() && plan.needs_history(partition.source());
-        let Some(logged) = first.or_else(|| (is_whole && (max > Timestamp::MIN || is_needed)).then(clock::wall)) else {
+        let begins_without_record = is_whole && (max > Timestamp::MIN || is_needed);
+        let Some(logged) = first.or_else(|| begins_without_record.then(clock::wall)) else {
             // Offsets without records, such as those of aborted transactions, need no file.
             if is_whole {
                 self.counters.ends.lock().insert(partition, next.max(visibility.next()));
             }
             return Ok(None);
         };
+
         tracing::info!(%partition, from = next, "the event history starts");
         let begin = HistoryLink { next, max, logged, applied: Timestamp::MIN };
         self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
@@ -540,6 +583,7 @@ impl WriterThread<'_> {
         let log = &self.context.log;
         let mut reader = log.open(&[])?;
         reader.assign_after(&[(partition, from)], &last.map(|last| (partition, last)).into_iter().collect())?;
+
         let mut next = from;
         let mut wants_more = true;
         let mut last_progress = Instant::now();
@@ -547,6 +591,7 @@ impl WriterThread<'_> {
             if self.is_stopped() {
                 return Ok(false);
             }
+
             let before = next;
             reader.poll(POLL_TIMEOUT, &mut |event| {
                 if !wants_more || next >= until {
@@ -568,6 +613,7 @@ impl WriterThread<'_> {
                     }
                 };
             })?;
+
             if next > before {
                 last_progress = Instant::now();
             } else if last_progress.elapsed() >= STALL_TIMEOUT {
@@ -585,6 +631,7 @@ impl WriterThread<'_> {
         }
         self.last_warning = Some(Instant::now());
         tracing::warn!(%partition, %error, "cannot write the event history; trying again");
+
         let (Some(chain), Ok(bounds)) = (self.chains.get(&partition), self.context.log.bounds(partition)) else {
             return;
         };

@@ -1,4 +1,5 @@
-//! Shares the [`ActivationBarrier`] between threads, and lets stopped ones sleep.
+//! Stops the log reader threads while the definitions change, so that they can report their offsets. This wraps the
+//! [`ActivationBarrier`] in a lock, and lets stopped threads sleep until the barrier opens.
 
 use std::sync::Arc;
 use std::thread::{Thread, ThreadId};
@@ -39,7 +40,9 @@ impl ReaderBarrier {
     /// Stops each thread before its next iteration.
     pub fn close(&self) {
         self.state.lock().close();
-        self.threads.lock().iter().for_each(Thread::unpark);
+        for thread in self.threads.lock().iter() {
+            thread.unpark();
+        }
     }
 
     /// The highest next offsets that any thread has read or applied; `None` until all threads have stopped.

@@ -1,5 +1,7 @@
-//! The event log of a node: the topics of the sources, the table logs and the derived logs. Only its loader reads the
-//! topic of a table.
+//! Presents the topics, the table logs and the derived logs as one event log.
+//!
+//! Tables and derived sources are not ingested from a topic. A loader copies their records to *segments* in the object
+//! store, and ingest reads those segments as further partitions. Only the loader reads the topic of a table.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -23,7 +25,7 @@ use super::table_logs::TableLogs;
 /// A table or a derived source.
 struct SegmentedSource {
     log_name: String,
-    /// Set if it has the partitions of this source.
+    /// The parent of a derived source, whose partitions it mirrors. `None` for a table, which has one partition.
     parent: Option<SourceId>,
     logs: Mutex<BTreeMap<PartitionId, Arc<TableLog>>>,
 }
@@ -32,13 +34,13 @@ struct SegmentedSource {
 pub struct CombinedLog {
     topics: Arc<dyn EventLog>,
     logs: Arc<TableLogs>,
-    /// By source; empty for that of a topic.
+    /// The segmented sources, indexed by source id. The entry of a source that is read from a topic stays unset.
     tables: Arc<[OnceLock<SegmentedSource>; SOURCES_MAX]>,
 }
 
 struct CombinedConsumer {
     log: CombinedLog,
-    /// Opened with the first partition of a topic.
+    /// The consumer of the topics, which is opened when the first topic partition is assigned.
     topics: Option<Box<dyn LogConsumer>>,
     tables: BTreeMap<PartitionId, SegmentReader>,
     is_paused: bool,
@@ -73,7 +75,7 @@ impl CombinedLog {
         self.tables.get(usize::from(partition.source().0))?.get()
     }
 
-    /// `None` for the partition of a topic.
+    /// The segment log of `partition`, or `None` if the partition belongs to a topic.
     fn log(&self, partition: PartitionId) -> Option<Arc<TableLog>> {
         let source = self.table(partition)?;
         let open = || match source.parent {
@@ -116,10 +118,16 @@ impl EventLog for CombinedLog {
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         let mut partitions = self.of_topics(&self.topics.partitions()?);
-        for (id, source) in (0..).map(SourceId).zip(self.tables.iter()).filter_map(|(id, it)| Some((id, it.get()?))) {
-            let of_parent = partitions.iter().filter(|partition| Some(partition.source()) == source.parent);
-            let own: Vec<PartitionId> = of_parent.map(|partition| partition.in_source(id)).collect();
-            partitions.extend(own.into_iter().chain(source.parent.is_none().then_some(PartitionId::of_table(id))));
+        for (id, slot) in (0..).map(SourceId).zip(self.tables.iter()) {
+            let Some(source) = slot.get() else { continue };
+            match source.parent {
+                Some(parent) => {
+                    let of_parent = partitions.iter().filter(|partition| partition.source() == parent);
+                    let derived: Vec<PartitionId> = of_parent.map(|partition| partition.in_source(id)).collect();
+                    partitions.extend(derived);
+                }
+                None => partitions.push(PartitionId::of_table(id)),
+            }
         }
         partitions.sort_unstable();
         Ok(partitions)
@@ -138,7 +146,8 @@ impl EventLog for CombinedLog {
 
     fn ends(&self, partitions: &[PartitionId]) -> Result<OffsetVector, LogError> {
         let mut ends = self.topics.ends(&self.of_topics(partitions))?;
-        for (partition, log) in partitions.iter().filter_map(|it| Some((*it, self.log(*it)?))) {
+        for &partition in partitions {
+            let Some(log) = self.log(partition) else { continue };
             ends.0.insert(partition, log.bounds()?.end);
         }
         Ok(ends)
@@ -179,10 +188,11 @@ impl LogConsumer for CombinedConsumer {
                 of_topics.push((partition, next));
                 continue;
             };
-            let reader = earlier.remove(&partition).filter(|reader| reader.next == next);
-            self.tables
-                .insert(partition, reader.unwrap_or_else(|| SegmentReader::new(log, self.log.name(partition), next)));
+            let reusable = earlier.remove(&partition).filter(|reader| reader.next == next);
+            let reader = reusable.unwrap_or_else(|| SegmentReader::new(log, self.log.name(partition), next));
+            self.tables.insert(partition, reader);
         }
+
         if self.topics.is_none() && !of_topics.is_empty() {
             let consumer = self.topics.insert(self.log.topics.open(&[])?);
             consumer.pause(self.is_paused)?;
@@ -197,6 +207,7 @@ impl LogConsumer for CombinedConsumer {
     fn poll(&mut self, mut wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
         let mut readers = self.tables.values_mut().filter(|_| !self.is_paused);
         match readers.try_fold(false, |has_moved, reader| reader.poll(sink).map(|moved| moved || has_moved)) {
+            // A segment reader made progress, so polling the topics must not block.
             Ok(true) => wait = Duration::ZERO,
             Ok(false) => {}
             Err(error) => {
@@ -204,6 +215,7 @@ impl LogConsumer for CombinedConsumer {
                 return Err(error);
             }
         }
+
         let Some(consumer) = &mut self.topics else {
             std::thread::park_timeout(wait);
             return Ok(());

@@ -42,7 +42,7 @@ pub enum ReaderCommand {
 pub trait FeedPeers: Send + Sync {
     /// The nodes eligible to read partitions for the cluster, including this one.
     fn candidates(&self) -> Vec<PlacementCandidate>;
-    /// Sends feed messages, best effort, as nodes at this level read them.
+    /// Sends feed messages, best effort, encoded for the format level `level`.
     fn send_feed(&self, bundle: FeedBundle, level: FormatLevel);
 }
 
@@ -69,9 +69,9 @@ pub struct IngestContext {
     pub memory_budget: usize,
     /// Runs the shards.
     pub runtime: Handle,
-    /// Ends the loop.
+    /// Set to stop the reader threads.
     pub stop: Arc<AtomicBool>,
-    /// How many threads run.
+    /// The number of reader threads that are running.
     pub running_readers: Arc<AtomicUsize>,
     /// Reads one partition to its end before the next is begun.
     pub sequential_partitions: bool,

@@ -51,7 +51,7 @@ pub struct DeadLetter {
     pub offset: Offset,
     /// `late`, or the name of the rejection reason.
     pub reason: Cow<'static, str>,
-    /// Names the field and its value. It is written to a topic and not read back.
+    /// Names the offending field and its value. The explanation is written to a topic but never read back.
     pub explanation: Option<String>,
     /// The record's timestamp in the log; [`Timestamp::MAX`] if it has none.
     pub timestamp: Timestamp,
@@ -78,7 +78,7 @@ impl DeadLetter {
     /// because the order of a key and the detection of duplicates hold only within a partition.
     #[must_use]
     pub fn into_replay(mut self, now: Timestamp, level: FormatLevel) -> NewRecord {
-        // Without a timestamp it could be rejected again.
+        // Without a timestamp, the record could be rejected again.
         let timestamp = if self.timestamp == Timestamp::MAX { now } else { self.timestamp };
         // At level 1 the embedded log must stay without headers.
         if level >= FormatLevel::TWO {
@@ -109,10 +109,10 @@ impl DeadLetter {
 
 pub trait DeadLetterStore: Send + Sync {
     /// Stores dead letters durably. Writing one again either has no effect or adds a duplicate with the same partition
-    /// and offset. Returns the number of entries that it took.
+    /// and offset. Returns the number of entries written; one entry may hold several dead letters.
     ///
     /// # Errors
-    /// Some of them may have been stored.
+    /// The write failed. Some of the dead letters may have been stored.
     fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError>;
 
     /// Passes each dead letter to `take` once, until it returns `false`.

@@ -62,7 +62,8 @@ struct LogFile {
     partitions: u32,
     file: DatabaseFile,
     /// Held during a write transaction, which assigns offsets. Locked before `ends` and separate from it, so that
-    /// consumers never wait for a disk write. It is true after a failed write, which may have landed.
+    /// consumers never wait for a disk write. The flag is true after a failed write, which may still have been
+    /// committed.
     appending: Mutex<bool>,
     /// Next offset per partition, changed after the commit; readers that caught up wait here.
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
@@ -77,11 +78,11 @@ impl EmbeddedLog {
     /// # Errors
     /// [`LogError::Unavailable`] if the file is damaged, of a newer version, or open elsewhere.
     pub fn open(path: &Path, sources: usize) -> Result<Self, LogError> {
-        let wrong = |error| unavailable(&format!("log file {}", path.display()), &error);
-        let file = DatabaseFile::open(path, memory::share(64, CACHE_BYTES_MAX)).map_err(wrong)?;
-        let (topic, partitions) = file.write(genesis).map_err(wrong)?;
-        let log_ends = file.write(|database| ends(database, sources, partitions)).map_err(wrong)?;
-        let earliest = file.read(|database| trim::earliest(database, partitions)).map_err(wrong)?;
+        let failed = |error| unavailable(&format!("log file {}", path.display()), &error);
+        let file = DatabaseFile::open(path, memory::share(64, CACHE_BYTES_MAX)).map_err(failed)?;
+        let (topic, partitions) = file.write(genesis).map_err(failed)?;
+        let log_ends = file.write(|database| ends(database, sources, partitions)).map_err(failed)?;
+        let earliest = file.read(|database| trim::earliest(database, partitions)).map_err(failed)?;
         Ok(Self {
             shared: Arc::new(LogFile {
                 name: path.display().to_string(),
@@ -106,6 +107,7 @@ impl EmbeddedLog {
         if sources <= self.shared.sources() {
             return Ok(self.clone());
         }
+
         let _appending = self.shared.appending.lock();
         let found = self.shared.file.write(|database| self::ends(database, sources, self.shared.partitions));
         let found = found.map_err(|error| unavailable(&format!("log file {}", self.shared.name), &error))?;
@@ -135,7 +137,8 @@ impl LogFile {
         self.ends.lock().len() / self.partitions as usize
     }
 
-    /// Finds the records of a failed commit that has landed, so that their offsets are not assigned again.
+    /// Reloads the end offsets after a failed commit. If the commit did take effect, its offsets must not be assigned
+    /// again.
     fn reread_ends(&self, database: &Database) -> Result<(), redb::Error> {
         let found = OffsetVector(ends(database, self.sources(), self.partitions)?);
         let mut ends = self.ends.lock();
@@ -168,6 +171,7 @@ impl LogFile {
             *end += 1;
             by_partition.entry(partition).or_default().push(record);
         }
+
         let transaction = database.begin_write()?;
         if records.iter().any(|record| !record.headers.is_empty()) {
             transaction.open_table(META)?.insert("version", VERSION_WITH_HEADERS.to_le_bytes().as_slice())?;
@@ -182,6 +186,7 @@ impl LogFile {
                 rows.insert(offset, bytes.as_slice())?;
             }
         }
+
         *is_in_doubt = true;
         database::commit(database, transaction)?;
         *self.ends.lock() = next;
@@ -213,22 +218,24 @@ fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
             meta.insert("partitions", PARTITIONS.to_le_bytes().as_slice())?;
             meta.insert("version", VERSION.to_le_bytes().as_slice())?;
         }
-        let fixed = |name: &str| -> Result<Vec<u8>, redb::Error> {
+
+        let read_entry = |name: &str| -> Result<Vec<u8>, redb::Error> {
             Ok(meta.get(name)?.map(|bytes| bytes.value().to_vec()).unwrap_or_default())
         };
-        let version = fixed("version")?;
+        let version = read_entry("version")?;
         let damaged = |what: &str| redb::Error::Corrupted(what.to_owned());
         if version != VERSION.to_le_bytes() && version != VERSION_WITH_HEADERS.to_le_bytes() {
             return Err(std::io::Error::other("the log was written by a newer release; upgrade first").into());
         }
-        let topic = fixed("topic")?.try_into().map_err(|_| damaged("topic id"))?;
-        let partitions = fixed("partitions")?.try_into().map_err(|_| damaged("number of partitions"))?;
+        let topic = read_entry("topic")?.try_into().map_err(|_| damaged("topic id"))?;
+        let partitions = read_entry("partitions")?.try_into().map_err(|_| damaged("number of partitions"))?;
         (TopicId(topic), u32::from_le_bytes(partitions))
     };
     transaction.commit()?;
     Ok(shape)
 }
 
+/// Returns the next offset of each partition, and creates the tables that are missing.
 fn ends(database: &Database, sources: usize, partitions: u32) -> Result<BTreeMap<PartitionId, Offset>, redb::Error> {
     let transaction = database.begin_write()?;
     let mut ends = BTreeMap::new();
@@ -287,6 +294,7 @@ impl EventLog for EmbeddedLog {
         if *has_failed {
             shared.file.read(|database| shared.reread_ends(database)).map_err(failed)?;
         }
+
         let mut is_in_doubt = false;
         let written = shared.file.write(|database| shared.write(database, records, &mut is_in_doubt)).map_err(failed);
         *has_failed = written.is_err();
@@ -299,11 +307,12 @@ struct EmbeddedConsumer {
     shared: Arc<LogFile>,
     /// Partition, next offset, and the last reported end.
     next: Vec<(PartitionId, Offset, Option<Offset>)>,
+    /// The index in `next` of the partition that the next poll tries first.
     turn: usize,
     paused: bool,
 }
 
-/// How a read of some records has ended.
+/// The outcome of reading a batch of records.
 enum ReadEnd {
     /// The offset at which the next read continues.
     Next(Offset),
@@ -353,9 +362,9 @@ impl LogConsumer for EmbeddedConsumer {
     }
 
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
-        let all = self.next.len();
-        for step in 0..all {
-            let at = (self.turn + step) % all;
+        let count = self.next.len();
+        for step in 0..count {
+            let at = (self.turn + step) % count;
             let (partition, next, reported_end) = self.next[at];
             let end = self.shared.end(partition);
             if next < end && !self.paused {
@@ -366,7 +375,7 @@ impl LogConsumer for EmbeddedConsumer {
                     why: error.to_string(),
                     help: HELP,
                 })?;
-                self.turn = (at + 1) % all; // one partition does not starve the others
+                self.turn = (at + 1) % count; // one partition does not starve the others
                 match read {
                     ReadEnd::Next(next) => self.next[at].1 = next,
                     ReadEnd::Trimmed { earliest } => {
@@ -382,6 +391,7 @@ impl LogConsumer for EmbeddedConsumer {
                 sink(LogEvent::End(partition, end));
             }
         }
+
         let mut ends = self.shared.ends.lock();
         let has_records =
             self.next.iter().any(|(partition, next, _)| ends.get(partition).is_some_and(|end| end > next));

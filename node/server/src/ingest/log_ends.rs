@@ -20,7 +20,7 @@ use crate::state::progress::IngestProgress;
 
 /// Write interval. The age of restored state is overestimated by at most this much.
 const WRITE_INTERVAL: Duration = Duration::from_secs(60);
-/// How often the other nodes check whether it is their turn.
+/// How often a node checks whether it has become the writer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After this timeout, the write is left to the next interval.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,6 +33,7 @@ pub async fn load(store: &dyn ObjectStore) -> Result<Vec<LogEndSample>, StoreTim
         tracing::warn!(%error, "the age of the restored state is unknown until the log is read to its end");
         LogEnds::default()
     });
+
     let wall = clock::wall();
     let now = clock::monotonic();
     let sample = |(at, ends): (Timestamp, _)| {
@@ -58,6 +59,7 @@ async fn run(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>, is_writ
         while !is_writer() {
             clock::next_tick(CHECK_INTERVAL).await;
         }
+
         let wall = clock::wall();
         let now = clock::monotonic();
         let samples = progress.log_end_samples().into_iter().map(|sample| (wall - (now - sample.at), sample.ends));
@@ -68,6 +70,7 @@ async fn run(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>, is_writ
                 return;
             }
         };
+
         version = overwrite(&*store, &ObjectKey::LogEnds, body, version, WRITE_TIMEOUT).await.ok();
         tokio::time::sleep(WRITE_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-//! Where the partitions of a log begin, and how new the events can be that it has deleted.
+//! Finds the first retained records of a log, and from them an upper bound for the event times of the deleted records.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ pub fn partitions_of(log: &dyn EventLog, plan: &Plan) -> Result<Vec<PartitionId>
 
 /// For each source that has lost records before `earliest`, a time that none of their events exceeds.
 ///
-/// That is the log timestamp of the first record that remains, plus `max_skew`. Blocks.
+/// The bound is the log timestamp of the first retained record, plus `max_skew`. This function blocks.
 pub fn newest_deleted(
     log: &dyn EventLog,
     plan: &Plan,
@@ -38,7 +38,7 @@ pub fn newest_deleted(
 
 /// The first retained offsets of these partitions, and the log timestamps at those that are above 0. Blocks.
 ///
-/// Retention may delete a record before it is read. A segment log even learns of deletions only through such a read,
+/// Retries if retention deletes a record before it is read. A segment log detects deletions only through such a read,
 /// or from its next listing.
 pub fn first_records(
     log: &dyn EventLog,
@@ -58,16 +58,18 @@ pub fn first_records(
     }
 }
 
-/// The log timestamp at each of the offsets that are above 0; the present where there is none.
+/// Reads the log timestamp at each offset that is above 0. The current time is used where there is no timestamp.
 fn first_timestamps(log: &dyn EventLog, earliest: &OffsetVector) -> Result<BTreeMap<PartitionId, Timestamp>, LogError> {
-    let mut open: Vec<(PartitionId, Offset)> = earliest.0.clone().into_iter().filter(|(_, first)| *first > 0).collect();
+    let mut pending: Vec<(PartitionId, Offset)> =
+        earliest.0.clone().into_iter().filter(|(_, first)| *first > 0).collect();
     let mut found = BTreeMap::new();
-    if open.is_empty() {
+    if pending.is_empty() {
         return Ok(found);
     }
-    let mut consumer = log.open(&open)?;
+
+    let mut consumer = log.open(&pending)?;
     let mut deadline = Instant::now() + READ_TIMEOUT;
-    while let Some((waiting, _)) = open.first() {
+    while let Some((waiting, _)) = pending.first() {
         if Instant::now() >= deadline {
             return Err(LogError::Unavailable {
                 what: format!("the first record of {waiting} of `{}`", log.name(*waiting)),
@@ -75,6 +77,7 @@ fn first_timestamps(log: &dyn EventLog, earliest: &OffsetVector) -> Result<BTree
                 help: "check the brokers",
             });
         }
+
         consumer.poll(POLL_WAIT, &mut |event| {
             let (partition, logged) = match event {
                 LogEvent::Record(partition, record) => (partition, record.log_timestamp),
@@ -82,8 +85,11 @@ fn first_timestamps(log: &dyn EventLog, earliest: &OffsetVector) -> Result<BTree
             };
             found.entry(partition).or_insert_with(|| logged.min(clock::wall()));
         })?;
-        if open.extract_if(.., |(partition, _)| found.contains_key(partition)).count() > 0 {
-            consumer.assign(&open)?;
+
+        let pending_before = pending.len();
+        pending.retain(|(partition, _)| !found.contains_key(partition));
+        if pending.len() < pending_before {
+            consumer.assign(&pending)?;
             deadline = Instant::now() + READ_TIMEOUT;
         }
     }

@@ -53,26 +53,27 @@ impl PauseState {
 
     /// Sets or clears a reason, and returns whether the consumer must now be paused or resumed. `partitions` is for the
     /// log message.
-    pub(super) fn change(&mut self, reason: PauseReason, holds: bool, partitions: &str) -> bool {
-        let before = self.is_paused();
+    pub(super) fn change(&mut self, reason: PauseReason, applies: bool, partitions: &str) -> bool {
+        let was_paused = self.is_paused();
         match reason {
-            PauseReason::Memory(_) => self.memory = holds,
-            PauseReason::Shard(_) => self.shard = holds,
+            PauseReason::Memory(_) => self.memory = applies,
+            PauseReason::Shard(_) => self.shard = applies,
         }
-        let changed = self.is_paused() != before;
+
+        let changed = self.is_paused() != was_paused;
         if changed {
-            self.progress.set_paused(!before);
-            if !before {
+            self.progress.set_paused(!was_paused);
+            if !was_paused {
                 self.since = Instant::now();
             }
         }
-        self.log_change(reason, holds, partitions);
+        self.log_change(reason, applies, partitions);
         changed
     }
 
-    fn log_change(&self, reason: PauseReason, holds: bool, partitions: &str) {
+    fn log_change(&self, reason: PauseReason, applies: bool, partitions: &str) {
         let after_ms = self.since.elapsed().as_millis() as u64;
-        match (reason, holds) {
+        match (reason, applies) {
             (PauseReason::Memory(load @ MemoryLoad { state: bytes, budget, .. }), true) => {
                 let reason = memory_advice(load);
                 tracing::warn!(partitions, reason, bytes, budget, "consumption paused");
@@ -99,7 +100,7 @@ impl PauseState {
     }
 }
 
-/// What is full, and what helps.
+/// Describes which memory limit was reached, and what the operator can do about it.
 pub(crate) fn memory_advice(load: MemoryLoad) -> String {
     let [limit, used, needed] = [load.limit, load.used, load.needed_limit()].map(|bytes| bytes >> 20);
     let raise = format!("raise the memory limit from {limit}MiB to at least {needed}MiB");

@@ -31,7 +31,8 @@ const FEED_MESSAGES_MAX: usize = 1024;
 /// How often a thread that waits for recovery checks the stop flag.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A reader that waited longer for the brokers would cost the node its lease. The consumer detects retention too.
+/// Limits the retention check at a start, because a longer wait for the brokers would cost the node its lease. The
+/// consumer also detects deleted records.
 const RETENTION_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The senders to all reader threads of a node.
@@ -63,6 +64,7 @@ impl ReaderChannel {
 impl ReaderChannels {
     /// Resolves when no thread feeds these ranges. Only then may anything else change them.
     pub fn detach(&self, ranges: &RangeSet) -> impl Future<Output = ()> + use<> {
+        // Nothing is ever sent: the channel closes when every thread has dropped its copy of the sender.
         let (token, mut confirmations) = tokio::sync::mpsc::channel(1);
         self.broadcast(|| ReaderCommand::Detach(ranges.clone(), token.clone()));
         async move { confirmations.recv().await.unwrap_or_default() }
@@ -87,7 +89,9 @@ impl ReaderChannels {
                 receiving.insert(reader, channel);
             }
         }
-        receiving.into_values().for_each(ReaderChannel::wake);
+        for channel in receiving.into_values() {
+            channel.wake();
+        }
     }
 
     pub fn broadcast(&self, command: impl Fn() -> ReaderCommand) {
@@ -148,10 +152,10 @@ impl Actor for PartitionReader {
 
         // Register first, so that no shard restart or new partition is missed after the positions are read.
         let mut inbox = reader_channels.register(reader, Arc::clone(&thread));
-        let reading = Arc::clone(&context.running_readers);
+        let running_readers = Arc::clone(&context.running_readers);
         let run = move || {
             thread.get_or_init(std::thread::current);
-            reading.fetch_add(1, Ordering::Relaxed);
+            running_readers.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
                 if !context.progress.rebuild.has_begun() {
                     context.runtime.block_on(unless_stopped(&context, || context.progress.rebuild.begun()));
@@ -163,12 +167,14 @@ impl Actor for PartitionReader {
                     IngestWorker::new(context, shards, inbox, &partitions, positions).run();
                 }
             }));
-            reading.fetch_sub(1, Ordering::Relaxed);
+            running_readers.fetch_sub(1, Ordering::Relaxed);
+
             let ended = ended.map_err(|_| "the reading thread panicked".to_owned());
             if myself.cast(ThreadExit(ended)).is_err() {
                 tracing::debug!(reader, "the reader actor stopped before its thread");
             }
         };
+
         #[expect(clippy::disallowed_methods, reason = "the actor reports the end of its thread to the supervisor")]
         std::thread::Builder::new().name(format!("reader-{reader}")).spawn(run)?;
         Ok(())
@@ -180,7 +186,7 @@ impl Actor for PartitionReader {
     }
 }
 
-/// Returns `None` if the node stops first.
+/// Awaits the future that `wait` creates. Returns `None` if the node stops first.
 async fn unless_stopped<F: Future>(context: &IngestContext, wait: impl Fn() -> F) -> Option<F::Output> {
     while !context.stop.load(Ordering::Relaxed) {
         if let Ok(output) = tokio::time::timeout(STOP_CHECK_INTERVAL, wait()).await {
@@ -201,12 +207,15 @@ async fn begin(
     // Later changes of the view or the shards arrive as commands.
     let shards = router.handles();
     let positions = router.positions(&view.fed(), &OffsetVector::default()).await;
+
     let lowest = |partition: &PartitionId| {
-        let next =
-            |at: &PartitionPositions| at.get(partition).map_or(context.progress.start_offset(*partition), |it| it.next);
+        let next = |at: &PartitionPositions| {
+            at.get(partition).map_or(context.progress.start_offset(*partition), |position| position.next)
+        };
         Some((*partition, positions.values().map(next).min()?))
     };
     let wanted: Vec<_> = partitions.iter().filter_map(lowest).collect();
+
     let log = Arc::clone(&context.log);
     let check = tokio::task::spawn_blocking(move || find_expired(&*log, &wanted));
     if let Ok(Ok(expired)) = tokio::time::timeout(RETENTION_CHECK_TIMEOUT, check).await {

@@ -26,11 +26,13 @@ pub(super) fn dead_letter(
             return None;
         }
     };
+
     let header_bytes = |header: &RecordHeader| header.0.len() + header.1.as_ref().map_or(0, Vec::len);
     let mut headers = record.headers.to_vec();
     if headers.iter().map(header_bytes).sum::<usize>() > METADATA_BYTES_MAX {
         headers.clear();
     }
+
     Some(DeadLetter {
         partition,
         offset: record.offset,

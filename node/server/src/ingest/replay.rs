@@ -33,6 +33,7 @@ pub(super) type PulledChunk = (PartitionId, ReplayId, Result<DecodedChunk, Offse
 #[derive(Default)]
 pub(super) struct ActiveReplays {
     running: BTreeMap<(PartitionId, ReplayId), Replay>,
+    /// The failures of replays whose records are gone, which the next pull returns.
     lost: Vec<PulledChunk>,
 }
 
@@ -89,6 +90,7 @@ impl ActiveReplays {
                 pulled.push((*partition, *id, Ok(chunk)));
             }
         }
+
         for (partition, id, error) in failed {
             self.fail(context, partition, id, &error);
         }
@@ -110,10 +112,12 @@ impl Replay {
     fn decode(&mut self, context: &IngestContext, partition: PartitionId) -> Result<(), LogError> {
         let Self { consumer, decoder, until, ready, schema_wait, .. } = self;
         let until = *until;
-        if schema_wait.update(context, partition, Some(decoder)) {
+        let needs_assignment = schema_wait.update(context, partition, Some(decoder));
+        if needs_assignment {
             consumer.assign_positions((!schema_wait.is_waiting()).then(|| (partition, decoder.position())));
         }
-        // The same thread reads the live log, and waits there.
+
+        // This poll must not block, because the same thread also reads the live log.
         consumer.poll_originals(Duration::ZERO, &mut |event| decode_until(&context.schemas, decoder, until, event))?;
         context.metrics.unverified_starts.inc_by(consumer.take_unverified());
         decoder.cut();
@@ -122,6 +126,7 @@ impl Replay {
     }
 }
 
+/// Passes a log event to the decoder without advancing past `until`.
 pub(crate) fn decode_until(
     schemas: &Arc<SchemaCatalog>,
     decoder: &mut PartitionDecoder,

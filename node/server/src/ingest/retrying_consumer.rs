@@ -1,4 +1,5 @@
-//! A consumer that fails only if the log has changed. It retries every other error, and lists it as an obstacle.
+//! A log consumer that fails only if the log has changed, for example by truncation. Every other error is retried and
+//! reported as an obstacle in the node's status.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +18,7 @@ pub(crate) struct RetryingConsumer {
     pending_assignment: Option<(Vec<(PartitionId, Offset)>, LastRecords)>,
     pending_pause: Option<bool>,
     backoff: RetryBackoff,
-    /// Set while the obstacle is listed.
+    /// The earliest time of the next attempt. Set while the obstacle is reported.
     retry_at: Option<Instant>,
     obstacle: ObstacleReporter,
 }
@@ -35,7 +36,7 @@ impl RetryingConsumer {
         }
     }
 
-    /// Takes effect before the next record is delivered.
+    /// Replaces the assigned partitions and offsets. Takes effect before the next record is delivered.
     pub(crate) fn assign(&mut self, from: Vec<(PartitionId, Offset)>) {
         self.pending_assignment = Some((from, LastRecords::new()));
     }
@@ -48,7 +49,9 @@ impl RetryingConsumer {
         let (offsets, last) = self.pending_assignment.insert(Default::default());
         for (partition, position) in from {
             offsets.push((partition, position.next));
-            last.extend(position.last.map(|record| (partition, record)));
+            if let Some(record) = position.last {
+                last.insert(partition, record);
+            }
         }
     }
 
@@ -57,17 +60,21 @@ impl RetryingConsumer {
     }
 
     pub(crate) fn pause(&mut self, paused: bool) {
-        let is_applied = self.consumer.as_mut().is_some_and(|consumer| consumer.pause(paused).is_ok());
+        let is_applied = match &mut self.consumer {
+            Some(consumer) => consumer.pause(paused).is_ok(),
+            None => false,
+        };
         self.pending_pause = (!is_applied).then_some(paused);
     }
 
     /// # Errors
-    /// Only those that [halt](LogError::halted) a partition.
+    /// Returns only errors that [halt](LogError::halted) a partition.
     pub(crate) fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
         if self.retry_at.is_some_and(|at| Instant::now() < at) {
             std::thread::park_timeout(wait);
             return Ok(());
         }
+
         let polled = self.try_poll(wait, sink);
         let is_retrying = || self.consumer.as_ref().is_some_and(|consumer| consumer.is_retrying());
         match polled {
@@ -110,6 +117,7 @@ impl RetryingConsumer {
             Some(consumer) => consumer,
             None => self.consumer.insert(self.log.open(&[])?),
         };
+
         if let Some((from, last)) = &self.pending_assignment {
             consumer.assign_after(from, last)?;
         }
@@ -118,6 +126,7 @@ impl RetryingConsumer {
             consumer.pause(paused)?;
             self.pending_pause = None;
         }
+
         consumer.poll(wait, sink)
     }
 }

@@ -12,7 +12,9 @@ use super::context::IngestContext;
 /// A lookup that has not failed yet is an obstacle after this time.
 const REPORT_AFTER: Duration = Duration::from_secs(1);
 
-/// While a decoder waits, it ignores records. Its partition must then be fetched again from the decoder's offset.
+/// The start of a decoder's wait for a schema and its obstacle, or `None` if the decoder is not waiting.
+///
+/// A waiting decoder ignores records, so its partition must afterwards be fetched again from the decoder's offset.
 #[derive(Default)]
 pub(super) struct SchemaWait(Option<(Instant, ObstacleReporter)>);
 
@@ -21,7 +23,8 @@ impl SchemaWait {
         self.0.is_some()
     }
 
-    /// Call it between polls. Returns whether the consumer must be assigned again.
+    /// Starts, continues or ends the wait. Must be called between polls. Returns whether the consumer must be
+    /// reassigned.
     pub(super) fn update(
         &mut self,
         context: &IngestContext,
@@ -39,6 +42,7 @@ impl SchemaWait {
                 return true;
             }
         };
+
         let is_new = self.0.is_none();
         let (since, reporter) =
             self.0.get_or_insert_with(|| (Instant::now(), ObstacleReporter::new(ObstacleCause::Schema)));
@@ -55,8 +59,11 @@ impl SchemaWait {
         is_new
     }
 
+    /// Ends the wait, and returns whether there was one.
     fn end(&mut self) -> bool {
-        self.0.take().inspect(|(_, reporter)| reporter.clear()).is_some()
+        let Some((_, reporter)) = self.0.take() else { return false };
+        reporter.clear();
+        true
     }
 }
 

@@ -1,4 +1,5 @@
-//! Delivers the records of a table log. Segments are fetched on another thread, so that a poll never blocks.
+//! Delivers the records of a table log or a derived log, which are stored as segments in the object store. Segments are
+//! fetched on another thread, so that a poll never blocks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub(super) struct SegmentReader {
     /// The segment that contains `next`, and those that were prefetched after it.
     segments: VecDeque<TableSegment>,
     fetching: Option<oneshot::Receiver<Result<Vec<TableSegment>, LogError>>>,
-    /// Set from a failure until the next segment arrives.
+    /// The earliest time of the next fetch. Set from a failure until the next segment arrives.
     pub(super) retry_at: Option<Instant>,
     backoff: RetryBackoff,
     reported_end: Option<Offset>,
@@ -42,7 +43,8 @@ impl SegmentReader {
         }
     }
 
-    /// Returns whether it has moved on. The arrival of a segment unparks the thread.
+    /// Delivers the next records or the end of the log, and returns whether it made progress. Otherwise starts a fetch
+    /// if one is due; the arrival of the segment unparks the thread.
     pub(super) fn poll(&mut self, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<bool, LogError> {
         let partition = self.log.partition;
         let received = self.fetching.as_mut().map(oneshot::Receiver::try_recv);
@@ -56,23 +58,27 @@ impl SegmentReader {
             }
             self.backoff.reset();
         }
+
         if let Some(segment) = self.segments.front() {
-            let mut left = segment.records_from(self.next);
-            for (place, record) in left.by_ref().take(POLL_RECORDS_MAX) {
+            let mut remaining = segment.records_from(self.next);
+            for (place, record) in remaining.by_ref().take(POLL_RECORDS_MAX) {
                 sink(LogEvent::Record(partition, RawRecord::at(place, record)));
             }
-            self.next = left.next().map_or(segment.head.end, |(place, _)| place.offset);
-            drop(left);
+            self.next = remaining.next().map_or(segment.head.end, |(place, _)| place.offset);
+            drop(remaining);
             self.segments.pop_front_if(|segment| segment.head.end == self.next);
             return Ok(true);
         }
+
         // Another node, or a snapshot, may know a later end.
         let Some(PartitionBounds { end, .. }) = self.log.known_bounds() else { return Ok(false) };
         self.log.is_awaited.fetch_or(self.next >= end, Ordering::Relaxed);
-        if self.next == end && self.reported_end.replace(end) != Some(end) {
+        if self.next == end && self.reported_end != Some(end) {
+            self.reported_end = Some(end);
             sink(LogEvent::End(partition, end));
             return Ok(true);
         }
+
         if self.next < end && self.fetching.is_none() && self.retry_at.is_none_or(|at| at <= Instant::now()) {
             self.fetch();
         }

@@ -1,7 +1,10 @@
-//! The side of the log readers towards sinks: frames of a backlog wait here, and trigger rows are passed on.
+//! Connects the log readers to the sinks: holds back frames of a backlog, and passes on the rows that trigger sinks.
 //!
-//! A sparse backlog takes one round between reader and sinks for each event. So each side wakes the other, and a round
-//! lasts as long as its work.
+//! A sink evaluates features at the time of each event, which is possible only while the state is not too far ahead of
+//! that time. Frames therefore wait until the sinks have evaluated the earlier events (PROTOCOLS S R4).
+//!
+//! A sparse backlog takes one round trip between reader and sinks for each event. Each side therefore wakes the other,
+//! so that no round waits for a timer.
 
 use std::sync::Arc;
 use std::thread::Thread;
@@ -28,7 +31,7 @@ pub struct SinkGate {
 }
 
 impl SinkGate {
-    /// For readers whose rows no sink takes, such as the one that brings a new replica up to the node's others.
+    /// Returns a gate for a reader whose rows trigger no sinks, such as the reader that catches up a new replica.
     #[must_use]
     pub fn for_replay(&self) -> Self {
         Self { is_replay: true, ..self.clone() }
@@ -38,7 +41,8 @@ impl SinkGate {
         self.feed.lock().attach(partition, positions);
     }
 
-    /// Call it when a source gets its first sink, because its frames have not passed the gate until then.
+    /// Registers the current positions of `feed`. Must be called when a source gets its first sink, because its frames
+    /// have bypassed the gate until then.
     pub(super) fn catch_up(&self, partition: PartitionId, feed: &PartitionFeed) {
         if !self.is_replay {
             self.attach(
@@ -48,8 +52,13 @@ impl SinkGate {
         }
     }
 
+    /// Takes the next held frame if it may be applied. If it must wait, registers the calling thread to be woken.
     pub(super) fn next(&self, held: &mut HeldFrames) -> Option<(Frame, Arc<RangeSet>)> {
-        let mut feed = (!held.is_empty()).then(|| self.feed.lock())?;
+        if held.is_empty() {
+            return None;
+        }
+
+        let mut feed = self.feed.lock();
         let next = if self.is_replay { held.pop_following(&feed) } else { held.pop(&mut feed, clock::wall()) };
         if next.is_none() {
             let reader = std::thread::current();
@@ -60,16 +69,18 @@ impl SinkGate {
         next
     }
 
-    /// Call it after the last of the frames that could be dispatched.
+    /// Wakes the sinks if frames wait for them. Must be called after the last frame that could be dispatched.
     pub(super) fn wake_sinks(&self) {
         if self.feed.lock().is_holding() {
             self.backlog.notify_one();
         }
     }
 
-    /// Call it after each tick of the sinks.
+    /// Wakes the readers whose frames wait. Must be called after each tick of the sinks.
     pub(crate) fn wake_readers(&self) {
-        self.waiting.lock().drain(..).for_each(|reader| reader.unpark());
+        for reader in self.waiting.lock().drain(..) {
+            reader.unpark();
+        }
     }
 
     pub(super) fn on_dispatched(&self, history: &ActivationHistory, frame: &Frame, ranges: Arc<RangeSet>) {

@@ -1,4 +1,4 @@
-//! Follows the table logs that this node reads.
+//! Opens the table logs and derived logs that this node reads, and polls the object store for their new segments.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -12,9 +12,10 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use parking_lot::Mutex;
 
-/// Each poll is a billed request, and the time between two adds to the age of a new row.
+/// Each poll is a billed request, but a longer interval delays new rows.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A derived log that has reached its parent cannot grow, unless this node has lost sight of the parent.
+/// The interval for a derived log that has caught up with its parent. Such a log can only grow if this node's view of
+/// the parent is out of date.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The table logs of a cluster. Each is followed while it is in use.
@@ -23,7 +24,7 @@ pub struct TableLogs {
     store: Arc<dyn ObjectStore>,
     pub first_loads: Arc<FirstLoads>,
     open: Mutex<BTreeMap<PartitionId, Weak<TableLog>>>,
-    /// The `every` of each derived source.
+    /// The write interval (`every`) of each derived source.
     pauses: Mutex<BTreeMap<SourceId, Duration>>,
 }
 
@@ -44,8 +45,8 @@ impl TableLogs {
     pub fn of_derived(self: &Arc<Self>, partition: PartitionId) -> Arc<TableLog> {
         self.find_or_open(partition, || {
             let log = Arc::new(TableLog::derived(Arc::clone(&self.store), partition));
-            let all = Arc::clone(self);
-            tasks::spawn(TaskKind::TableLog, Arc::downgrade(&log), move |log| follow_derived(Arc::clone(&all), log))
+            let logs = Arc::clone(self);
+            tasks::spawn(TaskKind::TableLog, Arc::downgrade(&log), move |log| follow_derived(Arc::clone(&logs), log))
                 .detach();
             log
         })
@@ -57,11 +58,13 @@ impl TableLogs {
 
     fn find_or_open(&self, partition: PartitionId, start: impl FnOnce() -> Arc<TableLog>) -> Arc<TableLog> {
         let mut open = self.open.lock();
-        open.get(&partition).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let log = start();
-            open.insert(partition, Arc::downgrade(&log));
-            log
-        })
+        if let Some(log) = open.get(&partition).and_then(Weak::upgrade) {
+            return log;
+        }
+
+        let log = start();
+        open.insert(partition, Arc::downgrade(&log));
+        log
     }
 }
 
@@ -73,18 +76,23 @@ async fn follow(log: Weak<TableLog>) {
     }
 }
 
-async fn follow_derived(all: Arc<TableLogs>, log: Weak<TableLog>) {
+async fn follow_derived(logs: Arc<TableLogs>, log: Weak<TableLog>) {
     let mut polled: Option<Instant> = None;
     while let Some(log) = log.upgrade() {
-        let pause =
-            all.pauses.lock().get(&log.partition.source()).map_or(POLL_INTERVAL, |every| POLL_INTERVAL.min(*every / 2));
+        let pause = logs
+            .pauses
+            .lock()
+            .get(&log.partition.source())
+            .map_or(POLL_INTERVAL, |every| POLL_INTERVAL.min(*every / 2));
         let is_behind = log.end() < log.expected_end.load(Ordering::Relaxed) || log.obstacle().is_some();
-        let interval = match is_behind {
-            true if log.is_awaited.swap(false, Ordering::Relaxed) => Duration::ZERO,
-            // Another node reads it for this one.
-            true => 2 * POLL_INTERVAL,
-            false => IDLE_POLL_INTERVAL,
+        let interval = if is_behind {
+            // If no local reader awaits the log, another node reads it for this one.
+            let is_awaited = log.is_awaited.swap(false, Ordering::Relaxed);
+            if is_awaited { Duration::ZERO } else { 2 * POLL_INTERVAL }
+        } else {
+            IDLE_POLL_INTERVAL
         };
+
         if polled.is_none_or(|at| at.elapsed() >= interval) {
             polled = Some(Instant::now());
             log.poll().await;

@@ -1,6 +1,7 @@
-//! Looks for open transactions that keep records from being read. Only `status` shows them.
+//! Detects open Kafka transactions that keep records from being read. The result is only shown by `status`.
 //!
-//! This needs a connection of its own, and so a thread on which the wait for it delays no sample of the log's end.
+//! The check needs a separate broker connection. It runs on its own thread, so that waiting for that connection does
+//! not delay the sampling of the log's end offsets.
 
 use std::time::Duration;
 

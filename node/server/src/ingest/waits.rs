@@ -33,8 +33,8 @@ impl PartitionWaits {
         self.dead_letters.is_some() || self.schema.is_waiting() || self.sink
     }
 
-    /// Bounds the `decoded` chunks that wait for the writer of dead letters. Before a wait begins, this blocks for at
-    /// most `patience`, and subtracts the time from it.
+    /// Pauses the partition if too many `decoded` chunks wait for the dead-letter writer. Before pausing, this blocks
+    /// for at most `patience`, and subtracts the elapsed time from it.
     pub(super) fn update_dead_letters(
         &mut self,
         context: &IngestContext,
@@ -48,9 +48,11 @@ impl PartitionWaits {
             (decoded.len() >= WAITING_CHUNKS_MAX || writer.is_full()).then(|| (*ticket, clock::monotonic()))
         });
         let Some((ticket, since)) = awaited else { return false };
+
         let begin = Instant::now();
         let is_written = writer.wait(ticket, if was_waiting { Duration::ZERO } else { *patience });
         *patience = patience.saturating_sub(begin.elapsed());
+
         let now = clock::monotonic();
         context.metrics.record_backpressure(BackpressureCause::DeadLetters, now - since);
         self.dead_letters = (!is_written).then_some((ticket, now));
@@ -66,9 +68,11 @@ impl PartitionWaits {
         self.schema.update(context, partition, decoder)
     }
 
-    /// The wait ends only when no frame is left, because a pause discards what was fetched.
+    /// Pauses the partition if too many frames are held for sinks. The wait ends only when no frame is left, because
+    /// each pause discards the fetched records.
     pub(super) fn update_sink(&mut self, held: &HeldFrames) -> bool {
-        let is_waiting = held.is_full() || self.sink && !held.is_empty();
-        std::mem::replace(&mut self.sink, is_waiting) != is_waiting
+        let was_waiting = self.sink;
+        self.sink = held.is_full() || (was_waiting && !held.is_empty());
+        self.sink != was_waiting
     }
 }

@@ -27,7 +27,7 @@ use super::transactions;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 
-/// A node is idle after this long without a new record, and without a use of the samples.
+/// A node is idle after this long in which no record arrived and nothing used the samples of the log's end offsets.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_micros(LOG_POLL_INTERVAL_MAX.0.unsigned_abs());
 
@@ -70,7 +70,7 @@ pub async fn check_topic_ids(
     Ok(halted)
 }
 
-/// Whether the topics are described, and have exactly the known partitions.
+/// Whether the topics in `found` have exactly the `known` partitions.
 fn has_all_partitions(known: &[PartitionId], found: &[TopicIdentity]) -> bool {
     let described =
         found.iter().flat_map(|topic| (0..topic.partitions as u32).map(|at| PartitionId::of(topic.source, at)));
@@ -106,18 +106,25 @@ impl TopicWatcher {
             self.log.follow(&plan)?;
             self.sources = plan.sources.len();
         }
+
         let at = clock::monotonic();
         let known = self.progress.partitions();
         // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
-        let ends = self.log.ends(&self.progress.running_partitions()).inspect_err(|error| error.report(obstacle));
+        let ends = self.log.ends(&self.progress.running_partitions());
+        if let Err(error) = &ends {
+            error.report(obstacle);
+        }
+
         let found = self.log.identities()?;
         let topics: Vec<_> = known.iter().copied().filter(|partition| !plan.has_segments(partition.source())).collect();
         let count = |source: SourceId| known.iter().filter(|partition| partition.source() == source).count();
         let mut sources = (0..plan.sources.len() as u16).map(SourceId);
+        // A derived source has as many partitions as its root source, and a table has one.
         let is_complete = has_all_partitions(&topics, &found)
             && found.len() == plan.event_sources().count()
             && sources
                 .all(|source| !plan.has_segments(source) || count(source) == count(plan.root_source(source)).max(1));
+
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
@@ -125,10 +132,13 @@ impl TopicWatcher {
         if !is_complete || ends.is_err() {
             self.discover_partitions(&plan).await?;
         }
+
         let ends = ends?;
         // The sample is complete only if no partition was added meanwhile.
         if self.progress.partitions() == known {
-            ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
+            for (partition, end) in &ends.0 {
+                self.progress.set_log_end(*partition, *end);
+            }
             self.progress.record_ends_under(&plan, LogEndSample { at, ends });
         }
         Ok(())
@@ -143,10 +153,10 @@ impl TopicWatcher {
                 Some(begin) => begin,
                 None => self.start_offsets.get_or_record(partition, self.log.bounds(partition)?.earliest).await?,
             };
-            let Some(place) = self.progress.add(partition, begin) else { continue };
+            let Some(index) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);
             tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");
-            self.reader_channels.send(place % self.readers, ReaderCommand::Discovered(partition));
+            self.reader_channels.send(index % self.readers, ReaderCommand::Discovered(partition));
         }
         Ok(())
     }
@@ -154,7 +164,8 @@ impl TopicWatcher {
     fn run(&mut self, runtime: &tokio::runtime::Handle, cancellation: &ThreadCancellation) {
         let obstacle = ObstacleReporter::new(ObstacleCause::Log);
         let mut backoff = RetryPolicy::OUTAGE.backoff();
-        // The last sample is from the beginning of the start, and bounds the staleness of the first replies.
+        // Poll immediately: the last sample predates the node's startup work, and bounds the staleness of the first
+        // replies.
         let mut delay = Duration::ZERO;
         let mut ends = self.progress.log_ends();
         let mut last_active = Instant::now();
@@ -164,12 +175,14 @@ impl TopicWatcher {
                 Ok(()) => {
                     obstacle.clear();
                     backoff.reset();
+
                     let earlier_ends = std::mem::replace(&mut ends, self.progress.log_ends());
                     let may_rest = earlier_ends == ends && last_active.elapsed() >= IDLE_AFTER;
                     let is_wanted = self.progress.demand.take(may_rest);
                     if is_wanted || earlier_ends != ends {
                         last_active = began;
                     }
+
                     let interval = if may_rest && !is_wanted {
                         IDLE_INTERVAL
                     } else {
@@ -195,8 +208,10 @@ impl TopicWatcher {
         let progress = Arc::clone(&self.progress);
         let runtime = tokio::runtime::Handle::current();
         Ok([
-            tasks::spawn_thread(TaskKind::Transactions, move |until| transactions::watch(&*log, &progress, until))?,
-            tasks::spawn_thread(TaskKind::Topics, move |until| self.run(&runtime, until))?,
+            tasks::spawn_thread(TaskKind::Transactions, move |cancellation| {
+                transactions::watch(&*log, &progress, cancellation)
+            })?,
+            tasks::spawn_thread(TaskKind::Topics, move |cancellation| self.run(&runtime, cancellation))?,
         ])
     }
 }

@@ -72,10 +72,10 @@ pub struct IngestWorker {
     /// The consumer's partitions or offsets are out of date.
     needs_assignment: bool,
     feeds: BTreeMap<PartitionId, PartitionState>,
-    /// The ranges to feed, with their positions when they were attached. A snapshot may be ahead in a partition that
-    /// this node discovers later.
+    /// The ranges to feed, with their positions when they were attached. The positions are retained because a snapshot
+    /// may be ahead in a partition that this node discovers later.
     attached: RangePositions,
-    /// Partitions that are not read yet, with the end each shall reach before the next is begun.
+    /// In sequential mode, the partitions still to read, each with the offset it must reach before the next one starts.
     later: VecDeque<(PartitionId, Offset)>,
     replays: ActiveReplays,
     outbox: FeedOutbox,
@@ -127,6 +127,7 @@ impl IngestWorker {
                 later.push_back((*partition, context.progress.rebuild.until(*partition)));
             }
         }
+
         let mut worker = Self {
             consumer: RetryingConsumer::new(Arc::clone(&context.log)),
             needs_assignment: true,
@@ -160,29 +161,22 @@ impl IngestWorker {
             if self.is_stopped() {
                 continue;
             }
+
             self.follow_plans();
             while let Ok(command) = self.inbox.commands.try_recv() {
                 self.handle_command(command);
             }
             self.receive_messages();
             self.send(FeedOutbox::take_urgent);
+
             self.watch_memory();
             self.read();
             self.update_schema_waits();
             self.hold_for_dead_letters();
             self.release();
             self.advance_sequential_partition();
-            let due = self.replays.pull(&self.context);
-            for (partition, id, chunk) in due {
-                let mut actions = Vec::new();
-                if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
-                    match chunk {
-                        Ok(chunk) => state.feed.replayed(now(), id, &chunk, &mut actions),
-                        Err(earliest) => state.feed.replay_lost(now(), id, earliest, &mut actions),
-                    }
-                }
-                self.perform(partition, actions);
-            }
+            self.pull_replays();
+
             if self.until_tick().is_zero() {
                 self.ticked = Instant::now();
                 self.tick();
@@ -194,6 +188,22 @@ impl IngestWorker {
         }
     }
 
+    /// Passes the chunks that replays have decoded to their feeds.
+    fn pull_replays(&mut self) {
+        let due = self.replays.pull(&self.context);
+        for (partition, id, chunk) in due {
+            let mut actions = Vec::new();
+            if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
+                match chunk {
+                    Ok(chunk) => state.feed.replayed(now(), id, &chunk, &mut actions),
+                    Err(earliest) => state.feed.replay_lost(now(), id, earliest, &mut actions),
+                }
+            }
+            self.perform(partition, actions);
+        }
+    }
+
+    /// Sends the bundles that `take` removes from the outbox to other nodes.
     fn send(&mut self, take: fn(&mut FeedOutbox, Timestamp) -> Vec<FeedBundle>) {
         let Some(peers) = &self.context.peers else { return };
         for bundle in take(&mut self.outbox, now()) {
@@ -234,6 +244,7 @@ impl IngestWorker {
             // The next poll must not wait, because more may be queued.
             std::thread::current().unpark();
         }
+
         for received in received {
             let partition = received.partition();
             let mut actions = Vec::new();
@@ -263,12 +274,18 @@ impl IngestWorker {
         if Arc::ptr_eq(&plans, &self.plans) {
             return;
         }
+
         let known = self.plans.latest().index;
         let new = || plans.since(known).skip(1);
-        self.shards.iter().flatten().for_each(|shard| send_activations(shard, new()));
+        for shard in self.shards.iter().flatten() {
+            send_activations(shard, new());
+        }
         self.with_feeds(|feed, _, actions| feed.activate(now(), &plans, actions));
+
         for (partition, state) in self.feeds.iter().filter(|(_, state)| state.paced.is_empty()) {
-            if [&self.plans, &plans].map(|it| it.latest().plan.triggers_sinks(partition.source())) == [false, true] {
+            let had_sinks = self.plans.latest().plan.triggers_sinks(partition.source());
+            let has_sinks = plans.latest().plan.triggers_sinks(partition.source());
+            if has_sinks && !had_sinks {
                 self.context.sinks.catch_up(*partition, &state.feed);
             }
         }
@@ -301,22 +318,25 @@ impl IngestWorker {
     fn update_schema_waits(&mut self) {
         for (partition, state) in &mut self.feeds {
             let decoder = state.feed.decoder().filter(|_| !state.halted);
-            self.needs_assignment |= state.waits.update_schema(&self.context, *partition, decoder);
+            let has_changed = state.waits.update_schema(&self.context, *partition, decoder);
+            self.needs_assignment |= has_changed;
         }
     }
 
+    /// Pauses consumption while memory is full. Resuming needs a lower usage than pausing, to avoid flapping.
     fn watch_memory(&mut self) {
         let state: usize = self.shards.iter().flatten().map(ShardHandle::bytes).sum();
         let budget = self.context.memory_budget;
-        let full = self.pauses.is_memory_full();
-        let holds = match full {
+        let was_full = self.pauses.is_memory_full();
+        let is_full = match was_full {
             true => state >= budget / 100 * RESUME_PERCENT || memory::is_above(SHORT_PERCENT),
             false => state >= budget || memory::is_above(FULL_PERCENT),
         };
-        if holds != full {
+        if is_full != was_full {
             let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state };
-            self.pause(PauseReason::Memory(load), holds);
+            self.pause(PauseReason::Memory(load), is_full);
         }
+
         let now = clock::monotonic();
         if let Some(since) = self.full_since {
             self.context.metrics.record_backpressure(BackpressureCause::Memory, now - since);
@@ -325,9 +345,9 @@ impl IngestWorker {
     }
 
     /// Sets or clears a reason to pause consumption.
-    fn pause(&mut self, reason: PauseReason, holds: bool) {
+    fn pause(&mut self, reason: PauseReason, applies: bool) {
         let partitions: Vec<String> = self.feeds.keys().map(PartitionId::to_string).collect();
-        if self.pauses.change(reason, holds, &partitions.join(" ")) {
+        if self.pauses.change(reason, applies, &partitions.join(" ")) {
             self.consumer.pause(self.pauses.is_paused());
         }
     }
@@ -337,22 +357,26 @@ impl IngestWorker {
         if self.needs_assignment {
             self.assign();
         }
+
         let wait = self.poll_wait();
         if let Some(pause) = self.outbox.pause(now()).filter(|_| !self.has_backlog) {
             return std::thread::park_timeout(wait.min(Duration::from_micros(pause.0.unsigned_abs())));
         }
-        // Other threads cannot end a poll of the embedded log. A consumer without partitions still queues log lines.
+
+        // Other threads cannot interrupt a poll of the embedded log, so the thread parks instead when it waits for
+        // them. A consumer without partitions must still be polled, because it queues log lines.
         let parks = self.is_idle() || self.feeds.values().any(|state| !state.paced.is_empty());
         let feeds = &mut self.feeds;
         let schemas = &self.context.schemas;
         let progress = &self.context.progress;
-        let keep = self.context.dead_letters.is_some();
+        let writes_dead_letters = self.context.dead_letters.is_some();
         let traced = &self.context.metrics.traced;
         let mut dead_letters = Vec::new();
         let mut begun = None;
         let mut newest = Timestamp::MAX;
         let mut replayed = 0;
         let mut records = 0;
+
         let timeout = if parks { Duration::ZERO } else { wait };
         let polled = self.consumer.poll_originals(timeout, &mut |event| match event {
             LogEvent::Record(partition, record) => {
@@ -366,9 +390,11 @@ impl IngestWorker {
                 if let Some(traced) = traced {
                     traced.read(partition, record.offset, record.log_timestamp, &record.headers.to_vec());
                 }
+
                 let outcome = decoder.record_with_schemas(&record, |needed| schemas.get(needed).ok());
                 replayed += u64::from(outcome.is_some() && record.offset < state.rebuild_end);
                 let late = decoder.late_policy();
+
                 if record.log_timestamp == Timestamp::MAX
                     && !state.has_warned_of_undated
                     && outcome.is_some_and(RecordOutcome::is_accepted)
@@ -378,21 +404,25 @@ impl IngestWorker {
                     let offset = record.offset;
                     tracing::warn!(%partition, offset, advice, "`max_skew` cannot check a record without a timestamp");
                 }
+
                 let decoder = decoder.record_decoder();
-                let Some(outcome) = outcome.filter(|it| state.sampler.selects(decoder, record.offset, *it)) else {
+                let Some(outcome) = outcome else { return };
+                let is_selected = state.sampler.selects(decoder, record.offset, outcome);
+                if !is_selected {
                     return;
-                };
+                }
                 let is_new = record.offset >= state.counted;
                 if is_new {
                     state.tally.add(outcome, late);
                 }
+
                 let explanation = self
                     .context
                     .metrics
                     .input_problems
                     .observe(decoder, &record, outcome, is_new)
                     .map(InputQuotation::reveal);
-                if keep {
+                if writes_dead_letters {
                     dead_letters.extend(dead_letter(partition, &record, outcome, late, explanation));
                 }
             }
@@ -405,9 +435,11 @@ impl IngestWorker {
                 }
             }
         });
+
         if parks && records == 0 {
             std::thread::park_timeout(wait);
         }
+
         self.has_backlog = records >= POLL_RECORDS_MAX;
         self.context.progress.rebuild.add_records(replayed);
         self.context.metrics.unverified_starts.inc_by(self.consumer.take_unverified());
@@ -418,6 +450,8 @@ impl IngestWorker {
                 self.context.metrics.record_stage(PipelineStage::Queue, wall - newest);
             }
         }
+
+        // Ticket 0 always counts as written.
         let ticket = match &self.context.dead_letters {
             Some(writer) if !dead_letters.is_empty() => writer.submit(dead_letters),
             _ => 0,
@@ -426,6 +460,7 @@ impl IngestWorker {
         if let Some(writer) = self.context.dead_letters.as_ref().filter(|_| !self.has_backlog) {
             writer.hurry();
         }
+
         for state in self.feeds.values_mut() {
             for chunk in state.feed.decoded() {
                 let has_dead_letters = chunk.deltas.late + chunk.deltas.dead_lettered > 0;
@@ -434,6 +469,7 @@ impl IngestWorker {
             state.count_rounding(&self.context);
             state.count();
         }
+
         if let Err(error) = polled
             && let Some(partition) = error.halted()
         {
@@ -441,12 +477,13 @@ impl IngestWorker {
         }
     }
 
-    /// Bounds what waits for the writer of dead letters. Partitions without dead letters are not affected.
+    /// Pauses the partitions that have too many chunks waiting for the dead-letter writer.
     fn hold_for_dead_letters(&mut self) {
         let Some(writer) = &self.context.dead_letters else { return };
         let mut patience = if writer.is_failing() { Duration::ZERO } else { DEAD_LETTER_WAIT };
         for state in self.feeds.values_mut() {
-            self.needs_assignment |= state.waits.update_dead_letters(&self.context, &state.decoded, &mut patience);
+            let has_changed = state.waits.update_dead_letters(&self.context, &state.decoded, &mut patience);
+            self.needs_assignment |= has_changed;
         }
     }
 
@@ -477,7 +514,8 @@ impl IngestWorker {
         let mut has_dispatched = false;
         while let Some(state) = self.feeds.get_mut(&partition) {
             let Some((frame, ranges)) = self.context.sinks.next(&mut state.paced) else {
-                self.needs_assignment |= state.waits.update_sink(&state.paced);
+                let has_changed = state.waits.update_sink(&state.paced);
+                self.needs_assignment |= has_changed;
                 break;
             };
             self.dispatch(&frame, &ranges);
@@ -509,7 +547,9 @@ impl IngestWorker {
             ReaderCommand::Detach(ranges, _token) => {
                 split_keys(&mut self.attached, ranges.iter().next().map_or(0, |range| range.bits));
                 self.attached.retain(|range, _| !ranges.contains(*range));
-                self.feeds.values_mut().for_each(|state| state.paced.detach(&ranges));
+                for state in self.feeds.values_mut() {
+                    state.paced.detach(&ranges);
+                }
                 self.with_feeds(|feed, _, actions| feed.detach(now(), &ranges, actions));
             }
             ReaderCommand::Halted(partition) => self.halted(partition),
@@ -521,7 +561,8 @@ impl IngestWorker {
         if self.feeds.contains_key(&partition) {
             return;
         }
-        // Its source may be new.
+
+        // The partition may belong to a new source.
         self.follow_plans();
         let mut actions = Vec::new();
         let mut state = PartitionState::new(&self.context, &self.plans, partition);
@@ -534,6 +575,7 @@ impl IngestWorker {
         self.perform(partition, actions);
     }
 
+    /// Stops reading a partition that another thread has halted, and discards its decoded chunks.
     fn halted(&mut self, partition: PartitionId) {
         let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
         state.halted = true;
@@ -541,24 +583,34 @@ impl IngestWorker {
         self.needs_assignment = true;
     }
 
-    /// Chunks that were decoded before are still released.
+    /// Halts a partition. Chunks that were already decoded are still released.
     fn halt(&mut self, partition: PartitionId, why: &str) {
         self.context.progress.halt(partition, why);
         self.needs_assignment = true;
-        self.feeds.entry(partition).and_modify(|state| state.halted = true);
+        if let Some(state) = self.feeds.get_mut(&partition) {
+            state.halted = true;
+        }
     }
 
     fn attach(&mut self, mut positions: RangePositions) {
-        // Either may be from before a split.
+        // Either set of ranges may predate a split, so both are brought to the finer division.
         let bits = self.attached.keys().take(1).chain(positions.keys().take(1)).map(|range| range.bits).max();
-        [&mut self.attached, &mut positions].into_iter().for_each(|ranges| split_keys(ranges, bits.unwrap_or(0)));
+        for ranges in [&mut self.attached, &mut positions] {
+            split_keys(ranges, bits.unwrap_or(0));
+        }
+
         // Definitions may have changed during the restore.
         let first = self.context.plans.index_at_start();
-        self.shards.iter().flatten().for_each(|shard| send_activations(shard, self.plans.since(first)));
+        for shard in self.shards.iter().flatten() {
+            send_activations(shard, self.plans.since(first));
+        }
+
         // A thread that has just begun has attached some ranges itself, and may have fed them since.
         let mut new = positions.clone();
         new.retain(|range, _| !self.attached.contains_key(range));
-        self.feeds.keys().for_each(|partition| self.context.sinks.attach(*partition, &new));
+        for partition in self.feeds.keys() {
+            self.context.sinks.attach(*partition, &new);
+        }
         self.with_feeds(|feed, start, actions| feed.attach(now(), &positions, start, actions));
         self.attached.extend(positions);
     }
@@ -635,15 +687,22 @@ impl PartitionState {
         self.counted = self.meter.as_ref().map_or(Offset::MAX, |meter| meter.next());
     }
 
-    /// Counts a start in Kafka at a position from before format level 3.
+    /// Counts a start in Kafka that cannot be verified, because a position from before format level 3 lacks the last
+    /// record.
     fn count_unverified(&self, context: &IngestContext, partition: PartitionId) {
         let is_kafka = !context.log.is_embedded() && !context.plans.latest().has_segments(partition.source());
-        if is_kafka && self.feed.read_position().is_some_and(|it| it.last.is_none() && it.counters.records > 0) {
+        if is_kafka
+            && self
+                .feed
+                .read_position()
+                .is_some_and(|position| position.last.is_none() && position.counters.records > 0)
+        {
             context.metrics.unverified_starts.inc();
         }
     }
 
-    /// Must precede [`Self::count`], after which the records are no longer new.
+    /// Adds the rounded input values to the metrics. Must precede [`Self::count`], after which the records are no
+    /// longer new.
     fn count_rounding(&mut self, context: &IngestContext) {
         let Some(decoder) = self.feed.decoder() else { return };
         let tally = decoder.take_rounding();
@@ -668,7 +727,7 @@ fn send_activations<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &
     }
 }
 
-/// The node's monotonic clock, as the feed counts it.
+/// The node's monotonic clock, as the timestamp type that the feed expects.
 fn now() -> Timestamp {
     Timestamp(clock::monotonic().0)
 }

@@ -1,4 +1,4 @@
-//! Passes on the records of history files, of import files and of intervals of the log, inside a node.
+//! Reads past records from history files, import files and intervals of the log, and passes them to a callback.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use crate::services::NodeServices;
 
 /// Bounds the time in which a cancellation goes unnoticed.
 const POLL_WAIT: Duration = Duration::from_millis(50);
-/// How long the log may deliver nothing. A broker that restarts is back earlier.
+/// How long the log may deliver nothing before a read fails. A broker restart takes less time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type FetchedFiles<'a> = Box<dyn Iterator<Item = Result<CheckedHistoryFile, PastError>> + 'a>;
 
-/// Its methods block. Each that passes on records returns whether their receiver has ended the reading.
+/// A blocking reader of past records. The `read_*` methods return `Break` if the callback has ended the read.
 pub(crate) struct PastReader<'a> {
     plan: &'a Plan,
     store: &'a Arc<dyn ObjectStore>,
@@ -39,13 +39,14 @@ pub(crate) struct PastReader<'a> {
     is_cancelled: &'a AtomicBool,
 }
 
-/// Runs `work` at low priority. Dropping the future sets its argument, which cancels a [`PastReader`].
+/// Runs `work` at low priority. Dropping the future sets the flag that `work` receives, which cancels a [`PastReader`].
 pub(crate) async fn read_in_background<T: Send + 'static>(
     work: impl FnOnce(&AtomicBool) -> Result<T, PastError> + Send + 'static,
 ) -> Result<T, PastError> {
     background::run_cancellable(work).await.map_err(ClassifiedError::internal)?
 }
 
+/// Fails if the read has been cancelled.
 fn check(is_cancelled: &AtomicBool) -> Result<(), PastError> {
     if is_cancelled.load(Ordering::Relaxed) { Err(PastError::Cancelled) } else { Ok(()) }
 }
@@ -103,6 +104,7 @@ impl<'a> PastReader<'a> {
         check(self.is_cancelled)?;
         let content = self.runtime.block_on(import.read(&**self.store, file)).map_err(PastError::of)?;
         let block = import.block(self.plan, source, file, &content).map_err(PastError::of)?;
+
         let mut rows = StoredRows { plan: self.plan, take, flow: ControlFlow::Continue(()) };
         block.read((first - file.first_row) as usize..block.row_count(), &mut rows).map_err(PastError::of)?;
         Ok(rows.flow)
@@ -120,20 +122,22 @@ impl<'a> PastReader<'a> {
         if !offsets.is_empty() {
             self.consumer.assign(vec![(partition, next)]);
         }
+
         while next < offsets.end && matches!(flow, Ok(ControlFlow::Continue(()))) {
             check(self.is_cancelled)?;
             let before = next;
             let polled = self.consumer.poll(POLL_WAIT, &mut |event| match event {
-                LogEvent::Record(of, record) if of == partition => {
+                LogEvent::Record(event_partition, record) if event_partition == partition => {
                     next = next.max(record.offset + 1);
                     if record.offset < offsets.end && matches!(flow, Ok(ControlFlow::Continue(()))) {
                         flow = take(&PastRecord::of_log(&record));
                     }
                 }
-                LogEvent::End(of, end) if of == partition => next = next.max(end),
+                LogEvent::End(event_partition, end) if event_partition == partition => next = next.max(end),
                 LogEvent::Record(..) | LogEvent::End(..) => {}
             });
             polled.map_err(|error| self.changed_log(partition, error))?;
+
             if next > before {
                 last_progress = Instant::now();
             } else if last_progress.elapsed() >= STALL_TIMEOUT {

@@ -8,12 +8,13 @@ use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 
-/// Receives records in order of offset, until it breaks.
+/// A callback that receives records in offset order, until it returns `Break`.
 pub(super) type TakeRecord<'a> = dyn FnMut(&PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> + 'a;
 
 pub(crate) struct PastRecord<'a> {
     pub(crate) offset: Offset,
-    /// From when reads included it, if that is known. The log has only the time of the append.
+    /// The time at which the record became visible to reads, if known. For a record from the log, this is its append
+    /// time.
     pub(crate) visible_at: Option<Timestamp>,
     content: RecordContent<'a>,
 }
@@ -32,7 +33,7 @@ impl<'a> PastRecord<'a> {
         Self { offset: record.offset, visible_at, content: RecordContent::Logged(record) }
     }
 
-    /// `None` if it has columns instead of a payload.
+    /// The raw record, or `None` if the record has columns instead of a payload.
     pub(crate) fn raw(&self) -> Option<&RawRecord<'a>> {
         match self.content {
             RecordContent::Logged(raw) | RecordContent::Stored(_, raw) => Some(raw),
@@ -40,8 +41,8 @@ impl<'a> PastRecord<'a> {
         }
     }
 
-    /// Passes it to a decoder, and each of its events that is accepted to `inspect`. Returns `None` if the decoder had
-    /// passed its offset.
+    /// Decodes the record, and passes each accepted event to `inspect`. Returns `None` if the decoder is already past
+    /// the record's offset.
     pub(crate) fn decode(
         &self,
         decoder: &mut RecordDecoder,
@@ -69,7 +70,8 @@ impl<'a> PastRecord<'a> {
     }
 }
 
-/// Passes on the rows of a file as admitted: it has only records that have passed the time checks.
+/// Passes the rows of a file to a callback. The rows are marked as admitted, because a file contains only records that
+/// have already passed the time checks.
 pub(super) struct StoredRows<'a, 'f> {
     pub(super) plan: &'a Plan,
     pub(super) take: &'a mut TakeRecord<'f>,

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::DeadLetter;
 
-/// redb rounds a large entry up to a power of two.
+/// The size limit of an entry with several dead letters: just under 256 KiB, because redb rounds a large entry up to a
+/// power of two.
 const BATCH_BYTES: usize = 250 << 10;
 
 /// A dead letter without its position and its payload.
@@ -61,45 +62,55 @@ fn head(dead_letter: &DeadLetter) -> LetterHead<'_> {
     }
 }
 
-/// How many of the first dead letters share an entry; at least one.
+/// Returns how many of the leading dead letters fit into one entry, but at least one.
 pub(super) fn batch_len(letters: &[&DeadLetter]) -> usize {
     // The constants cover the lengths, the reason, the offset and the timestamp.
-    let of_header = |(name, value): &RecordHeader| name.len() + value.as_ref().map_or(0, Vec::len) + 8;
+    let header_bytes = |(name, value): &RecordHeader| name.len() + value.as_ref().map_or(0, Vec::len) + 8;
     let mut bytes = 0;
-    let fitting = letters.iter().take_while(|it| {
-        bytes += payload(it).len()
-            + it.key.as_ref().map_or(0, Vec::len)
-            + it.headers.iter().map(of_header).sum::<usize>()
+    for (index, dead_letter) in letters.iter().enumerate() {
+        bytes += payload(dead_letter).len()
+            + dead_letter.key.as_ref().map_or(0, Vec::len)
+            + dead_letter.headers.iter().map(header_bytes).sum::<usize>()
             + 48;
-        bytes <= BATCH_BYTES
-    });
-    fitting.count().max(1)
+        if bytes > BATCH_BYTES {
+            return index.max(1);
+        }
+    }
+    letters.len().max(1)
 }
 
-/// Replaces the content of `entry`.
+/// Encodes the dead letters into `entry`, replacing its content.
 pub(super) fn encode(letters: &[&DeadLetter], entry: &mut Vec<u8>) -> Result<(), CodecError> {
-    let batched =
-        letters.iter().map(|it| BatchedHead { offset: it.offset, payload_bytes: payload(it).len(), head: head(it) });
+    let batched = letters.iter().map(|dead_letter| BatchedHead {
+        offset: dead_letter.offset,
+        payload_bytes: payload(dead_letter).len(),
+        head: head(dead_letter),
+    });
     let head = match letters {
         [only] => codec::encode(&head(only))?,
         _ => codec::encode(&BatchHead(batched.collect()))?,
     };
+
     entry.clear();
     entry.extend_from_slice(&(head.len() as u32).to_le_bytes());
     entry.extend_from_slice(&head);
-    letters.iter().for_each(|dead_letter| entry.extend_from_slice(payload(dead_letter)));
+    for dead_letter in letters {
+        entry.extend_from_slice(payload(dead_letter));
+    }
     Ok(())
 }
 
-/// `last` is the offset of the last dead letter.
+/// Decodes an entry. `last` is the offset of its last dead letter.
 pub(super) fn decode(partition: PartitionId, last: Offset, entry: &[u8]) -> Result<Vec<DeadLetter>, CodecError> {
     const TRUNCATED: CodecError = CodecError::Incomplete(LetterHead::NAME);
     let (length, rest) = entry.split_first_chunk().ok_or(TRUNCATED)?;
     let (head, mut payloads) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(TRUNCATED)?;
     let heads = match codec::decode(head) {
+        // A head of another record kind is the head of a batch.
         Err(CodecError::Kind { .. }) => codec::decode::<BatchHead<'_>>(head)?.0,
         only => vec![BatchedHead { offset: last, payload_bytes: payloads.len(), head: only? }],
     };
+
     let dead_letter = |BatchedHead { offset, payload_bytes, head }| {
         let LetterHead { reason, timestamp, key, headers, has_payload } = head;
         let payload = payloads.split_off(..payload_bytes).ok_or(TRUNCATED)?;

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
 use crate::state::plans::PlanRegistry;
 
-/// Takes dead letters in any order, because its decoders never advance.
+/// Applies erasures to dead letters. Accepts them in any order, because its decoders never advance.
 pub(crate) struct DeadLetterEraser {
     plan: Arc<Plan>,
     decoders: BTreeMap<PartitionId, RecordDecoder>,
@@ -25,13 +25,13 @@ pub(crate) struct DeadLetterEraser {
 }
 
 impl DeadLetterEraser {
-    /// For the erasures of `plan`.
+    /// Creates an eraser for the erasures of `plan`.
     pub(crate) fn new(plan: &Plan, history: &ActivationHistory, objects: &Arc<dyn ObjectStore>) -> Self {
         let schemas = OfflineSchemas::new(Some(Arc::clone(objects)), None);
         Self { plan: Arc::new(history.with_earlier_formats(plan)), decoders: BTreeMap::new(), schemas }
     }
 
-    /// For all erasures so far.
+    /// Creates an eraser for all erasures so far.
     pub(crate) fn latest(plans: &PlanRegistry, objects: &Arc<dyn ObjectStore>) -> Self {
         let history = plans.history();
         Self::new(&history.latest().plan, &history, objects)
@@ -41,11 +41,12 @@ impl DeadLetterEraser {
         self.plan.erasures.last_index() == plans.latest().erasures.last_index()
     }
 
-    /// See [`RecordDecoder::remains`].
+    /// Returns what remains of the record after erasure, or `None` if it is unaffected. See [`RecordDecoder::remains`].
     pub(crate) fn remains(&mut self, dead_letter: &DeadLetter) -> Result<Option<TableRecord>, DeadLetterError> {
         if !may_be_erased(&self.plan, dead_letter) {
             return Ok(None);
         }
+
         let partition = dead_letter.partition;
         let create = || RecordDecoder::without_views(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
         let decoder = self.decoders.entry(partition).or_insert_with(create);
@@ -57,7 +58,8 @@ impl DeadLetterEraser {
         Ok(decoder.remains(&record))
     }
 
-    /// `None` if it is erased. A change of another key loses only the erased version that it has replaced.
+    /// Returns the dead letter without erased data, or `None` if it is erased entirely. A row change that belongs to
+    /// another key loses only the erased version that it replaced.
     pub(crate) fn filter(&mut self, dead_letter: DeadLetter) -> Result<Option<DeadLetter>, DeadLetterError> {
         Ok(match self.remains(&dead_letter)? {
             None => Some(dead_letter),
@@ -71,7 +73,8 @@ fn may_be_erased(plan: &Plan, &DeadLetter { partition, offset, timestamp, .. }: 
     plan.may_erase(partition, offset, timestamp)
 }
 
-/// Writes no erased dead letter. A reader decodes each record under the plan of its offset, which lacks later erasures.
+/// A store wrapper that drops erased dead letters before they are written. Log readers cannot do this, because they
+/// decode each record under the plan of its offset, which lacks later erasures.
 pub(crate) struct ErasingLetters {
     inner: Arc<dyn DeadLetterStore>,
     plans: Arc<PlanRegistry>,
@@ -101,9 +104,10 @@ impl DeadLetterStore for ErasingLetters {
         if !dead_letters.iter().any(|dead_letter| may_be_erased(&plan, dead_letter)) {
             return self.inner.write(dead_letters);
         }
+
         let mut eraser = DeadLetterEraser::latest(&self.plans, &self.objects);
-        let left = dead_letters.iter().filter_map(|dead_letter| eraser.filter(dead_letter.clone()).transpose());
-        self.inner.write(&left.collect::<Result<Vec<_>, _>>()?)
+        let remaining = dead_letters.iter().filter_map(|dead_letter| eraser.filter(dead_letter.clone()).transpose());
+        self.inner.write(&remaining.collect::<Result<Vec<_>, _>>()?)
     }
 
     fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {

@@ -1,8 +1,10 @@
-//! Dead letters in a redb file, and which of them were replayed.
+//! Stores dead letters in a redb file, and records which of them were replayed.
 //!
-//! The table `letters` has each [entry] under its partition and its last offset. The entries of a
-//! partition never overlap, and a record that is read again replaces its dead letter. `replayed` has positions.
-//! `rewrite` removes dead letters after an erasure, `expiry` removes old ones, and `marks` removes unused positions.
+//! The table `letters` stores each [entry] under its partition and its last offset. The entries of a partition never
+//! overlap, and a record that is read again replaces its dead letter. The table `replayed` has a *replay mark*, the
+//! partition and offset, for each dead letter that was replayed.
+//!
+//! `rewrite` removes dead letters after an erasure, `expiry` removes old ones, and `marks` removes unused replay marks.
 
 mod expiry;
 mod marks;
@@ -31,7 +33,9 @@ pub struct DeadLetterFile {
     path: String,
     file: DatabaseFile,
     level: Box<dyn Fn() -> FormatLevel + Send + Sync>,
+    /// The recent writes to `letters`, which a concurrent rewrite has to copy in its next pass.
     written_entries: Mutex<WrittenOffsets>,
+    /// The recent writes to `replayed`, for the same purpose.
     written_marks: Mutex<WrittenOffsets>,
 }
 
@@ -49,6 +53,7 @@ impl DeadLetterFile {
             transaction.open_table(FIRST_SEEN)?;
             Ok(transaction.commit()?)
         };
+
         let opened = DatabaseFile::open(path, memory::share(256, CACHE_BYTES_MAX));
         match opened.and_then(|file| file.write(create_tables).map(|()| file)) {
             Ok(file) => Ok(Self {
@@ -107,15 +112,19 @@ impl DeadLetterStore for DeadLetterFile {
     fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError> {
         let mut sorted: Vec<&DeadLetter> = dead_letters.iter().collect();
         sorted.sort_by_key(|dead_letter| (dead_letter.partition, dead_letter.offset));
+
         let write = |database: &Database| {
             let transaction = database.begin_write()?;
             let mut table = transaction.open_table(DEAD_LETTERS)?;
-            let partitions = sorted.chunk_by(|one, other| one.partition == other.partition);
-            let entries =
-                partitions.map(|letters| insert(&mut table, letters, (self.level)())).sum::<Result<_, _>>()?;
+            let mut entries = 0;
+            for letters in sorted.chunk_by(|one, other| one.partition == other.partition) {
+                entries += insert(&mut table, letters, (self.level)())?;
+            }
             drop(table);
             database::commit(database, transaction)?;
-            self.written_entries.lock().add(dead_letters.iter().map(|it| (it.partition, it.offset)));
+            self.written_entries
+                .lock()
+                .add(dead_letters.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)));
             Ok(entries)
         };
         self.file.write(write).map_err(|error| file_error(self.path.clone(), error))
@@ -126,8 +135,10 @@ impl DeadLetterStore for DeadLetterFile {
             let table = database.begin_read()?.open_table(DEAD_LETTERS)?;
             for row in table.iter()? {
                 let (key, value) = row?;
-                if !decode(&key, value.value())?.into_iter().all(&mut *take) {
-                    break;
+                for dead_letter in decode(&key, value.value())? {
+                    if !take(dead_letter) {
+                        return Ok(());
+                    }
                 }
             }
             Ok(())
@@ -145,6 +156,7 @@ fn insert(
 ) -> Result<usize, redb::Error> {
     let (Some(first), Some(last)) = (added.first(), added.last()) else { return Ok(0) };
     let partition = first.partition.0;
+
     let mut overlapped = Vec::new();
     for stored in table.range((partition, first.offset)..=(partition, Offset::MAX))? {
         let (key, value) = stored?;
@@ -157,19 +169,21 @@ fn insert(
     for last in overlapped.iter().filter_map(|letters| letters.last()) {
         table.remove((partition, last.offset))?;
     }
+
+    // The sort is stable, so an added dead letter replaces a stored one with the same offset.
     let mut merged: Vec<&DeadLetter> = added.iter().copied().chain(overlapped.iter().flatten()).collect();
     merged.sort_by_key(|dead_letter| dead_letter.offset);
     merged.dedup_by_key(|dead_letter| dead_letter.offset);
 
-    let len_of = |left: &[&DeadLetter]| if level >= FormatLevel::FOUR { entry::batch_len(left) } else { 1 };
-    let mut left = merged.as_slice();
+    let len_of = |remaining: &[&DeadLetter]| if level >= FormatLevel::FOUR { entry::batch_len(remaining) } else { 1 };
+    let mut remaining = merged.as_slice();
     let mut bytes = Vec::new();
     let mut entries = 0;
-    while let Some((letters @ [.., last], rest)) = left.split_at_checked(len_of(left)) {
+    while let Some((letters @ [.., last], rest)) = remaining.split_at_checked(len_of(remaining)) {
         entry::encode(letters, &mut bytes).map_err(damaged)?;
         table.insert((partition, last.offset), bytes.as_slice())?;
         entries += 1;
-        left = rest;
+        remaining = rest;
     }
     Ok(entries)
 }

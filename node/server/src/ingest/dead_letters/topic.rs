@@ -29,7 +29,7 @@ const STAGE: &str = "stage";
 const CLASS: &str = "class.name";
 const EXCEPTION: &str = "exception.class.name";
 const MESSAGE: &str = "exception.message";
-/// The reason's own name, without Connect's vocabulary.
+/// The header with featuregrid's own name of the reason.
 const CODE: &str = "featuregrid.error.code";
 /// The size of a payload that was omitted because it is too large for the dead-letter topic.
 const OMITTED: &str = "featuregrid.payload.omitted.bytes";
@@ -42,7 +42,7 @@ const WAIT: Duration = Duration::from_millis(100);
 pub struct DeadLetterTopic {
     log: KafkaLog,
     plans: Arc<PlanRegistry>,
-    /// The part of a failed write that succeeded. Without it, every retry would add duplicates.
+    /// The dead letters that were delivered during a failed write. A retry skips them to avoid duplicates.
     acknowledged: Mutex<BTreeSet<(PartitionId, Offset)>>,
 }
 
@@ -66,9 +66,12 @@ impl DeadLetterTopic {
 
     fn headers(&self, dead_letter: &DeadLetter, omitted: Omissions) -> Vec<RecordHeader> {
         let plan = self.plans.latest();
-        let (source, topic) =
-            plan.source(dead_letter.partition.source()).map(|it| (&*it.name, it.log_name())).unwrap_or_default();
+        let (source, topic) = plan
+            .source(dead_letter.partition.source())
+            .map(|source| (&*source.name, source.log_name()))
+            .unwrap_or_default();
         let (stage, message) = explain(&dead_letter.reason);
+
         let mut headers = if omitted.key_and_headers { Vec::new() } else { dead_letter.headers.clone() };
         let mut add = |name: String, value: String| {
             // Keep existing headers, so that a record rejected twice still names its original position.
@@ -76,6 +79,7 @@ impl DeadLetterTopic {
                 headers.push((name, Some(value.into_bytes())));
             }
         };
+
         let connect = [
             (TOPIC, topic),
             (PARTITION, dead_letter.partition.number().to_string()),
@@ -90,6 +94,7 @@ impl DeadLetterTopic {
         for (name, value) in connect {
             add(format!("{PREFIX}{name}"), value);
         }
+
         add(CODE.to_owned(), dead_letter.reason.clone().into_owned());
         if omitted.timestamp {
             add(TIMESTAMP.to_owned(), dead_letter.timestamp.0.to_string());
@@ -100,11 +105,13 @@ impl DeadLetterTopic {
         headers
     }
 
-    /// Sends dead letters, and sends those that the topic refuses again with less.
+    /// Sends dead letters. Any that the topic refuses are sent again without the timestamp or, if they are too large,
+    /// first without the payload and then also without key and headers.
     fn send(&self, dead_letters: &[&DeadLetter], omitted: Omissions) -> Result<(), LogError> {
         if dead_letters.is_empty() {
             return Ok(());
         }
+
         let records = dead_letters.iter().map(|dead_letter| DeadLetterRecord {
             key: dead_letter.key.as_deref().filter(|_| !omitted.key_and_headers),
             timestamp: if omitted.timestamp { clock::wall() } else { dead_letter.timestamp },
@@ -112,6 +119,7 @@ impl DeadLetterTopic {
             headers: self.headers(dead_letter, omitted),
         });
         let deliveries = self.log.append_dead_letters(&records.collect::<Vec<_>>())?;
+
         let mut misdated = Vec::new();
         let mut oversized = Vec::new();
         let mut result = Ok(());
@@ -130,6 +138,7 @@ impl DeadLetterTopic {
             }
         }
         result?;
+
         self.send(&misdated, Omissions { timestamp: true, ..omitted })?;
         if dead_letters.len() == 1 {
             return self.send(&oversized, Omissions { payload: true, key_and_headers: omitted.payload, ..omitted });
@@ -143,8 +152,10 @@ impl DeadLetterTopic {
 
 impl DeadLetterStore for DeadLetterTopic {
     fn write(&self, dead_letters: &[DeadLetter]) -> Result<usize, DeadLetterError> {
-        let is_open = |it: &&DeadLetter| !self.acknowledged.lock().contains(&(it.partition, it.offset));
-        self.send(&dead_letters.iter().filter(is_open).collect::<Vec<_>>(), Omissions::default())?;
+        let is_unsent = |dead_letter: &&DeadLetter| {
+            !self.acknowledged.lock().contains(&(dead_letter.partition, dead_letter.offset))
+        };
+        self.send(&dead_letters.iter().filter(is_unsent).collect::<Vec<_>>(), Omissions::default())?;
         self.acknowledged.lock().clear();
         Ok(dead_letters.len())
     }
@@ -155,17 +166,18 @@ impl DeadLetterStore for DeadLetterTopic {
             let bounds = self.log.bounds(partition)?;
             let mut reader = self.log.open(&[(partition, bounds.earliest)])?;
             let mut next = bounds.earliest;
-            let mut enough = false;
-            while next < bounds.end && !enough {
+            let mut is_done = false;
+            while next < bounds.end && !is_done {
                 reader.poll(WAIT, &mut |event| match event {
                     LogEvent::Record(_, record) => {
                         next = record.offset + 1;
                         let headers = record.headers.to_vec();
                         let Some((partition, offset, reason)) = self.parse(&headers) else { return };
-                        if enough || !seen.insert((partition, offset)) {
+                        let is_new = seen.insert((partition, offset));
+                        if is_done || !is_new {
                             return;
                         }
-                        enough = !take(DeadLetter {
+                        is_done = !take(DeadLetter {
                             partition,
                             offset,
                             reason: reason.into(),
@@ -179,7 +191,7 @@ impl DeadLetterStore for DeadLetterTopic {
                     LogEvent::End(_, end) => next = next.max(end),
                 })?;
             }
-            if enough {
+            if is_done {
                 break;
             }
         }
@@ -213,7 +225,7 @@ fn original_headers(mut headers: Vec<RecordHeader>) -> Vec<RecordHeader> {
     headers
 }
 
-/// Which step refused a record, and why in a sentence.
+/// Returns the stage that rejected a record, and a sentence that explains the reason.
 #[must_use]
 pub fn explain(reason: &str) -> (&'static str, &'static str) {
     match reason {

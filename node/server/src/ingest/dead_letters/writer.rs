@@ -18,9 +18,10 @@ use super::{DeadLetter, DeadLetterError, DeadLetterStore};
 const WAITING_MAX: usize = 16_384;
 /// Queue capacity in payload bytes: a dead letter can be as large as a record.
 const WAITING_BYTES_MAX: usize = 64 << 20;
-/// How long the dead letters of a backlog collect. Without a pause, commits take a tenth of the CPU time of a node.
+/// How long dead letters accumulate while a backlog is read. Without a pause, commits take a tenth of a node's CPU
+/// time.
 const BACKLOG_LINGER: Duration = Duration::from_millis(20);
-/// The least time between the beginnings of two writes, so that a steady share of bad records is written in batches.
+/// The minimum time between the starts of two writes, so that a steady share of bad records is written in batches.
 const WRITE_SPACING: Duration = Duration::from_millis(10);
 /// How long a stop waits for the last write. Unwritten dead letters are not lost: their records are read again.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,15 +60,15 @@ impl DeadLetterWriter {
     /// Starts the thread.
     ///
     /// # Errors
-    /// When the system has no thread left.
+    /// The thread cannot be spawned.
     pub fn start(store: Arc<dyn DeadLetterStore>) -> std::io::Result<Self> {
         let shared = Arc::new(WriterState::default());
-        let own = Arc::clone(&shared);
+        let state = Arc::clone(&shared);
         let thread = tasks::spawn_thread_once(TaskKind::DeadLetters, move |_| {
-            run(&own, &*store);
+            run(&state, &*store);
             drop(store);
-            own.queue.lock().has_ended = true;
-            own.changed.notify_all();
+            state.queue.lock().has_ended = true;
+            state.changed.notify_all();
         })?;
         Ok(Self { shared, _thread: thread })
     }
@@ -97,6 +98,7 @@ impl DeadLetterWriter {
         queue.submitters.push(std::thread::current());
         let ticket = queue.submitted;
         drop(queue);
+
         if is_first {
             self.shared.changed.notify_all();
         }
@@ -147,14 +149,17 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
         if is_done(&queue) {
             return;
         }
+
         let may_linger = |queue: &mut Queue| queue.urgent <= shared.written.load(Ordering::Acquire) && !queue.closed;
         shared.changed.wait_while_for(&mut queue, may_linger, BACKLOG_LINGER);
         shared.changed.wait_while_until(&mut queue, |queue| !queue.closed, next_write);
         next_write = Instant::now() + WRITE_SPACING;
+
         let submitters = std::mem::take(&mut queue.submitters);
         let dead_letters = std::mem::take(&mut queue.dead_letters);
         queue.bytes = 0;
         let ticket = queue.submitted;
+
         let mut backoff = RetryPolicy::OUTAGE.backoff();
         while let Err(error) = MutexGuard::unlocked(&mut queue, || store.write(&dead_letters)) {
             match error {
@@ -171,10 +176,13 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
                 return;
             }
         }
+
         obstacle.clear();
         shared.is_failing.store(false, Ordering::Relaxed);
         shared.written.store(ticket, Ordering::Release);
-        submitters.iter().for_each(Thread::unpark);
+        for submitter in &submitters {
+            submitter.unpark();
+        }
         shared.changed.notify_all();
     }
 }

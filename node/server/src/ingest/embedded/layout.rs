@@ -1,7 +1,8 @@
 //! The bytes of a record in the embedded log; numbers are little-endian.
 //!
-//! Log timestamp (i64, microseconds), flags, key, headers if their flag is set, payload. Key and headers follow their
-//! length (u32). Each header is its name, a byte that tells whether it has a value, and the value, both with a length.
+//! A record consists of its log timestamp (i64, microseconds), a flags byte, the key, the headers if their flag is set,
+//! and the payload. The key and the headers are each prefixed with their length (u32). A header consists of its
+//! length-prefixed name, a byte that tells whether it has a value, and the length-prefixed value.
 
 use featuregrid_actors::decode::{LazyHeaders, RawRecord};
 use featuregrid_base::log::NewRecord;
@@ -35,9 +36,10 @@ pub(super) fn encode(record: &NewRecord, bytes: &mut Vec<u8>) {
         (record.key.is_some(), HAS_KEY),
         (!record.headers.is_empty(), HAS_HEADERS),
     ];
+
     bytes.clear();
     bytes.extend_from_slice(&record.timestamp.0.to_le_bytes());
-    bytes.push(flags.iter().filter(|(holds, _)| *holds).fold(0, |all, (_, flag)| all | flag));
+    bytes.push(flags.iter().filter(|(is_set, _)| *is_set).fold(0, |all, (_, flag)| all | flag));
     push_sized(record.key.as_deref().unwrap_or_default(), bytes);
     if !record.headers.is_empty() {
         let mut headers = Vec::new();
@@ -51,7 +53,8 @@ pub(super) fn encode(record: &NewRecord, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(record.payload.as_deref().unwrap_or_default());
 }
 
-/// The record, and the headers that it can borrow. `None` if the bytes are truncated.
+/// Decodes a record. The headers are returned separately, for the caller to lend to the record. Returns `None` if the
+/// bytes are truncated.
 pub(super) fn decode(offset: Offset, bytes: &[u8]) -> Option<(RawRecord<'_>, StoredHeaders<'_>)> {
     let (timestamp, rest) = bytes.split_first_chunk::<8>()?;
     let (flags, rest) = rest.split_first()?;

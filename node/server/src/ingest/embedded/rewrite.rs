@@ -1,4 +1,7 @@
-//! Reads all records of the embedded log, and replaces some of them in a copy of its file.
+//! Implements `LocalLog` for the embedded log: scans, rewrites, trimming and compaction.
+//!
+//! A rewrite copies the file and replaces erased records on the way. Records are still appended meanwhile, so the copy
+//! is made in passes, each of which continues where the previous one ended.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,12 +19,13 @@ use super::{
 };
 use crate::disk::database;
 
-/// Of one transaction. The commits of pushes share the disk with its commit.
+/// The bytes copied in one transaction. The size is limited because its commit shares the disk with those of pushes.
 const COMMIT_BYTES: usize = 32 << 20;
 
 struct LogCopy<'a, 'f> {
-    /// Per source.
+    /// The number of partitions per source.
     partitions: u32,
+    /// The next offset to copy in each partition.
     next: BTreeMap<PartitionId, Offset>,
     replace: &'a mut VisitRecord<'f, Option<TableRecord>>,
 }
@@ -81,18 +85,20 @@ impl EmbeddedLog {
 }
 
 impl LogCopy<'_, '_> {
+    /// Transfers the records that were appended since the last pass, and returns their size.
     fn pass(&mut self, old: &Database, new: &Database) -> Result<usize, redb::Error> {
         let reading = old.begin_read()?;
-        let mut all = 0;
+        let mut total = 0;
         loop {
             let bytes = self.commit_next(&reading, new)?;
-            all += bytes;
+            total += bytes;
             if bytes < COMMIT_BYTES {
-                return Ok(all);
+                return Ok(total);
             }
         }
     }
 
+    /// Transfers about `COMMIT_BYTES` of records in one transaction, and returns their size.
     fn commit_next(&mut self, reading: &ReadTransaction, new: &Database) -> Result<usize, redb::Error> {
         let writing = new.begin_write()?;
         let mut meta = writing.open_table(META)?;
@@ -112,6 +118,7 @@ impl LogCopy<'_, '_> {
                 Err(TableError::TableDoesNotExist(_)) => break,
                 opened => opened?,
             };
+
             let mut copied = writing.open_table(table(&name))?;
             let mut rows = rows.range(self.next.get(&partition).copied().unwrap_or(0)..)?;
             while bytes < COMMIT_BYTES
@@ -126,6 +133,7 @@ impl LogCopy<'_, '_> {
         database::commit(new, writing).map(|()| bytes)
     }
 
+    /// Returns the encoded replacement of a stored record, or `None` if the record stays unchanged.
     fn replacement(
         &mut self,
         partition: PartitionId,
@@ -135,6 +143,7 @@ impl LogCopy<'_, '_> {
         if stored == trim::MARKER {
             return Ok(None);
         }
+
         let (record, headers) = layout::decode(offset, stored).ok_or_else(|| super::truncated(partition, offset))?;
         let content = (self.replace)(partition, &RawRecord { headers: RecordHeaders::new(&headers), ..record });
         let content = content.map_err(|error| io::Error::other(format!("{error:#}")))?;

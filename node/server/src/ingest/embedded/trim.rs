@@ -12,7 +12,7 @@ use super::{layout, table, table_name, truncated};
 use crate::disk::database;
 
 pub(super) const MARKER: &[u8] = &[];
-/// The records that one transaction deletes. Pushes wait for it.
+/// The total size of the records that one transaction deletes. Pushes wait for the transaction.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// The first retained offset of each trimmed partition in the file, which has `partitions` for each source.

@@ -24,6 +24,7 @@ impl IngestWorker {
             let Some(handle) = &self.shards[at] else { continue };
             let share = FrameShare { frame, ranges, rows: grouped.of_shard(at) };
             let done = match handle.try_apply(share) {
+                // The shard has no free permit.
                 Ok(false) => {
                     let begin = clock::monotonic();
                     let done = self.wait_for_shard(at, &handle.clone(), share);
@@ -40,10 +41,13 @@ impl IngestWorker {
         self.record_visible(frame, began);
     }
 
-    /// Lets shards that no request has woken catch up.
+    /// Delivers the rows that have collected in the mailboxes of the shards, and forgets shards that have stopped.
     pub(super) fn flush_shards(&mut self) {
         for shard in &mut self.shards {
-            shard.take_if(|handle| handle.flush().is_err());
+            let Some(handle) = shard else { continue };
+            if handle.flush().is_err() {
+                *shard = None;
+            }
         }
     }
 
@@ -53,10 +57,12 @@ impl IngestWorker {
         if frame.chunk.rows.is_empty() {
             return;
         }
+
         // The delay of a derived source is chosen by its `every`, and has a metric of its own.
         if is_new && self.plans.latest().plan.derived(frame.partition.source()).is_none() {
             context.freshness.record_visible(&frame.chunk.rows);
         }
+
         let took = clock::monotonic() - began;
         context.metrics.record_stage(PipelineStage::Visible, took);
         if let Some(traced) = &context.metrics.traced {
@@ -71,9 +77,11 @@ impl IngestWorker {
         if let Some(done) = self.try_for(PAUSE_AFTER, handle, share) {
             return done;
         }
+
         self.pause(PauseReason::Shard(at), true);
         let done = loop {
-            // The progress of the shards decides on the lease meanwhile.
+            // The reader still counts as alive, so that only the progress of the shards decides whether the lease is
+            // renewed.
             self.context.progress.mark_iteration();
             if let Some(done) = self.try_for(STOP_CHECK_INTERVAL, handle, share) {
                 break done;
@@ -86,6 +94,7 @@ impl IngestWorker {
         done
     }
 
+    /// Delivers rows to a shard. Returns `None` if the shard does not accept them within `timeout`.
     fn try_for(
         &self,
         timeout: Duration,

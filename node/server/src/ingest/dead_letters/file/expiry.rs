@@ -16,18 +16,19 @@ use super::{
 };
 use crate::disk::database;
 
-/// The entries that one transaction examines. New dead letters wait while the expired ones are deleted.
+/// The total size of the entries that one transaction examines. Writes of new dead letters wait during a deletion.
 const BATCH_BYTES: usize = 4 << 20;
 
+/// The partition of an entry, and the offset of its last dead letter.
 type EntryKey = (u32, u64);
 
 #[derive(Default)]
 struct ExaminedEntries {
     /// The entries that contain an expired dead letter.
     expired: Vec<EntryKey>,
-    /// The offsets after the last undated dead letters that stay.
+    /// For each partition, the offset after the last undated dead letter that has not expired.
     undated_ends: OffsetVector,
-    /// `None` at the end of the file.
+    /// The last examined entry, or `None` if the end of the file was reached.
     last: Option<EntryKey>,
 }
 
@@ -62,6 +63,7 @@ impl DeadLetterFile {
     pub(crate) fn expire(&self, now: Timestamp, keep: Span, is_cancelled: &AtomicBool) -> Result<(), DeadLetterError> {
         let failed = |error| file_error(self.path.clone(), error);
         let limit = self.file.read(|database| ExpiryLimit::read(database, now, keep)).map_err(failed)?;
+
         let mut undated_ends = OffsetVector::default();
         let mut from = Bound::Unbounded;
         while !is_cancelled.load(Ordering::Relaxed) {
@@ -70,6 +72,7 @@ impl DeadLetterFile {
                 self.file.delete(|database| self.delete_in(database, &examined.expired, &limit)).map_err(failed)?;
             }
             undated_ends.raise(&examined.undated_ends);
+
             let Some(last) = examined.last else {
                 let note = |database: &Database| note_first_seen(database, &undated_ends, now, limit.cutoff);
                 return self.file.delete(note).map_err(failed);
@@ -105,9 +108,11 @@ fn examine(database: &Database, from: Bound<EntryKey>, limit: &ExpiryLimit) -> R
         if letters.iter().any(|dead_letter| limit.has_expired(dead_letter)) {
             examined.expired.push(key.value());
         }
-        if let Some(undated) = letters.iter().rfind(|it| it.timestamp > limit.now && !limit.has_expired(it)) {
+        let is_undated = |dead_letter: &DeadLetter| dead_letter.timestamp > limit.now;
+        if let Some(undated) = letters.iter().rfind(|entry| is_undated(entry) && !limit.has_expired(entry)) {
             examined.undated_ends.0.insert(undated.partition, undated.offset + 1);
         }
+
         bytes += value.value().len();
         if bytes >= BATCH_BYTES {
             examined.last = Some(key.value());
@@ -117,7 +122,8 @@ fn examine(database: &Database, from: Bound<EntryKey>, limit: &ExpiryLimit) -> R
     Ok(examined)
 }
 
-/// Also removes the notes from before `cutoff`, whose dead letters are deleted.
+/// Records that the undated dead letters before `ends` were seen by `now`. Also removes the notes from before `cutoff`,
+/// whose dead letters have been deleted.
 fn note_first_seen(
     database: &Database,
     ends: &OffsetVector,

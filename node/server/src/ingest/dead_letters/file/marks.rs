@@ -1,4 +1,4 @@
-//! Deletes the replay marks that can no longer prevent a second replay.
+//! Deletes obsolete replay marks. A mark records that a dead letter was replayed, and so prevents a second replay.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,8 +10,9 @@ use super::{DeadLetter, DeadLetterError, DeadLetterFile, DeadLetterStore, REPLAY
 use crate::disk::database;
 
 impl DeadLetterFile {
-    /// A mark stays while this file or `store` has its dead letter. It also stays while the log has its record, because
-    /// that may be read again and become a dead letter again. `earliest` has the first offsets of the log.
+    /// Deletes the marks that are no longer needed. A mark is needed while this file or `store` contains its dead
+    /// letter, and while the log retains its record, which may be read and rejected again. `earliest` holds the first
+    /// retained offsets of the log.
     pub(crate) fn delete_unused_marks(
         &self,
         earliest: BTreeMap<PartitionId, Offset>,
@@ -33,6 +34,7 @@ impl DeadLetterFile {
         if !is_this_file {
             store.for_each(&mut keep_mark)?;
         }
+
         if is_cancelled.load(Ordering::Relaxed) {
             return Ok(());
         }

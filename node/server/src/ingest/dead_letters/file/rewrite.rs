@@ -1,4 +1,7 @@
-//! Rewrites the dead-letter file without some dead letters, while others are written to it.
+//! Rewrites the dead-letter file without the erased dead letters, while new ones are still being written.
+//!
+//! The file is copied in passes. The first pass copies everything, and each later pass copies what was written during
+//! the previous one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,19 +15,20 @@ use super::{
 };
 use crate::disk::database;
 
-/// Of one table: the lowest offset of each partition that was written since the last pass of a copy.
+/// The lowest offset of each partition that was written to one table since the last pass of a copy.
 #[derive(Default)]
 pub(super) struct WrittenOffsets(BTreeMap<PartitionId, Offset>);
 
 impl WrittenOffsets {
-    /// Must follow the commit, so that a pass that takes them also reads what they name.
+    /// Records written offsets. Must be called after the commit, so that a pass that takes the offsets also sees the
+    /// data.
     pub(super) fn add(&mut self, places: impl Iterator<Item = (PartitionId, Offset)>) {
         for (partition, offset) in places {
             self.0.entry(partition).and_modify(|lowest| *lowest = offset.min(*lowest)).or_insert(offset);
         }
     }
 
-    /// The keys that a pass must copy.
+    /// Returns the key ranges that a pass must copy, and clears the recorded offsets.
     fn take(&mut self, is_first: bool) -> Vec<RangeInclusive<(u32, u64)>> {
         let written = std::mem::take(&mut self.0).into_iter();
         match is_first {
@@ -35,15 +39,18 @@ impl WrittenOffsets {
 }
 
 impl DeadLetterFile {
-    /// Replaces each dead letter by what `filter` returns. All marks of replays stay, because a topic needs them too.
+    /// Replaces each dead letter by what `filter` returns. All replay marks are retained, because they also apply to a
+    /// dead-letter topic.
     pub(crate) fn rewrite(
         &self,
         mut filter: impl FnMut(DeadLetter) -> anyhow::Result<Option<DeadLetter>>,
     ) -> Result<(), DeadLetterError> {
         let mut is_first = true;
         let pass = |old: &Database, new: &Database| {
-            let [entries, marks] = [&self.written_entries, &self.written_marks].map(|it| it.lock().take(is_first));
+            let entries = self.written_entries.lock().take(is_first);
+            let marks = self.written_marks.lock().take(is_first);
             is_first = false;
+
             let reading = old.begin_read()?;
             let writing = new.begin_write()?;
             let mut bytes = 0;
@@ -51,13 +58,16 @@ impl DeadLetterFile {
                 let mut table = writing.open_table(DEAD_LETTERS)?;
                 for entry in reading.open_table(DEAD_LETTERS)?.range(keys)? {
                     let (key, value) = entry?;
-                    let left = decode(&key, value.value())?.into_iter().filter_map(|it| filter(it).transpose());
-                    let left: anyhow::Result<Vec<_>> = left.collect();
-                    let left = left.map_err(|error| io::Error::other(format!("{error:#}")))?;
-                    insert(&mut table, &Vec::from_iter(&left), (self.level)())?;
+                    let mut retained = Vec::new();
+                    for dead_letter in decode(&key, value.value())? {
+                        let filtered = filter(dead_letter).map_err(|error| io::Error::other(format!("{error:#}")))?;
+                        retained.extend(filtered);
+                    }
+                    insert(&mut table, &Vec::from_iter(&retained), (self.level)())?;
                     bytes += value.value().len();
                 }
             }
+
             for keys in marks {
                 let mut table = writing.open_table(REPLAYED)?;
                 for mark in reading.open_table(REPLAYED)?.range(keys)? {
@@ -65,6 +75,7 @@ impl DeadLetterFile {
                     bytes += size_of::<(u32, u64)>();
                 }
             }
+
             let mut first_seen = writing.open_table(FIRST_SEEN)?;
             for noted in reading.open_table(FIRST_SEEN)?.iter()? {
                 let (key, seen) = noted?;

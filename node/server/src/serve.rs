@@ -1,8 +1,8 @@
 //! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
 //!
 //! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
-//! inspection, explanations, health, definitions changes, backfills, imports, members and ranges), the Feast server, the console, `monitoring` with metrics and probes,
-//! recent `activity`, and the protection of their ports.
+//! inspection, explanations, health, definitions changes, backfills, imports, members and ranges), the Feast server,
+//! the console, `monitoring` with metrics and probes, recent `activity`, and the protection of their ports.
 
 mod activity;
 mod actor;
@@ -104,6 +104,7 @@ impl GrpcServer {
     pub async fn start_secured(node: Arc<Node>, listen: &str, security: &PortSecurity) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Listen(listen.to_owned(), error);
         let bound = BoundPort::bind(listen).await.map_err(refused)?;
+
         let (health, health_service) = tonic_health::server::health_reporter();
         set_health(&health, ServingStatus::NotServing).await;
         let reflection = tonic_reflection::server::Builder::configure()
@@ -124,10 +125,12 @@ impl GrpcServer {
                 FeatureGridServer::new(FeatureGridService::new(Arc::clone(&node)))
                     .max_decoding_message_size(GRPC_REQUEST_BYTES_MAX),
             );
+
         if let Some(access) = &security.access {
             let plans = Arc::clone(&node.plans);
             access.watch_names(move || plans.latest());
         }
+
         let read = read::handler(Arc::clone(&node));
         let routes = routes.prepare().into_axum_router().route(GET_FEATURES, read_route(Arc::clone(&read)));
         let routes = security.guard(ClientApi::Grpc, routes, CallRefusal::as_grpc);
@@ -136,7 +139,7 @@ impl GrpcServer {
         Ok(Self { health, routes, listening })
     }
 
-    /// Makes calls in memory. They pass access control as all others do.
+    /// A channel for in-memory calls, which pass access control like all other calls.
     #[must_use]
     pub fn channel(&self) -> ConsoleChannel {
         console::boxed(self.routes.clone())

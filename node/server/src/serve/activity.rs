@@ -1,6 +1,8 @@
-//! The `featuregrid.v1.Activity` service. Ingest and reads do no work for it.
+//! The `featuregrid.v1.Activity` service, which lists recent events, keys and traffic without adding work to ingest or
+//! reads.
 //!
-//! `events` and `keys` come from the `tail` of a source, which each call reads again. `traffic` samples counters.
+//! `events` and `keys` are computed from the newest records of a source, its `tail`, which each call reads again.
+//! `traffic` samples counters.
 
 mod events;
 mod keys;
@@ -30,7 +32,7 @@ use crate::past::read_in_background;
 
 const LIMIT_DEFAULT: u32 = 20;
 const LIMIT_MAX: u32 = 100;
-/// Each has a thread, and a client of the brokers with its buffers.
+/// Maximum concurrent reads of a tail. Each needs a thread, and a broker client with its buffers.
 const TAILS_AT_A_TIME: usize = 2;
 
 pub(super) struct ActivityService {
@@ -46,14 +48,25 @@ impl ActivityService {
         Self { node, tails: Semaphore::new(TAILS_AT_A_TIME), _sampling: traffic.start(), traffic }
     }
 
-    async fn collect<C: TailCollector>(&self, tail: SourceTail, mut into: C, deadline: Instant) -> Result<C, Status> {
+    async fn collect<C: TailCollector>(
+        &self,
+        tail: SourceTail,
+        mut collector: C,
+        deadline: Instant,
+    ) -> Result<C, Status> {
         let services = Arc::clone(&self.node.services);
         let reading = async {
             let _permit = self.tails.acquire().await;
-            read_in_background(move |is_cancelled| tail.read(&services, is_cancelled, &mut into).map(|()| into)).await
+            read_in_background(move |is_cancelled| {
+                tail.read(&services, is_cancelled, &mut collector).map(|()| collector)
+            })
+            .await
         };
-        let late = |_| Status::deadline_exceeded("the newest records did not arrive in time; check the brokers");
-        Ok(tokio::time::timeout_at(deadline.into(), reading).await.map_err(late)?.map_err(ClassifiedError::from)?)
+        let timed_out = |_| Status::deadline_exceeded("the newest records did not arrive in time; check the brokers");
+        Ok(tokio::time::timeout_at(deadline.into(), reading)
+            .await
+            .map_err(timed_out)?
+            .map_err(ClassifiedError::from)?)
     }
 }
 
@@ -67,6 +80,7 @@ impl Activity for ActivityService {
         let plan = self.node.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, &[Operate]);
         rights.require(ObjectKind::Source, name)?;
+
         let source = plan.source_id(name).ok_or_else(|| unknown("source", name))?;
         let visible_views = plan.views.iter().map(|view| rights.covers(ObjectKind::View, &view.name)).collect();
         let records = NewestRecords::new(Arc::clone(&plan), checked_limit(*limit)?, visible_views);
@@ -78,6 +92,7 @@ impl Activity for ActivityService {
         let v1::ListKeysRequest { view: name, limit } = request.get_ref();
         let plan = self.node.router.plan();
         CallerRights::of(request.extensions(), &plan, &[Operate]).require(ObjectKind::View, name)?;
+
         let view = plan.view_index(name).ok_or_else(|| unknown("feature view or table", name))?;
         let limit = checked_limit(*limit)?;
         let tail = SourceTail { plan: Arc::clone(&plan), source: plan.views[view].source };
@@ -91,8 +106,11 @@ impl Activity for ActivityService {
     ) -> Result<Response<v1::GetTrafficResponse>, Status> {
         let plan = self.node.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
-        let visible =
-            plan.sources.iter().filter(|it| rights.sees_source(&it.name)).filter_map(|it| plan.source_id(&it.name));
+        let visible = plan
+            .sources
+            .iter()
+            .filter(|source| rights.sees_source(&source.name))
+            .filter_map(|source| plan.source_id(&source.name));
         Ok(Response::new(v1::GetTrafficResponse {
             reads: (!rights.is_limited()).then(|| self.traffic.reads()),
             lag: self.traffic.lag(&visible.collect()),
@@ -100,7 +118,7 @@ impl Activity for ActivityService {
     }
 }
 
-/// Lists no other names, because the caller may not see all.
+/// The error for an unknown name. No alternatives are suggested, because the caller may not be allowed to see them.
 fn unknown(kind: &str, name: &str) -> Status {
     Status::not_found(format!("there is no {kind} `{name}`; `featuregrid status` lists them"))
 }

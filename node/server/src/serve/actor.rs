@@ -26,15 +26,17 @@ pub(super) async fn show(
         let length = long.len();
         return Err(Status::invalid_argument(format!("the key has {length} bytes; the limit is {KEY_PART_BYTES_MAX}")));
     }
+
     let mut reply = v1::GetActorResponse { node: node.me.node.0.into(), boot: node.me.boot, ..Default::default() };
     for view in views(&plan, &CallerRights::new(caller, &plan, &[AccessRole::Operate]), request)? {
-        let named = &plan.views[view];
+        let view_plan = &plan.views[view];
         let bytes = plan.encode_read_key(
-            named,
-            named.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str),
+            view_plan,
+            view_plan.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str),
         );
         let facts = node.router.inspect(plan.index, view, Arc::from(bytes)).await.map_err(read_status)?;
-        reply.views.push(of_view(&plan, named, &facts));
+
+        reply.views.push(of_view(&plan, view_plan, &facts));
         // Inspecting the first view loads the whole entity back into memory.
         reply.passivated |= facts.is_evicted;
         reply.range = facts.range.to_string();
@@ -45,12 +47,13 @@ pub(super) async fn show(
     Ok(reply)
 }
 
-/// The view that is named, or all that have exactly these join keys.
+/// The view that the request names, or else all permitted views that have exactly the request's join keys.
 fn views(plan: &Plan, rights: &CallerRights<'_>, request: &v1::GetActorRequest) -> Result<Vec<usize>, Status> {
     let fits = |view: &ViewPlan| {
         view.keys.len() == request.keys.len() && view.keys.iter().all(|(name, _)| request.keys.contains_key(name))
     };
     let keys = |view: &ViewPlan| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+
     if !request.view.is_empty() {
         rights.require(ObjectKind::View, &request.view)?;
         let view = find_view(plan, &request.view)
@@ -60,6 +63,7 @@ fn views(plan: &Plan, rights: &CallerRights<'_>, request: &v1::GetActorRequest) 
         let wrong = || Status::invalid_argument(format!("the join keys of `{name}` are: {keys}"));
         return if fits(&plan.views[view]) { Ok(vec![view]) } else { Err(wrong()) };
     }
+
     let covered = || plan.views.iter().enumerate().filter(|(_, view)| rights.covers(ObjectKind::View, &view.name));
     let found: Vec<usize> = covered().filter(|(_, view)| fits(view)).map(|(at, _)| at).collect();
     if found.is_empty() {

@@ -46,7 +46,7 @@ const NEWEST_MAX: u64 = 10_000;
 
 pub(super) struct AdminService {
     node: Arc<Node>,
-    /// For the events of an explanation.
+    /// Allows one explanation at a time to scan past events.
     scans: Semaphore,
 }
 
@@ -119,6 +119,7 @@ fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
     v1::HistoryStatus { events: *events, files: *files, bytes: *bytes, missing: *missing, lag: lag.values().sum() }
 }
 
+/// Flushes the event history, and waits until it is complete up to now.
 async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), Status> {
     let for_lookups = node.table_history.as_ref().filter(|_| !node.plans.latest().derived_sources().is_empty());
     let Some(writer) = node.history_writer.as_ref().or(for_lookups) else {
@@ -144,6 +145,7 @@ impl Admin for AdminService {
             plan.source(partition.source()).map_or_else(String::new, |source| source.name.clone())
         };
         let micros = |percent| self.node.freshness.percentile(percent).map(|age| age.0.unsigned_abs());
+
         let partitions = state.partitions.into_iter().map(|partition| {
             let counters = &partition.position.counters;
             v1::PartitionStatus {
@@ -167,9 +169,11 @@ impl Admin for AdminService {
             let crate::node::status::ViewStatus { name, rows, applied, duplicate, rejected } = view;
             v1::ViewStatus { name, rows, applied, duplicate, rejected }
         });
+
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
         let is_covered = |id| plan.source(id).is_some_and(|source| rights.covers(ObjectKind::Source, &source.name));
         let input_problems = self.node.metrics.input_problems.lines(state.index, is_covered);
+
         let mut reply = v1::GetStatusResponse {
             project: state.project,
             control_index: state.index.0,
@@ -185,7 +189,7 @@ impl Admin for AdminService {
                 .derived
                 .known()
                 .into_iter()
-                .filter_map(|it| Some((it.name, it.derived?)))
+                .filter_map(|source| Some((source.name, source.derived?)))
                 .collect(),
             partitions: partitions.collect(),
             views: views.collect(),
@@ -198,7 +202,7 @@ impl Admin for AdminService {
             memory_budget_bytes: state.memory_budget,
             memory: Some(memory(state.memory)),
             paused: state.paused,
-            input_problems: input_problems.into_iter().filter_map(|it| it.text_for(policy)).collect(),
+            input_problems: input_problems.into_iter().filter_map(|problem| problem.text_for(policy)).collect(),
             schema_conflicts: self.node.schemas.census().conflicts.iter().map(ToString::to_string).collect(),
             obstacles: obstacles::visible(policy),
             accounting_holds: state.accounting_holds,
@@ -209,6 +213,7 @@ impl Admin for AdminService {
             recovery: Some(recovery(state.recovery)),
             history: state.history.as_ref().map(history),
         };
+
         rights.restrict_status(&mut reply);
         Ok(Response::new(reply))
     }
@@ -229,6 +234,7 @@ impl Admin for AdminService {
                 return Err(read_status(ReadError::Behind));
             }
         }
+
         let digest = digest(&self.node, deadline).await.map_err(ClassifiedError::unavailable)?;
         Ok(Response::new(v1::GetDigestResponse {
             sha256: digest.sha256,
@@ -251,10 +257,12 @@ impl Admin for AdminService {
         {
             return Err(ClassifiedError::damaged(why).into());
         }
+
         if request.get_ref().history {
             write_history(&self.node, deadline).await?;
             return Ok(Response::new(v1::WaitDurableResponse { token: Some(encode::token(&ends)) }));
         }
+
         let durable = tokio::time::timeout_at(deadline.into(), self.node.make_durable(&ends));
         if !reached || durable.await.is_err() {
             let age = self.node.snapshots.durability().oldest.0 / 1_000_000;
@@ -305,6 +313,7 @@ impl Admin for AdminService {
     ) -> Result<Response<Self::ListDeadLettersStream>, Status> {
         let (_, caller, v1::ListDeadLettersRequest { filter, limit, newest_first }) = request.into_parts();
         let filter = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.unwrap_or_default())?;
+
         let node = Arc::clone(&self.node);
         let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
         tokio::task::spawn_blocking(move || {
@@ -313,37 +322,53 @@ impl Admin for AdminService {
             let mut examiner = DeadLetterExaminer::new(node.router.plan(), schemas);
             let plan = node.router.plan();
             let hidden = CallerRights::of(&caller, &plan, SEEING).hidden_names();
+
+            // Returns whether the client wants more.
             let mut send = |dead_letter: DeadLetter| {
                 shown += 1;
                 let explanation = examiner.explain(&dead_letter).map(|text| hidden.redact(&text));
                 let wire = wire(&node, DeadLetter { explanation, ..dead_letter }).map_err(Status::from);
-                sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
+                let is_sent = sender.blocking_send(wire).is_ok();
+                is_sent && (limit == 0 || shown < limit)
             };
+
             let mut newest = BTreeMap::new();
-            let most = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
+            let newest_max = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
             let mut eraser = DeadLetterEraser::latest(&node.plans, &node.objects);
             let mut checked = Ok(());
             let listed = node.dead_letters.for_each(&mut |dead_letter| {
                 if !filter.matches(&dead_letter) {
                     return true;
                 }
-                let Ok(Some(dead_letter)) = eraser.filter(dead_letter).map_err(|error| checked = Err(error)) else {
-                    return checked.is_ok();
+                let dead_letter = match eraser.filter(dead_letter) {
+                    Ok(Some(dead_letter)) => dead_letter,
+                    Ok(None) => return checked.is_ok(),
+                    Err(error) => {
+                        checked = Err(error);
+                        return false;
+                    }
                 };
                 if !newest_first {
                     return send(dead_letter);
                 }
+
                 newest.insert((dead_letter.timestamp, dead_letter.partition, dead_letter.offset), dead_letter);
-                if newest.len() as u64 > most {
+                if newest.len() as u64 > newest_max {
                     newest.pop_first();
                 }
                 !sender.is_closed()
             });
-            let listed = listed.and(checked);
-            let _ = listed.is_ok() && newest.into_values().rev().all(send);
-            if let Err(error) = listed {
+            if let Err(error) = listed.and(checked) {
                 // The client may have disconnected.
                 let _ = sender.blocking_send(Err(ClassifiedError::from(error).into()));
+                return;
+            }
+
+            for dead_letter in newest.into_values().rev() {
+                let wants_more = send(dead_letter);
+                if !wants_more {
+                    break;
+                }
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
@@ -358,12 +383,12 @@ impl Admin for AdminService {
         let selection = DeadLetterSelection::new(&self.node, CallerIdentity::of(&caller), filter.clone())?;
         let node = Arc::clone(&self.node);
         let plan = node.plans.latest();
+
         let source = filter.source.as_ref().and_then(|name| plan.source(plan.source_id(name)?));
         let advice = "An event whose looked-up key is null needs a default with coalesce(...), or a dated row and `apply --refill`";
-        source
-            .iter()
-            .try_for_each(|source| source.require_own_events())
-            .map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
+        if let Some(source) = source {
+            source.require_own_events().map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
+        }
         if let Some(name) = source.filter(|source| source.row_key().is_some()).map(|source| &source.name) {
             return Err(Status::failed_precondition(format!(
                 "the records of a source with `row_key` are not replayed, because newer ones may exist; write the rows again, or correct the definitions and run `featuregrid tables sync {name} --compare`"
@@ -374,11 +399,15 @@ impl Admin for AdminService {
                 "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
             ));
         }
+
         let done = tokio::task::spawn_blocking(move || replay(&node, &selection, dry_run)).await;
         let replayed = done.map_err(|_| Status::internal("the replay panicked"))?;
         let mut reply = replayed.map_err(ClassifiedError::from)?;
+
         let hidden = CallerRights::of(&caller, &plan, SEEING).hidden_names();
-        reply.warnings.iter_mut().for_each(|warning| *warning = hidden.redact(warning));
+        for warning in &mut reply.warnings {
+            *warning = hidden.redact(warning);
+        }
         Ok(Response::new(reply))
     }
 

@@ -14,7 +14,8 @@ use tonic::Status;
 
 use super::push_outcome::PushOutcome;
 
-/// An append occupies a blocking thread, also after its deadline. Half of tokio's 512 remain for the object store.
+/// Limits concurrent appends. Each occupies a blocking thread, even after its deadline, and half of tokio's 512
+/// blocking threads must remain for the object store.
 static APPENDS: Semaphore = Semaphore::const_new(256);
 
 /// Only clients retry a push, so without further pushes the obstacle ends after this time.
@@ -30,6 +31,7 @@ pub(super) async fn append(
         let busy = Status::unavailable("too many appends wait for the log; try again later");
         return Err(PushOutcome::NotAppended.explain(&busy));
     };
+
     let appending = tokio::task::spawn_blocking(move || {
         let appended = log.append(&records);
         drop(permit);
@@ -39,6 +41,7 @@ pub(super) async fn append(
     let Ok(appended) = timeout_at(deadline.into(), appending).await else {
         return Err(unknown_outcome("the log did not acknowledge it within the deadline"));
     };
+
     match appended.map_err(|_| PushOutcome::Unknown.explain(&Status::internal("the append panicked")))? {
         Ok(positions) => Ok(positions),
         Err(LogError::Unconfirmed(cause)) => Err(unknown_outcome(&cause.to_string())),

@@ -29,10 +29,12 @@ use crate::node::Node;
 use crate::services::DEFAULT_ACTIVATION;
 
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
-/// The entry that has won against a change may be aborted, and then nothing else ends the wait.
+/// The longest wait for a competing change before a retry. The competing entry may be aborted, in which case no new
+/// definitions arrive to end the wait.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Planning grows with the past, and an activation with the ranges. So only the caller limits their total time.
+/// The deadline of a change. Only the caller limits the total time, because planning takes longer with more past
+/// events, and an activation with more ranges.
 pub(super) fn activation_deadline(request: &Request<v1::ApplyRequest>) -> ActivationDeadline {
     let end = request.metadata().contains_key("grpc-timeout").then(|| unbounded_deadline(request));
     match request.get_ref().stall_timeout_millis {
@@ -51,13 +53,15 @@ pub(super) async fn apply(
     waited.map_err(|_| {
         ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
     })?;
+
     if !request.cancel
         && !request.backfill
         && (request.allow_gap || !request.rebuild.is_empty() || !request.refill.is_empty())
     {
         return Err(ClassifiedError::invalid("`refill`, `rebuild` and `allow_gap` need `backfill`"));
     }
-    // The other half is for the last attempt.
+
+    // Retries stop after half of the time, which leaves the other half for the last attempt.
     let patience = deadline.remaining() / 2;
     let began = Instant::now();
     loop {
@@ -72,6 +76,7 @@ pub(super) async fn apply(
             text: &node.plans.text(served.index),
             deadline,
         };
+
         match attempt.run().await {
             // The objects of one owner can be merged with newer definitions.
             Err(error) if error.code() == Code::Aborted && request.only && began.elapsed() < patience => {
@@ -90,27 +95,28 @@ pub(super) async fn apply(
     }
 }
 
-/// Whether there are entries after `served`, and all of them belong to repairs.
+/// Whether there are entries after `served`, and all of them belong to repairs (automatic backfills of lookups).
 pub(super) fn has_repaired_since(node: &Node, served: &Plan) -> bool {
     let history = node.plans.history();
     let latest = &history.latest().plan;
-    let mut backfills = history.since(served.index).filter_map(|it| it.plan.backfill()).peekable();
+    let mut backfills = history.since(served.index).filter_map(|activation| activation.plan.backfill()).peekable();
     latest.index > served.index
         && node.plans.text(latest.index) == node.plans.text(served.index)
         && backfills.peek().is_some()
         && backfills.all(BackfillPlan::is_repair)
 }
 
-/// A denial names only what the caller has sent.
+/// Removes the names that the caller may not see from an error. A denial is left as it is, because it names only what
+/// the caller has sent.
 pub(super) fn redacted(error: ClassifiedError, rights: &CallerRights<'_>) -> ClassifiedError {
     if error.code() == Code::PermissionDenied {
         error
     } else {
-        error.map_message(|it| rights.hidden_names().redact(it))
+        error.map_message(|message| rights.hidden_names().redact(message))
     }
 }
 
-/// A request, under one version of the definitions.
+/// One attempt to apply a request, based on one version of the definitions.
 #[derive(Clone, Copy)]
 struct ApplyAttempt<'a> {
     node: &'a Node,
@@ -119,6 +125,7 @@ struct ApplyAttempt<'a> {
     rights: &'a CallerRights<'a>,
     request: &'a v1::ApplyRequest,
     served: &'a Arc<Plan>,
+    /// The text of the served definitions.
     text: &'a str,
     deadline: ActivationDeadline,
 }
@@ -129,11 +136,17 @@ impl ApplyAttempt<'_> {
         if request.cancel {
             return self.cancel().await;
         }
+
         let files = self.files()?;
         self.check_rights(|limits| limits.check(text, &files))?;
         let defining = CallerRights::new(self.caller, served, &[AccessRole::Define]);
-        request.rebuild.iter().try_for_each(|view| defining.require(ObjectKind::View, view))?;
-        request.refill.iter().try_for_each(|source| defining.require(ObjectKind::Source, source))?;
+        for view in &request.rebuild {
+            defining.require(ObjectKind::View, view)?;
+        }
+        for source in &request.refill {
+            defining.require(ObjectKind::Source, source)?;
+        }
+
         let change = ChangeRequest {
             definitions: files.applied_to(text)?,
             rebuild: request.rebuild.iter().cloned().collect(),
@@ -141,11 +154,14 @@ impl ApplyAttempt<'_> {
             import: None,
             fill: FillRequest { refill: request.refill.iter().cloned().collect(), ..FillRequest::default() },
         };
-        let own = files.owner().map(ObjectScope::of_owner);
+
+        // The change must wait if a backfill is running for objects outside the scope of the files or of the caller.
+        let owner_scope = files.owner().map(ObjectScope::of_owner);
         let must_wait = served.requested_backfill().is_some()
-            && own.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
-        // That backfill may have other versions of these objects, and would replace them.
-        let is_lasting = !must_wait || served.backfill().is_some_and(|it| files.is_in(&it.request.definitions));
+            && owner_scope.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
+        // The running backfill may contain other versions of these objects, and would replace them when it ends.
+        let is_lasting =
+            !must_wait || served.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions));
         if let Some(reply) = self.repeated(&change, must_wait).filter(|_| is_lasting) {
             return Ok(reply);
         }
@@ -154,6 +170,7 @@ impl ApplyAttempt<'_> {
                 "a backfill or an import of another owner is running, and nothing was applied; repeat this after it",
             ));
         }
+
         let mut planned = if request.backfill {
             ChangePlanner::new(&node.services).plan(Arc::clone(served), &change).await?
         } else {
@@ -162,8 +179,12 @@ impl ApplyAttempt<'_> {
         self.check_rights(|limits| {
             limits.check_effects(served, &planned.target)?;
             self.check_dead_letter_topic(&planned.target)?;
-            limits.check_former_names(&Vec::from_iter(node.plans.history().iter().map(|it| &*it.plan)), &planned.target)
+            limits.check_former_names(
+                &Vec::from_iter(node.plans.history().iter().map(|activation| &*activation.plan)),
+                &planned.target,
+            )
         })?;
+
         planned.warnings.extend(definition::deprecated_uses(&planned.target));
         for owner in definition::removed_owners(served, &planned.target).filter(|_| !request.only) {
             planned.losses.push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
@@ -175,10 +196,12 @@ impl ApplyAttempt<'_> {
         } else {
             planned.losses.extend(self.ended_backfill());
         }
+
         carry_out(node, rights, planned, request.dry_run, deadline).await
     }
 
-    /// What is lost with the running backfill. Replacing one's own is no loss.
+    /// A warning if this change cancels a running import or an owner's backfill. Replacing one's own backfill needs
+    /// none.
     fn ended_backfill(self) -> Option<String> {
         if let Some(source) = self.served.running_import() {
             return Some(format!(
@@ -186,6 +209,7 @@ impl ApplyAttempt<'_> {
                 source.name
             ));
         }
+
         let owners = self.served.requested_backfill().filter(|_| !self.request.only)?.target.metadata.owners();
         let owner =
             owners.iter().find(|owner| is_backfill_within(self.served, self.text, &ObjectScope::of_owner(owner)))?;
@@ -200,6 +224,7 @@ impl ApplyAttempt<'_> {
         if self.caller.scope(&[AccessRole::Define]).is_some_and(|scope| !is_backfill_within(served, text, &scope)) {
             return Err(rights.denial("cancel the backfill of others").into());
         }
+
         let change = ControlChange::EndBackfill { definitions: text.to_owned(), end: BackfillEnd::Cancelled };
         carry_out(node, rights, PlannedChange::new(Arc::clone(served), Plan::clone(served), change), false, deadline)
             .await
@@ -210,33 +235,39 @@ impl ApplyAttempt<'_> {
         if only {
             self.node.plans.format_level().require(FormatLevel::FOUR, "--only")?;
         }
+
         let single = files.is_empty().then(|| DefinitionFile { name: file.clone(), text: definitions });
         let files = files.into_iter().map(|v1::DefinitionFile { name, text }| DefinitionFile { name, text });
         let set = DefinitionSet::merge(&file, &files.chain(single).collect::<Vec<_>>(), &variables, only)?;
-        variables.keys().try_for_each(|name| set.require_variable(name)).map_err(ClassifiedError::invalid)?;
+        for name in variables.keys() {
+            set.require_variable(name).map_err(ClassifiedError::invalid)?;
+        }
         Ok(if self.rights.is_limited() { set.concealing_others() } else { set })
     }
 
+    /// Runs `check` if the caller may define only some objects. Its error names the action to deny.
     fn check_rights(self, check: impl FnOnce(ChangeRights<'_>) -> Result<(), String>) -> Result<(), Status> {
         let Some(define) = self.caller.scope(&[AccessRole::Define]) else { return Ok(()) };
         let read = self.caller.scope(&[AccessRole::Read]);
         check(ChangeRights { define: &define, read: read.as_deref() }).map_err(|action| self.rights.denial(action))
     }
 
-    /// That topic has the records of all sources, so limited rights cannot add an object on it.
+    /// Refuses new sources and sinks on the dead-letter topic. The topic contains records of all sources, so a caller
+    /// with limited rights must not use it.
     fn check_dead_letter_topic(self, target: &Plan) -> Result<(), String> {
         let Some(topic) = &self.node.dead_letter_topic else { return Ok(()) };
         let users = |plan: &Plan| -> BTreeSet<String> {
             let sinks = plan
                 .sinks
                 .iter()
-                .filter(|sink| matches!(&sink.destination, SinkDestination::Kafka(it) if it.topic == *topic));
+                .filter(|sink| matches!(&sink.destination, SinkDestination::Kafka(kafka) if kafka.topic == *topic));
             let sources = plan
                 .sources
                 .iter()
                 .filter(|source| source.topic == *topic && source.derived.is_none() && !source.past.is_pending);
             sources.map(|source| source.name.clone()).chain(sinks.map(|sink| sink.name.clone())).collect()
         };
+
         match users(target).difference(&users(self.served)).next() {
             Some(name) => {
                 Err(format!("use topic `{topic}` for `{name}`, because it has the dead letters of all sources"))
@@ -245,7 +276,8 @@ impl ApplyAttempt<'_> {
         }
     }
 
-    /// A repeated deployment neither pauses ingest nor begins its backfill again.
+    /// Returns the reply if the change is already served or being backfilled, so that a repeated deployment neither
+    /// pauses ingest nor restarts its backfill.
     fn repeated(self, change: &ChangeRequest, is_backfill_of_others: bool) -> Option<v1::ApplyResponse> {
         let Self { node, served, .. } = self;
         let text = change.definitions.text();
@@ -256,6 +288,7 @@ impl ApplyAttempt<'_> {
                 ..in_force(node, served, served)
             });
         };
+
         let is_running = *running.request.definitions == *text
             && change.rebuild.is_subset(&running.request.rebuild)
             && change.fill.refill.is_subset(&running.request.fill.refill);
@@ -279,11 +312,13 @@ pub(super) async fn carry_out(
     let needs_confirmation = !losses.is_empty();
     warnings.extend(definition::side_effects(&served, &target));
     warnings.extend(losses);
+
     let response =
         v1::ApplyResponse { backfills, warnings, needs_confirmation, usage, ..in_force(node, &served, &target) };
     if dry_run {
         return Ok(response);
     }
+
     let AppliedDefinitions { index, at, paused } = node.activate(&change, served.revision(), deadline).await?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: paused.0, ..response })
 }
@@ -294,7 +329,11 @@ pub(super) fn in_force(node: &Node, served: &Plan, target: &Plan) -> v1::ApplyRe
     let changes = if target == served { Vec::new() } else { definition::changes(served, target) };
     v1::ApplyResponse {
         control_index: served.index.0,
-        at: history.iter().rfind(|it| it.index == served.index).map(|it| offsets(node, &it.at)).unwrap_or_default(),
+        at: history
+            .iter()
+            .rfind(|activation| activation.index == served.index)
+            .map(|activation| offsets(node, &activation.at))
+            .unwrap_or_default(),
         changes: changes.iter().map(Into::into).collect(),
         partial_features: partial_features(target),
         ..v1::ApplyResponse::default()

@@ -1,4 +1,4 @@
-//! The `GetBackfill` call: how a backfill has ended, by the control log, or how far each node is.
+//! The `GetBackfill` call: reports the outcome of a backfill from the control log, and the progress of each node.
 
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_protocol::backfill::BackfillEnd;
@@ -20,16 +20,19 @@ pub(super) async fn status(
     policy: QuotationPolicy,
 ) -> Option<v1::BackfillStatus> {
     let history = node.plans.history();
-    let began =
-        history.iter().rfind(|it| it.plan.backfill().is_some() && index.is_none_or(|index| index == it.index))?;
-    let ended = history.iter().find(|it| it.index > began.index);
+    let began = history.iter().rfind(|activation| {
+        activation.plan.backfill().is_some() && index.is_none_or(|index| index == activation.index)
+    })?;
+    // The next activation ends a backfill, whatever it changes.
+    let ended = history.iter().find(|activation| activation.index > began.index);
     let entry = ended.and_then(|ended| node.plans.entry(ended.index));
-    let (state, failure) = match entry.as_ref().map(|it| &it.entry.change) {
+    let (state, failure) = match entry.as_ref().map(|stored| &stored.entry.change) {
         None => ("running", None),
         Some(ControlChange::EndBackfill { end: BackfillEnd::Switched, .. }) => ("switched", None),
         Some(ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. }) => ("failed", Some(why)),
         Some(_) => ("cancelled", None),
     };
+
     let of_node = |(name, progress): (String, BackfillProgress)| match progress.index == began.index {
         true => Some(v1::NodeBackfill {
             name,
@@ -45,6 +48,7 @@ pub(super) async fn status(
             ..v1::NodeBackfill::default()
         }),
     };
+
     let mut status = v1::BackfillStatus {
         control_index: began.index.0,
         state: state.to_owned(),
@@ -55,6 +59,7 @@ pub(super) async fn status(
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),
         nodes: node.backfills.progress_of_all().await.into_iter().filter_map(of_node).collect(),
     };
+
     if let Some(scope) = rights.scope() {
         rights.restrict_backfill(&mut status, is_backfill_within(&began.plan, &node.plans.text(began.index), scope));
     }
@@ -68,8 +73,10 @@ pub(super) async fn notable(
     policy: QuotationPolicy,
 ) -> Option<v1::BackfillStatus> {
     let history = node.plans.history();
-    let last =
-        history.iter().filter_map(|it| node.plans.entry(it.index)).rfind(|it| it.entry.change.erasure().is_none())?;
+    let last = history
+        .iter()
+        .filter_map(|activation| node.plans.entry(activation.index))
+        .rfind(|stored| stored.entry.change.erasure().is_none())?;
     match last.entry.change {
         ControlChange::Backfill { .. }
         | ControlChange::Import { .. }

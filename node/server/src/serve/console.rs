@@ -17,21 +17,23 @@ use crate::listening::{BoundPort, RunningServer};
 use crate::tls::NodeDialer;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A client on loopback can already run commands on the machine.
+/// The default roles on a loopback address, where a client can already run commands on the machine. On other addresses,
+/// the default is only the first role.
 const LOOPBACK_ROLES: [&str; 3] = ["read", "define", "operate"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsoleOptions {
-    /// `console.roles`; `None` depends on the address.
+    /// The setting `console.roles`. If `None`, the roles depend on the listening address.
     pub roles: Option<Vec<String>>,
-    /// `console.hosts`
+    /// The setting `console.hosts`.
     pub hosts: Vec<String>,
 }
 
 pub struct ConsoleServer(RunningServer);
 
 impl ConsoleServer {
-    /// `node` answers all calls but those for the status of other members, to which `dial` connects.
+    /// Starts the server. `node` answers all calls except those for the status of other members, to which `dial`
+    /// connects.
     ///
     /// # Errors
     /// [`ServeError::Console`] if the address is in use or not local.
@@ -50,12 +52,13 @@ impl ConsoleServer {
             roles: options.roles.unwrap_or_else(|| default.iter().map(|role| (*role).to_owned()).collect()),
             hosts: options.hosts,
         });
+
         let listening = security.serve_console(port, routes);
         tracing::info!(address = %listening.address, "listening for the console");
         Ok(Self(listening))
     }
 
-    /// It connects on first use.
+    /// Creates a channel to a node. The channel connects on first use.
     ///
     /// # Errors
     /// The address is invalid.

@@ -1,4 +1,9 @@
 //! The `Erase` and `VerifyErasure` calls (PROTOCOLS X R1 and R7).
+//!
+//! An erasure is a control entry that removes all records of some keys before its activation offsets. The call first
+//! waits until the cluster has read its logs to the end. It then *holds* (pauses) the loaders of the affected tables,
+//! so that they append no row of these keys after the activation offsets, and activates the entry. If a hold turns out
+//! to have ended early, the keys are erased again.
 
 mod unknown_keys;
 
@@ -22,7 +27,8 @@ use tokio::time::timeout_at;
 use crate::cluster::ownership::ApplyError;
 use crate::node::Node;
 
-/// A node that is behind does not return the erased entities, so the call waits no longer for it.
+/// The longest wait for all nodes to apply the deletions of rows. Even a node that is behind does not return the erased
+/// entities.
 const DELETIONS_TIMEOUT: Duration = Duration::from_secs(10);
 
 enum AttemptError {
@@ -47,6 +53,7 @@ pub(super) async fn erase(
     let plan = node.plans.latest();
     let checked = check(&plan, &keys)?;
     let join_keys = checked.join_keys();
+
     let unknown = unknown_keys::warnings(node, &plan, &checked.keys, deadline).await;
     let views = plan.views.iter().filter(|view| view.keys.iter().any(|(name, _)| join_keys.contains(name)));
     let sources = Vec::from_iter(plan.sources.iter().filter(|source| source.has_any_key(&join_keys)));
@@ -60,6 +67,7 @@ pub(super) async fn erase(
     if request.dry_run {
         return Ok(response);
     }
+
     let mut index = erase_once(node, &keys, deadline).await?;
     let incomplete =
         |error: ClassifiedError| error.context("a loader may have brought back erased rows; erase the keys again");
@@ -67,6 +75,7 @@ pub(super) async fn erase(
         index = erase_once(node, &keys, deadline).await.map_err(incomplete)?;
     }
     tracing::info!(%index, keys = response.keys, "keys are erased");
+
     if sources.iter().any(|source| source.row_key().is_some()) {
         await_deletions(node, index, deadline.min(Instant::now() + DELETIONS_TIMEOUT)).await;
     }
@@ -115,7 +124,8 @@ async fn erase_once(node: &Node, keys: &[ErasureKey], deadline: Instant) -> Resu
     Ok(index)
 }
 
-/// Whether a loader has appended behind the activation offsets without knowing the erasure. A hold ends with its node.
+/// Whether a loader has appended after the activation offsets without knowing the erasure. This can happen because a
+/// hold is lost when its node stops.
 async fn has_broken_hold(node: &Node, index: ControlIndex) -> Result<bool, ClassifiedError> {
     let history = node.plans.wait_for(index).await;
     let Some(erasure) = history.plan(index).and_then(|plan| plan.erasures.all().last()) else { return Ok(false) };
@@ -133,10 +143,11 @@ async fn has_broken_hold(node: &Node, index: ControlIndex) -> Result<bool, Class
 async fn activate(node: &Node, keys: &[ErasureKey], deadline: Instant) -> Result<ControlIndex, AttemptError> {
     reach(node, &node.all_log_ends().await.map_err(ClassifiedError::from)?, deadline).await?;
     let _permit = timeout_at(deadline.into(), node.erasures.proposals.acquire()).await.map_err(|_| other_change())?;
+
     let mut backoff = RetryPolicy::OUTAGE.backoff();
     loop {
         let plan = after_repairs(node, deadline).await?;
-        // The loaders of an undecided entry stay held: they must not append behind its activation offsets.
+        // The loaders of an undecided entry stay held: they must not append after its activation offsets.
         let error = match attempt(node, &plan, &check(&plan, keys)?.keys, deadline).await {
             Err(AttemptError::NotErased(error)) => error,
             ended => return ended,
@@ -148,7 +159,7 @@ async fn activate(node: &Node, keys: &[ErasureKey], deadline: Instant) -> Result
     }
 }
 
-/// The entry would cancel a repair.
+/// Waits until no repair is running, because the erasure's entry would cancel it. Returns the plan then in force.
 async fn after_repairs(node: &Node, deadline: Instant) -> Result<Arc<Plan>, ClassifiedError> {
     loop {
         let plan = node.plans.latest();
@@ -172,6 +183,7 @@ async fn attempt(
     let ends = request.tables.iter().map(|(table, held)| (PartitionId::of_table(*table), held.log_end));
     let ends = OffsetVector(ends.collect());
     reach(node, &ends, deadline).await?;
+
     let change = ControlChange::Erase { definitions: node.plans.text(plan.index).to_string(), request: request.into() };
     node.activate(&change, plan.revision(), deadline.into()).await.map(|applied| applied.index).map_err(|error| {
         match error {
@@ -199,6 +211,7 @@ async fn reach(node: &Node, ends: &OffsetVector, deadline: Instant) -> Result<()
     {
         return Ok(());
     }
+
     Err(match node.progress.any_halted() {
         Some(_) => ClassifiedError::refused("a partition is halted before its end; see `featuregrid status`"),
         None => ClassifiedError::unavailable(
@@ -207,11 +220,14 @@ async fn reach(node: &Node, ends: &OffsetVector, deadline: Instant) -> Result<()
     })
 }
 
-/// A shard answers only under the definitions of the node that was called, so it is enough that each node has them.
+/// Waits until every serving node has activated the entry `index`. Shards need no check, because they answer only under
+/// the definitions of the node that was called.
 async fn await_switch(node: &Node, index: ControlIndex, deadline: Instant) -> Result<(), ClassifiedError> {
     let Some(members) = &node.cluster_members else { return Ok(()) };
     let mut backoff = RetryPolicy::TRANSITION.backoff();
-    while let Some(behind) = members.all().into_iter().find(|it| it.is_up() && it.serves && it.index < index) {
+    while let Some(behind) =
+        members.all().into_iter().find(|member| member.is_up() && member.serves && member.index < index)
+    {
         if !backoff.pause_before(deadline).await {
             return Err(ClassifiedError::timed_out(format!(
                 "the keys are erased, but node {} may still return them; check its connection to the object store",
@@ -222,10 +238,13 @@ async fn await_switch(node: &Node, index: ControlIndex, deadline: Instant) -> Re
     Ok(())
 }
 
-/// Deleted rows also change other entities, once a node has applied them.
+/// Waits until all nodes have applied the deletions of rows, which also change the aggregates of other entities.
 async fn await_deletions(node: &Node, index: ControlIndex, deadline: Instant) {
     let mut backoff = RetryPolicy::OUTAGE.backoff();
-    while timeout_at(deadline.into(), node.erasures.is_passed(index)).await == Ok(false)
-        && backoff.pause_before(deadline).await
-    {}
+    while timeout_at(deadline.into(), node.erasures.is_passed(index)).await == Ok(false) {
+        let has_time = backoff.pause_before(deadline).await;
+        if !has_time {
+            break;
+        }
+    }
 }

@@ -1,5 +1,8 @@
 //! The `Explain` call: takes a value from the state or from a replay, and checks it against its events.
 //!
+//! A *replay* recomputes one entity from a *scan* of its past records. It is used if the live state cannot answer for
+//! the requested time, to reproduce an earlier reply (`request.served`), and to list the events behind a value.
+//!
 //! `joined` explains the results of joined views, and `reply` encodes the answer.
 
 mod joined;
@@ -37,9 +40,10 @@ use super::service::{read_status, sent};
 use crate::explain::{ScanBounds, ScanReport, scan};
 use crate::node::Node;
 
+/// The default limit on the records that one scan reads.
 const SCAN_RECORDS: u64 = 5_000_000;
 
-/// `scans` lets one scan run at a time.
+/// Answers the call, and retries if the definitions change meanwhile. `scans` lets one scan run at a time.
 pub(super) async fn explain(
     node: &Node,
     caller: &CallerIdentity,
@@ -50,6 +54,7 @@ pub(super) async fn explain(
     if request.as_of_micros.is_none() && request.served.is_none() {
         node.clock.require_right()?;
     }
+
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let plan = match &request.served {
@@ -60,9 +65,11 @@ pub(super) async fn explain(
             }
         };
         let plan = plan.with_erasures_of(&node.plans.latest());
+
         // An earlier view of this name may have had another owner.
         require_view(caller, &node.router.plan(), &request.view)?;
         require_view(caller, &plan, &request.view)?;
+
         let (view, result) = find_with_advice(&plan, &request.view, &request.feature)?;
         let mut explainer =
             Explainer { node, scans, request, plan, result, deadline, clock: clock::wall(), report: None };
@@ -73,7 +80,8 @@ pub(super) async fn explain(
     }
 }
 
-/// The explanation of a joined view has the values of its joins.
+/// Checks the caller's rights to a view. A joined view also needs rights to its joins, whose values the explanation
+/// shows.
 fn require_view(caller: &CallerIdentity, plan: &Plan, name: &str) -> Result<(), Status> {
     let rights = CallerRights::new(caller, plan, &[AccessRole::Operate]);
     rights.require(ObjectKind::View, name)?;
@@ -82,7 +90,8 @@ fn require_view(caller: &CallerIdentity, plan: &Plan, name: &str) -> Result<(), 
     joins.try_for_each(|join| reading.require(ObjectKind::View, &plan.views[join.view].name))
 }
 
-/// Lookups and row keys are fields of the source, of which a view may show only some.
+/// Removes lookups and row keys unless the caller has rights to the source. Both are fields of the source, of which a
+/// view may show only some.
 fn restrict_lookups(caller: &CallerIdentity, plan: &Plan, mut reply: v1::ExplainResponse) -> v1::ExplainResponse {
     if !CallerRights::new(caller, plan, &[AccessRole::Operate]).covers(ObjectKind::Source, &reply.source) {
         for event in &mut reply.events {
@@ -98,10 +107,11 @@ struct Explainer<'a> {
     scans: &'a Semaphore,
     request: &'a v1::ExplainRequest,
     plan: Arc<Plan>,
+    /// The index of the requested feature in its view, or `None` to explain the whole view.
     result: Option<usize>,
     deadline: Instant,
     clock: Timestamp,
-    /// Of all scans so far.
+    /// The combined report of all scans so far, or `None` if nothing was scanned.
     report: Option<ScanReport>,
 }
 
@@ -126,6 +136,7 @@ impl Explainer<'_> {
             let why = "only the features of feature views have events; for a joined view, explain its inputs";
             return Err(Status::invalid_argument(why));
         }
+
         let mut reply = match plan.readable(view) {
             ReadableView::Joined(_) => joined::explain(self, view).await?,
             ReadableView::Stored(_) => {
@@ -139,6 +150,7 @@ impl Explainer<'_> {
                 reply
             }
         };
+
         reply.control_index = plan.index.0;
         reply.value = self.result.and_then(|result| reply.values.get(result).cloned());
         reply.definition =
@@ -161,17 +173,18 @@ impl Explainer<'_> {
         ExplainQuery { view, result: None, key, as_of, sent, interval: None }
     }
 
-    /// Where the earlier reply has made this read.
+    /// The time and offsets at which the earlier reply made this read, if the request includes such a reply.
     fn served(&self, read: usize) -> Result<Option<&v1::ServedPosition>, Status> {
         let name = self.plan.read_name(read);
         let lacks = || Status::invalid_argument(format!("the reply has no offsets of `{name}`; it is of another view"));
         self.request.served.as_ref().map(|served| served.views.get(&name).ok_or_else(lacks)).transpose()
     }
 
-    /// From the state; or from a replay, if the state has moved on.
+    /// Explains one entity from the live state, or from a replay if the state has moved on.
     async fn entity(&mut self, read: usize, query: &ExplainQuery) -> Result<EntityExplanation, Status> {
         let view = &self.plan.views[query.view];
-        let own = self.node.partitions().into_iter().filter(|partition| partition.source() == view.source);
+        let partitions = self.node.partitions().into_iter().filter(|partition| partition.source() == view.source);
+        // A replay is bounded by the offsets `ends`, and includes only the records that were visible at `known_at`.
         let (as_of, ends, known_at) = match self.served(read)? {
             Some(served) if view.table.is_some() => {
                 return self
@@ -182,7 +195,7 @@ impl Explainer<'_> {
                 let end = |partition: PartitionId| {
                     Some((partition, LogCursor::start(*served.offsets.get(&partition.number())?)))
                 };
-                let ends: BTreeMap<_, _> = own.filter_map(end).collect();
+                let ends: BTreeMap<_, _> = partitions.filter_map(end).collect();
                 if ends.len() < served.offsets.len() {
                     return Err(Status::invalid_argument(
                         "the reply has offsets of partitions that this cluster lacks",
@@ -198,6 +211,7 @@ impl Explainer<'_> {
                 state => return Ok(state),
             },
         };
+
         let from = needed_from(self.plan.source_of(view), view.ladders.iter(), as_of);
         let bounds = ScanBounds { known_at, ..self.bounds(query, ends.clone(), from, Timestamp::MAX) };
         let query = ExplainQuery { as_of: AsOf::At(as_of), ..query.clone() };
@@ -205,6 +219,7 @@ impl Explainer<'_> {
         Ok(replay.finish(&if known_at == Timestamp::MAX { ends } else { BTreeMap::new() }).0)
     }
 
+    /// Explains one entity from the live state, on whichever node holds it.
     async fn state(&self, query: &ExplainQuery) -> Result<EntityExplanation, Status> {
         // The table of an earlier reply may have another number now.
         let view = &self.plan.views[query.view];
@@ -217,15 +232,21 @@ impl Explainer<'_> {
             None if latest.index == self.plan.index => query.view,
             None => return Err(Status::aborted("the definitions have changed; try again")),
         };
+
         let holder =
             self.node.router.remote_holder(&query.key).filter(|_| self.node.plans.format_level() < FormatLevel::THREE);
         if let Some((holder, members)) = holder.zip(self.node.cluster_members.as_ref()) {
-            let name =
-                members.all().into_iter().find(|it| it.member.node() == holder).map(|it| it.name).unwrap_or_default();
+            let name = members
+                .all()
+                .into_iter()
+                .find(|peer| peer.member.node() == holder)
+                .map(|peer| peer.name)
+                .unwrap_or_default();
             return Err(Status::failed_precondition(format!(
                 "this node does not hold the key, and can ask another only at format level 3; ask {name} (`featuregrid members` has its address), or run `featuregrid upgrade`"
             )));
         }
+
         self.node
             .router
             .explain(latest.index, ExplainQuery { view: at, ..query.clone() }, self.deadline)
@@ -246,7 +267,7 @@ impl Explainer<'_> {
             source: self.plan.views[query.view].source,
             ends,
             from,
-            // A replayed dead letter is far behind its partition.
+            // A full scan has no end time, because a replayed dead letter is much older than the records next to it.
             to: if is_all { Timestamp::MAX } else { to },
             known_at: Timestamp::MAX,
             records_max: if is_all { u64::MAX } else { self.request.scan.unwrap_or(SCAN_RECORDS) },
@@ -258,9 +279,10 @@ impl Explainer<'_> {
             let _permit = self.scans.acquire().await;
             scan(&self.node.services, bounds, replay).await
         };
-        let late = |_| Status::deadline_exceeded("the scan did not end in time; lower --scan, or list one tile");
-        let scanned = tokio::time::timeout_at(self.deadline.into(), scanning).await.map_err(late)?;
+        let timed_out = |_| Status::deadline_exceeded("the scan did not end in time; lower --scan, or list one tile");
+        let scanned = tokio::time::timeout_at(self.deadline.into(), scanning).await.map_err(timed_out)?;
         let (replay, report) = scanned.map_err(ClassifiedError::from)?;
+
         let sum = self.report.get_or_insert_default();
         sum.records += report.records;
         sum.erased += report.erased;
@@ -281,29 +303,34 @@ impl Explainer<'_> {
             tile.ok_or_else(|| Status::invalid_argument(format!("the entity has no tile at {}", Timestamp(time))))
         });
         let tile = tile.transpose()?;
-        let windows = || served.windows.iter().flat_map(|it| [&it.own].into_iter().chain(&it.baseline));
+
+        let windows = || served.windows.iter().flat_map(|window| [&window.own].into_iter().chain(&window.baseline));
         let time = served.reading.evaluation_time;
-        let hull = windows().map(|it| it.start).min().unwrap_or(time)..windows().map(|it| it.end).max().unwrap_or(time);
-        let listed = tile.map_or(hull, |tile| tile.times.clone());
+        let windows_start = windows().map(|window| window.start).min().unwrap_or(time);
+        let windows_end = windows().map(|window| window.end).max().unwrap_or(time);
+        let listed = tile.map_or(windows_start..windows_end, |tile| tile.times.clone());
         let (from, to) = match tile {
             Some(_) => (listed.start, listed.end),
             None => {
-                let from = served.windows.iter().map(|it| it.needed_from).min().unwrap_or(time);
+                let from = served.windows.iter().map(|window| window.needed_from).min().unwrap_or(time);
                 // Later events decide whether the time is rounded.
                 let is_rounded = served.reading.edge == EdgePrecision::Rounded || served.windows.is_empty();
                 (from, if is_rounded { Timestamp::MAX } else { served.requested + Span::TICK })
             }
         };
+
         // An entity whose events are all filtered has no partitions.
         let mut ends = served.positions.clone();
         ends.retain(|partition, _| served.partitions.is_empty() || served.partitions.contains(partition));
         let features = &served.reading.readings[..self.plan.views[query.view].features.len()];
-        let is_found = features.iter().any(|it| ![ValueStatus::NotFound, ValueStatus::OutOfRange].contains(&it.status));
+        let is_found =
+            features.iter().any(|feature| ![ValueStatus::NotFound, ValueStatus::OutOfRange].contains(&feature.status));
         let query =
             ExplainQuery { as_of: AsOf::At(served.requested), interval: tile.map(|_| listed.clone()), ..query.clone() };
         let replay = EntityReplay::new(&self.plan, &query, listed, is_found);
         let (replayed, listing) =
             self.scan(self.bounds(&query, ends, from, to), replay).await?.finish(&served.positions);
+
         reply.check = Some(self.compare(served, tile, &replayed, &listing));
         if tile.is_none() {
             reply.inexact_reason = reply::why_inexact(self, &self.plan.views[query.view], served, Some(&listing));
@@ -312,6 +339,7 @@ impl Explainer<'_> {
         Ok(())
     }
 
+    /// Compares the served value and event count with those of the replay, for one tile or for the whole window.
     fn compare(
         &self,
         served: &EntityExplanation,
@@ -319,8 +347,11 @@ impl Explainer<'_> {
         replayed: &EntityExplanation,
         listing: &EventListing,
     ) -> v1::ExplainCheck {
-        let reading = |it: &EntityExplanation| it.reading.readings[self.result.unwrap_or_default()].clone();
-        let in_window = |it: &EntityExplanation| it.tiles.iter().filter(|it| it.in_window).map(|it| it.events).sum();
+        let reading =
+            |explanation: &EntityExplanation| explanation.reading.readings[self.result.unwrap_or_default()].clone();
+        let in_window = |explanation: &EntityExplanation| {
+            explanation.tiles.iter().filter(|tile| tile.in_window).map(|tile| tile.events).sum()
+        };
         let FeatureReading { value, partial_coverage, .. } = reading(served);
         let (is_equal, value, counts): (_, _, [u64; 2]) = match (tile, replayed.tiles.first()) {
             (None, _) => {
@@ -329,6 +360,7 @@ impl Explainer<'_> {
             (Some(tile), Some(again)) => (tile.value == again.value, again.value.clone(), [tile.events, again.events]),
             (Some(tile), None) => (tile.events == 0, None, [tile.events, 0]),
         };
+
         let [tiled, found] = counts;
         let fewer = (found < tiled).then(|| {
             let advice =
@@ -341,49 +373,57 @@ impl Explainer<'_> {
         v1::ExplainCheck { value, events: listing.count, ..self.verdict(partial_coverage, fewer, difference) }
     }
 
+    /// Decides whether a check is `equal`, `different`, or `incomplete` because data is known to be missing. `lack`
+    /// describes missing events, and `difference` a mismatch.
     fn verdict(&self, is_partial: bool, lack: Option<String>, difference: Option<String>) -> v1::ExplainCheck {
         let report = self.report.as_ref();
         let partial = is_partial.then(|| "the feature has partial_coverage: it lacks older events".to_owned());
-        let redefined = difference.as_ref().filter(|_| report.is_some_and(|it| it.has_other_plans));
+        let redefined = difference.as_ref().filter(|_| report.is_some_and(|report| report.has_other_plans));
         let redefined = redefined.map(|why| format!("{why}; some events were counted under earlier definitions"));
-        let erased = lack.as_ref().or(difference.as_ref()).filter(|_| report.is_some_and(|it| it.erased > 0));
+        let erased = lack.as_ref().or(difference.as_ref()).filter(|_| report.is_some_and(|report| report.erased > 0));
         let erased =
             erased.map(|why| format!("{why}; some records were erased, and a served value keeps them until a rebuild"));
-        let (verdict, reason) = match report.and_then(|it| it.gap.clone()).or(partial).or(erased).or(lack).or(redefined)
-        {
+        let gap = report.and_then(|report| report.gap.clone());
+
+        let (verdict, reason) = match gap.or(partial).or(erased).or(lack).or(redefined) {
             Some(reason) => ("incomplete", reason),
             None => difference.map_or(("equal", String::new()), |why| ("different", why)),
         };
         v1::ExplainCheck {
             verdict: verdict.to_owned(),
             reason,
-            records_read: report.map_or(0, |it| it.records),
+            records_read: report.map_or(0, |report| report.records),
             ..Default::default()
         }
     }
 
-    /// Compares the value with that of an earlier reply. Without one, a replay has nothing to be equal to.
+    /// Compares the value with that of an earlier reply. Without such a reply, a replayed value gets the verdict
+    /// `replayed`.
     fn check_served(&self, reply: &mut v1::ExplainResponse) {
         if self.request.served.is_none() && !reply.is_replayed {
             return;
         }
-        let own = reply.value.clone().unwrap_or_default();
+
+        let explained = reply.value.clone().unwrap_or_default();
         let served = self.request.served.as_ref().filter(|_| reply.value.is_some());
-        let difference = served.filter(|served| !is_same_json(&served.value, &own.value)).map(|served| {
-            format!("the reply has the value {}, which differs from the explained {}", served.value, own.value)
+        let difference = served.filter(|served| !is_same_json(&served.value, &explained.value)).map(|served| {
+            format!("the reply has the value {}, which differs from the explained {}", served.value, explained.value)
         });
-        let is_partial = own.flags.iter().any(|flag| flag == "partial_coverage");
+
+        let is_partial = explained.flags.iter().any(|flag| flag == "partial_coverage");
         let mut check = match reply.check.take() {
             Some(of_events) if of_events.verdict != "equal" => of_events,
             of_events => {
                 let view = self.plan.readable_index(&self.request.view);
-                let has_table = view.is_some_and(|view| self.plan.stored_views(view).any(|it| it.table.is_some()));
+                let has_table =
+                    view.is_some_and(|view| self.plan.stored_views(view).any(|stored| stored.table.is_some()));
                 let lack =
                     (has_table && difference.is_some()).then(|| "a table has its old rows only for `keep`".to_owned());
-                let (value, events) = of_events.map_or((own.value, 0), |check| (check.value, check.events));
+                let (value, events) = of_events.map_or((explained.value, 0), |check| (check.value, check.events));
                 v1::ExplainCheck { value, events, ..self.verdict(is_partial, lack, difference.clone()) }
             }
         };
+
         match difference {
             Some(difference) if !check.reason.starts_with(&difference) => {
                 check.reason = format!("{difference}; {}", check.reason);

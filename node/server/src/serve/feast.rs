@@ -1,6 +1,7 @@
 //! Feast's HTTP read API, for unmodified Feast clients (`online_store: remote`). It uses the same read path as gRPC.
 //!
-//! Parts: routes, the read with its limits, request parsing, the resolved names, reply encoding, and errors in Feast's format.
+//! Parts: routes, the read with its limits, request parsing, the resolved names, reply encoding, and errors in Feast's
+//! format.
 
 mod http;
 mod error;
@@ -34,10 +35,12 @@ impl FeastServer {
     pub async fn start(node: Arc<Node>, listen: &str, security: &PortSecurity) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Feast(listen.to_owned(), error);
         let port = BoundPort::bind(listen).await.map_err(refused)?;
+
         let serving = Arc::new(AtomicBool::new(false));
         let read = read::handler(Arc::clone(&node));
         let router = http::router(Arc::clone(&read), Arc::clone(&serving));
-        let router = security.guard(ClientApi::Feast, router, |it| FeastError::from(it).into_response());
+        let router = security.guard(ClientApi::Feast, router, |refusal| FeastError::from(refusal).into_response());
+
         let listening = security.serve_reads(ClientApi::Feast, port, router, http::READ_PATH, read, &node);
         tracing::info!(address = %listening.address, tls = security.tls(ClientApi::Feast).is_some(), "listening for Feast clients");
         Ok(Self { serving, listening })

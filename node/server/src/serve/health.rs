@@ -1,4 +1,5 @@
-//! The calls of feature health.
+//! The `GetFeatureHealth` and `SetHealthReference` calls, which report the distributions of served values and set the
+//! reference that they are compared with.
 
 use featuregrid_access::{AccessRole, CallerIdentity};
 use featuregrid_actors::health::{ProfileRecord as _, ReferenceProfiles};
@@ -22,11 +23,17 @@ pub(super) async fn get(
     if is_named {
         rights.require_feature(&request.view, &request.feature)?;
     }
+
     let (view, result) =
         is_named.then(|| find_with_advice(&plan, &request.view, &request.feature)).transpose()?.unzip();
     let mut report = node.health.report(&plan, view, result.flatten()).await;
-    report.features.retain(|it| rights.sees_feature(&it.view, &it.feature));
-    report.reference.iter_mut().filter(|_| rights.is_limited()).for_each(|reference| reference.file.clear());
+
+    report.features.retain(|health| rights.sees_feature(&health.view, &health.feature));
+    if rights.is_limited()
+        && let Some(reference) = &mut report.reference
+    {
+        reference.file.clear();
+    }
     let hidden = rights.hidden_names();
     report.warnings.retain(|warning| !hidden.occur_in(warning));
     Ok(report)
@@ -34,10 +41,12 @@ pub(super) async fn get(
 
 pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceRequest) -> Result<(), Status> {
     node.plans.format_level().require(FormatLevel::THREE, "a health reference").map_err(ClassifiedError::from)?;
+
     let reference = (!request.clear).then(|| {
         let decoded = ReferenceProfiles::decode(&request.profiles).ok();
-        let valid =
-            decoded.filter(|it| !it.features.is_empty() && it.features.values().all(|(_, it)| it.is_consistent()));
+        let valid = decoded.filter(|profiles| {
+            !profiles.features.is_empty() && profiles.features.values().all(|(_, profile)| profile.is_consistent())
+        });
         valid.ok_or_else(|| Status::invalid_argument("the profiles are damaged; use `featuregrid health reference`"))
     });
     Ok(node.health.set_reference(reference.transpose()?).await?)

@@ -38,17 +38,22 @@ pub(super) async fn import(
     let served = node.plans.latest();
     CallerRights::new(caller, &served, &[AccessRole::Define]).require(ObjectKind::Source, &request.source)?;
     let rights = CallerRights::new(caller, &served, SEEING);
+
     let mut reply = loop {
         let served = node.plans.latest();
         match check_or_begin(node, &rights, Arc::clone(&served), request.clone()).await {
             Err(error) if error.code() == Code::Aborted && has_repaired_since(node, &served) => {}
-            reply => break reply.map_err(|it| redacted(it, &rights))?,
+            reply => break reply.map_err(|error| redacted(error, &rights))?,
         }
     };
-    reply.change.iter_mut().for_each(|change| rights.restrict_change(change));
+
+    if let Some(change) = &mut reply.change {
+        rights.restrict_change(change);
+    }
     Ok(v1::ImportResponse { refusal: rights.hidden_names().redact(&reply.refusal), ..reply })
 }
 
+/// Validates an import and, unless this is a dry run, begins its backfill. Repeating an import is harmless.
 async fn check_or_begin(
     node: &Node,
     rights: &CallerRights<'_>,
@@ -63,13 +68,16 @@ async fn check_or_begin(
     if !request.dry_run && request.last_erasure < last_erasure {
         return Err(ClassifiedError::refused("keys were erased while the files were sent; repeat the import"));
     }
+
     let earlier = served.sources[usize::from(source.0)].past.import.as_ref();
-    // A plain import would drop the other intervals.
+    // A plain import would drop the other intervals, so it counts as done only if there are no others.
     let is_all_of = |past: &ImportedPast| request.append || !proposal.replaces_all() || past.intervals().len() == 1;
-    let has_it = |past: Option<&ImportedPast>| past.is_some_and(|past| proposal.is_part_of(past) && is_all_of(past));
-    if !has_it(earlier) && served.requested_backfill().is_none() {
+    let is_imported =
+        |past: Option<&ImportedPast>| past.is_some_and(|past| proposal.is_part_of(past) && is_all_of(past));
+    if !is_imported(earlier) && served.requested_backfill().is_none() {
         check_interval(&request, &proposal, earlier)?;
     }
+
     let stored = stored_rows(&*node.objects, &request.source, id).await?;
     let absent = index.files.iter().find(|file| !stored.contains(&file.first_row)).map(|file| file.first_row);
     let mut response = v1::ImportResponse {
@@ -84,13 +92,14 @@ async fn check_or_begin(
         let key = ObjectKey::Import(request.source.clone(), id, None);
         put_file(&*node.objects, key, request.index.clone()).await?;
     }
+
     if let Some(running) = served.requested_backfill() {
-        let is_same = running.request.import.as_ref().is_some_and(|it| (it.source, it.id) == (source, id));
-        if !is_same || !has_it(running.target.sources[usize::from(source.0)].past.import.as_ref()) {
-            let is_own =
+        let is_same = running.request.import.as_ref().is_some_and(|import| (import.source, import.id) == (source, id));
+        if !is_same || !is_imported(running.target.sources[usize::from(source.0)].past.import.as_ref()) {
+            let may_cancel =
                 rights.scope().is_none_or(|scope| is_backfill_within(&served, &node.plans.text(served.index), scope));
             let otherwise =
-                if is_own { "or end it with `featuregrid apply --cancel`" } else { "and repeat the import" };
+                if may_cancel { "or end it with `featuregrid apply --cancel`" } else { "and repeat the import" };
             return Err(ClassifiedError::refused(format!(
                 "a backfill is running; wait for it (`featuregrid status`), {otherwise}"
             )));
@@ -98,16 +107,18 @@ async fn check_or_begin(
         response.change = Some(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
         return Ok(response);
     }
+
     let planner = ChangePlanner::new(&node.services);
-    // The same rows replace the events that were replayed since, unless they are appended.
+    // Importing the same rows again still replaces the events that were replayed since, unless the rows are appended.
     let replayed = match request.append {
         true => 0,
         false => planner.count_replayed(&served, source, proposal.from..proposal.until).await?,
     };
-    if has_it(earlier) && replayed == 0 {
+    if is_imported(earlier) && replayed == 0 {
         let change = Some(in_force(node, &served, &served));
         return Ok(v1::ImportResponse { is_in_force: true, change, ..response });
     }
+
     let planned = planner.plan_import(Arc::clone(&served), source, proposal, index, request.allow_gap);
     let PlannedImport { seam, replaced_rows, mut change } = planned.await?;
     if let Some(change) = change.as_mut().ok().filter(|_| replayed > 0) {
@@ -119,6 +130,7 @@ async fn check_or_begin(
     response.safe_until_micros = seam.safe_until().map(|time| time.0);
     response.last_hour_events = seam.last_hour_events;
     response.replaced_rows = replaced_rows;
+
     let deadline = match request.stall_timeout_millis {
         0 => DEFAULT_ACTIVATION,
         millis => ActivationDeadline::after_stall(Duration::from_millis(millis)),
@@ -134,6 +146,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
     if request.append || request.from_micros.is_some() {
         node.plans.format_level().require(FormatLevel::FOUR, "an import with --append or --from")?;
     }
+
     let time = |micros: Option<i64>| micros.map_or(Timestamp::MIN, Timestamp);
     let proposal = ImportProposal {
         id: ImportId::of(&request.index),
@@ -146,6 +159,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
         newest_in_files: Timestamp(request.newest_row_micros),
         is_complete: request.complete || request.oldest_micros.is_none(),
     };
+
     let ImportProposal { from, until, rows, oldest, newest, .. } = proposal;
     let problem = if rows == 0 {
         "the import has no rows".to_owned()
@@ -159,7 +173,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
     Err(ClassifiedError::invalid(problem))
 }
 
-/// The intervals of a source have no gap, and an append replaces none.
+/// Checks that the import leaves no gap after the earlier intervals, and that an append overlaps none of them.
 fn check_interval(
     request: &v1::ImportRequest,
     &ImportProposal { from, until, .. }: &ImportProposal,
@@ -179,7 +193,7 @@ fn check_interval(
     Err(ClassifiedError::refused(problem))
 }
 
-/// The intervals of all sources.
+/// The imported intervals of all sources.
 pub(super) fn intervals(plan: &Plan) -> Vec<v1::ImportedInterval> {
     let describe = |source: &SourcePlan, interval: &ImportInterval| v1::ImportedInterval {
         source: source.name.clone(),
@@ -191,5 +205,5 @@ pub(super) fn intervals(plan: &Plan) -> Vec<v1::ImportedInterval> {
         import: interval.id.0,
     };
     let imports = plan.event_sources().filter_map(|source| Some((source, source.past.import.as_ref()?)));
-    imports.flat_map(|(source, import)| import.intervals().map(move |it| describe(source, it))).collect()
+    imports.flat_map(|(source, import)| import.intervals().map(move |interval| describe(source, interval))).collect()
 }

@@ -16,7 +16,7 @@ use crate::cluster::peers::PeerCalls;
 use crate::cluster::peers::{ClusterMember, ClusterMembers};
 use crate::node::Node;
 
-/// The sizes are an extra of the listing, which must not wait long for a node that hangs.
+/// Snapshot sizes are optional in the listing of ranges, so it waits only briefly for an unresponsive node.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn all(node: &Node) -> Vec<ClusterMember> {
@@ -58,13 +58,14 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
     let owned = node.ownership.owned().all();
     let claims =
         node.cluster_members.as_ref().map(|cluster_members| cluster_members.advertised_claims()).unwrap_or_default();
+
     let name = |node: NodeId| {
-        let found = all.iter().find(|it| it.member.node() == node);
-        found.map_or_else(|| node.to_string(), |it| it.name.clone())
+        let found = all.iter().find(|peer| peer.member.node() == node);
+        found.map_or_else(|| node.to_string(), |peer| peer.name.clone())
     };
     let range = |range: RangeId| {
-        let own = owned.get(&range).map(|manifest| (node.me.node, manifest.epoch));
-        let owner = own.or_else(|| claims.owner(range).map(|incarnation| (incarnation.node, claims.epoch(range))));
+        let local = owned.get(&range).map(|manifest| (node.me.node, manifest.epoch));
+        let owner = local.or_else(|| claims.owner(range).map(|incarnation| (incarnation.node, claims.epoch(range))));
         v1::Range {
             range: range.to_string(),
             owner: owner.map(|(owner, _)| name(owner)).unwrap_or_default(),
@@ -77,11 +78,11 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
     v1::GetRangesResponse { ranges: RangeId::split_evenly(node.router.ranges()).into_iter().map(range).collect() }
 }
 
-/// Without those of nodes that do not answer.
+/// The snapshot size of each range, omitting the ranges of nodes that do not answer.
 async fn snapshot_bytes(node: &Node) -> BTreeMap<RangeId, u64> {
     let deadline = Instant::now() + SIZES_TIMEOUT;
     let replies = node.ask_members(node.ownership.owned().snapshot_bytes(), deadline, PeerCalls::snapshot_bytes).await;
-    replies.into_iter().filter_map(|it| it.reply.ok()).flatten().collect()
+    replies.into_iter().filter_map(|answer| answer.reply.ok()).flatten().collect()
 }
 
 fn require_cluster(node: &Node) -> Result<&ClusterMembers, Status> {
@@ -94,8 +95,8 @@ fn require_cluster(node: &Node) -> Result<&ClusterMembers, Status> {
 /// Finds a live member by name.
 fn find(cluster_members: &ClusterMembers, name: &str) -> Result<ClusterMember, Status> {
     let all = cluster_members.all();
-    let names = all.iter().filter(|it| it.is_up()).map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
-    let found = all.iter().find(|it| it.name == name && it.is_up()).cloned();
+    let names = all.iter().filter(|peer| peer.is_up()).map(|peer| peer.name.as_str()).collect::<Vec<_>>().join(", ");
+    let found = all.iter().find(|peer| peer.name == name && peer.is_up()).cloned();
     found.ok_or_else(|| Status::not_found(format!("there is no node `{name}`; available: {names}")))
 }
 
@@ -108,6 +109,7 @@ pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> R
             node.router.ranges()
         )));
     }
+
     let to = find(cluster_members, &request.node)?.member.incarnation;
     if node.ownership.owned().of(range).is_some() {
         let transferred = node.ownership.transfer(range, to).await;
@@ -135,6 +137,7 @@ pub(super) fn drain(node: &Node, request: &v1::DrainRequest) -> Result<v1::Drain
     if !request.undo && !cluster_members.has_successors(leaving) {
         return Err(Status::failed_precondition("there is no other node for its ranges; start one first"));
     }
+
     cluster_members.request_intent(leaving, if request.undo { MemberIntent::Stay } else { MemberIntent::Leave });
     Ok(v1::DrainResponse {})
 }

@@ -38,7 +38,7 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 #[error("metrics on {0}: {1}; choose another --metrics, or `--metrics off`")]
 pub struct ListenError(String, std::io::Error);
 
-/// Runs from process start, so that a node with a long recovery passes its liveness probe.
+/// The HTTP server, which runs from process start, so that a node with a long recovery passes its liveness probe.
 pub struct MonitoringServer {
     listening: RunningServer,
     state: Arc<MonitoringState>,
@@ -65,6 +65,7 @@ impl MonitoringServer {
             .route("/livez", get(live))
             .route("/readyz", get(ready))
             .with_state(Arc::clone(&state));
+
         let listening = security.serve_metrics(port, security.guard(ClientApi::Metrics, routes, CallRefusal::as_text));
         let tls = security.tls(ClientApi::Metrics).is_some();
         tracing::info!(address = %listening.address, tls, "metrics at /metrics, probes at /livez and /readyz");
@@ -78,7 +79,7 @@ impl MonitoringServer {
         }
     }
 
-    /// Whether the node has the state that reads need.
+    /// Sets whether the node has the state that reads need.
     pub fn set_serving(&self, is_serving: bool) {
         self.state.is_serving.store(is_serving, Ordering::Relaxed);
     }
@@ -122,8 +123,9 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
         Some(node) if node.clock.require_right().is_err() => unready("the clock of the node is wrong"),
         Some(_) => (StatusCode::OK, "ready"),
     };
+
     let lines: String =
-        obstacles::visible(QuotationPolicy::Hide).iter().map(|it| obstacles::describe(it) + "\n").collect();
+        obstacles::visible(QuotationPolicy::Hide).iter().map(|obstacle| obstacles::describe(obstacle) + "\n").collect();
     (code, format!("{summary}\n{lines}")).into_response()
 }
 
@@ -134,13 +136,15 @@ async fn metrics(State(state): State<Arc<MonitoringState>>, headers: HeaderMap) 
         }
         return exposition::reply(&headers, encode_obstacles());
     };
+
     let sampling = async {
-        let _one = state.sample_lock.lock().await;
+        let _guard = state.sample_lock.lock().await;
         sample(node).await;
     };
     if tokio::time::timeout(SAMPLE_TIMEOUT, sampling).await.is_err() {
         tracing::debug!("shards or brokers are slow; metrics show the previous values");
     }
+
     let access = state.access.as_ref().map_or_else(|| Ok(String::new()), |access| encode_access(&access.sample()));
     exposition::reply(&headers, access.and_then(|page| Ok(page + &node.metrics.encode()?)))
 }

@@ -1,4 +1,5 @@
-//! Remembers what the names of requests mean under the current definitions. Clients send the same few lists all the time.
+//! Caches the resolution of requested feature names under the current definitions, because clients send the same few
+//! lists repeatedly.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -13,10 +14,10 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::resolved::ResolvedRead;
 
-/// Generous estimates.
+// Generous estimates of the memory per entry and per feature.
 const ENTRY_BYTES: usize = 1024;
 const FEATURE_BYTES: usize = 256;
-/// Neither Protobuf nor JSON can begin with it.
+/// The first byte of a cache key that includes the caller's scope. Neither Protobuf nor JSON can begin with this byte.
 const SCOPE_MARK: u8 = 0xFF;
 
 pub(super) struct NameCache<T>(RwLock<CachedNames<T>>);
@@ -38,9 +39,11 @@ impl<T: AsRef<ResolvedRead>> NameCache<T> {
         Self(RwLock::new(CachedNames::new(ControlIndex(0))))
     }
 
-    /// `names` are the bytes of the request on which `resolve` depends. A full cache begins anew.
+    /// Returns the cached entry for `names`, the bytes of the request on which `resolve` depends, or else calls
+    /// `resolve`. A full cache is cleared.
     ///
-    /// Callers share an entry only if they may read the same, so `resolve` can check that.
+    /// Callers share an entry only if they have the same read rights, so `resolve` may include the check of those
+    /// rights.
     pub(super) fn get<E>(
         &self,
         plan: &Plan,
@@ -55,14 +58,17 @@ impl<T: AsRef<ResolvedRead>> NameCache<T> {
             [&[SCOPE_MARK][..], &hash.digest128().to_le_bytes(), names].concat()
         });
         let names = with_scope.as_deref().unwrap_or(names);
+
         let cached = self.0.read();
         if let Some(known) = cached.entries.get(names).filter(|_| cached.index == index) {
             return Ok(Arc::clone(known));
         }
         drop(cached);
+
         let resolved = resolve()?;
         let bytes = ENTRY_BYTES + names.len() + resolved.as_ref().columns.len() * FEATURE_BYTES;
         let resolved = Arc::new(resolved);
+
         let mut cached = self.0.write();
         if cached.index != index || cached.bytes + bytes > memory::share(128, 32 << 20) {
             *cached = CachedNames::new(index);

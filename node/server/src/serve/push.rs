@@ -48,6 +48,7 @@ use crate::routing::ReadError;
 struct DecodedEvent {
     /// The event time; with `explode`, that of the newest row.
     ts: Timestamp,
+    /// The event time of the oldest row.
     oldest: Timestamp,
     /// The canonical key bytes for each view that accepts the event.
     keys: Vec<(usize, Arc<[u8]>)>,
@@ -83,7 +84,9 @@ pub(super) async fn push(
     let pushed = push_in_stages(node, caller, request, deadline, &mut stage).await;
     pushed.map_err(|status| {
         let mut message = status.message().to_owned();
-        redact(&node.router.plan(), caller, (status.code() == Code::InvalidArgument).then_some(&mut message));
+        if status.code() == Code::InvalidArgument {
+            redact(&node.router.plan(), caller, [&mut message]);
+        }
         stage.explain(Status::with_metadata(status.code(), message, status.metadata().clone()))
     })
 }
@@ -108,6 +111,7 @@ async fn push_in_stages(
             request.source
         )));
     }
+
     let requested = match (request.views.is_empty(), request.service.is_empty()) {
         (true, true) => RequestedResults::default(),
         _ => RequestedResults::of(&plan, &request.views, &request.service)?,
@@ -117,9 +121,11 @@ async fn push_in_stages(
     let sent =
         views.iter().zip(sent(&plan, &views, 1, &request.request)?).map(|(view, sent)| (*view, sent.repeated(2)));
     let sent: BTreeMap<usize, TypedRequestColumns> = sent.collect();
+
     let event = v1::PushedEvent { payload: request.payload, key: request.key, headers: request.headers };
     let mut record = new_record(node, &plan, source, event)?;
     let mut decoded = decode_event(node, &plan, &mut record, deadline).await?;
+    // The event time and the log timestamp, unless the record bypasses the lateness check.
     let times = (!record.admit).then_some((decoded.oldest, record.timestamp));
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
@@ -128,17 +134,19 @@ async fn push_in_stages(
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     let read_sources: BTreeSet<SourceId> =
         views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
-    for derived in read_sources.into_iter().filter(|it| *it != source && plan.root_source(*it) == source) {
+    // The keys in the views of a derived source are known only after its loader has made the lookups for the event.
+    for derived in read_sources.into_iter().filter(|id| *id != source && plan.root_source(*id) == source) {
         let rows = node.derived.rows_of(&plan, at.partition.in_source(derived), at.offset, deadline).await;
         let rows = rows.ok_or_else(|| read_failure_status(ReadError::Behind))?;
         decoded.add_keys(&plan, &rows);
         let name = &plan.sources[usize::from(derived.0)].name;
-        decoded.warnings.extend(rows.is_empty().then(|| {
-            format!(
+        if rows.is_empty() {
+            decoded.warnings.push(format!(
                 "no view of `{name}` counts the event; if a looked-up join key is null, `featuregrid dlq ls` has it"
-            )
-        }));
+            ));
+        }
     }
+
     let (before, after) = read(
         node,
         &plan,
@@ -148,17 +156,20 @@ async fn push_in_stages(
         deadline,
     )
     .await?;
+
     let positions_after = lateness::positions(node, &token, deadline).await;
     let history = node.plans.history();
     let source = &plan.sources[usize::from(source.0)];
-    let lateness =
-        PushLateness::of_import(history.plan_at(at.partition, at.offset), at, decoded.oldest, times.is_none())
-            .or_else(|| {
-                times.map(|(oldest, logged)| {
-                    PushLateness::of(source, oldest, logged, at, &positions_before, &positions_after)
-                })
-            })
-            .unwrap_or(PushLateness::InTime);
+    let plan_at_event = history.plan_at(at.partition, at.offset);
+    let by_import = PushLateness::of_import(plan_at_event, at, decoded.oldest, times.is_none());
+    let lateness = match (by_import, times) {
+        (Some(lateness), _) => lateness,
+        (None, Some((oldest, logged))) => {
+            PushLateness::of(source, oldest, logged, at, &positions_before, &positions_after)
+        }
+        (None, None) => PushLateness::InTime,
+    };
+
     let mut warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warnings).collect();
     redact(&plan, caller, &mut warnings);
     Ok(v1::PushResponse {
@@ -174,10 +185,12 @@ async fn push_in_stages(
     })
 }
 
-/// The problem with an event may name any view of its source.
+/// Removes the names that the caller may not see. A message about an event may name any view of its source.
 fn redact<'m>(plan: &Plan, caller: &CallerIdentity, problems: impl IntoIterator<Item = &'m mut String>) {
     let hidden = LazyCell::new(|| CallerRights::new(caller, plan, &AccessRole::ALL).hidden_names());
-    problems.into_iter().for_each(|problem| *problem = hidden.redact(problem));
+    for problem in problems {
+        *problem = hidden.redact(problem);
+    }
 }
 
 fn deprecations(plan: &Plan, source: &str) -> Vec<String> {
@@ -192,7 +205,7 @@ fn find_source(plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<Sourc
     plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(Status::invalid_argument)
 }
 
-/// For the partition of an appended event.
+/// Fails if the partition to which an event was appended is halted.
 fn require_running(node: &Node, partition: PartitionId) -> Result<(), Status> {
     let halted = |why| Err(Status::aborted(format!("does not count, because its partition is halted: {why}")));
     node.progress.halted(partition).map_or(Ok(()), halted)
@@ -207,6 +220,7 @@ async fn decode_event(
 ) -> Result<DecodedEvent, Status> {
     let mut checker = EventChecker::new(plan, new.source);
     checker.load_schemas(node, new, deadline).await?;
+
     let declared = &plan.sources[usize::from(new.source.0)].fields;
     let mut fields = None;
     let checked = checker.check(new, |event| {
@@ -226,7 +240,8 @@ async fn decode_event(
     Ok(decoded)
 }
 
-/// For a read that failed after the event was appended. The advice of a [`ReadError`], to try again, does not hold here.
+/// The status for a read that failed after the event was appended. The message omits the advice of a [`ReadError`] to
+/// try again, because a second push would repeat the event.
 fn read_failure_status(error: ReadError) -> Status {
     let why = match &error {
         ReadError::TooManySteps | ReadError::TooLarge => "its lists are too long to be read".to_owned(),
@@ -250,23 +265,25 @@ async fn read(
     token: &OffsetVector,
     deadline: Instant,
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
-    let own_key = |view: usize| decoded.keys.iter().find(|(of, _)| *of == view).map(|(_, key)| Arc::clone(key));
+    let event_key =
+        |view: usize| decoded.keys.iter().find(|(key_view, _)| *key_view == view).map(|(_, key)| Arc::clone(key));
     // A view that does not accept the event has no entity to read, nor has a joined view if the event lacks its keys.
     let has_entity = |selection: &ResultSelection| match plan.joined_view(selection.view) {
         Some(joined) => joined.keys.iter().all(|name| decoded.named_keys.contains_key(name)),
         None if plan.views[selection.view].table.is_some() => {
             plan.views[selection.view].keys.iter().all(|(name, _)| decoded.named_keys.contains_key(name))
         }
-        None => own_key(selection.view).is_some(),
+        None => event_key(selection.view).is_some(),
     };
     let read = JoinedRead::new(plan, requested.selections().into_iter().filter(has_entity).collect());
     let sent: Vec<TypedRequestColumns> = read.views().iter().map(|view| sent[view].clone()).collect();
+
     // Views with the same key are read together, so that their values are consistent.
     let mut groups: Vec<ViewGroup> = Vec::new();
     for (selection, sent) in read.direct.iter().cloned().zip(sent.iter().cloned()) {
         let view = &plan.views[selection.view];
         let named = view.keys.iter().filter_map(|(name, _)| decoded.named_keys.get(name).map(String::as_str));
-        let key = own_key(selection.view).unwrap_or_else(|| plan.encode_read_key(view, named).into());
+        let key = event_key(selection.view).unwrap_or_else(|| plan.encode_read_key(view, named).into());
         match groups.iter_mut().find(|group| group.keys[0] == key) {
             Some(group) => {
                 group.selections.push(selection);
@@ -275,6 +292,7 @@ async fn read(
             None => groups.push(ViewGroup { selections: vec![selection], sent: vec![sent], keys: vec![key; 2] }),
         }
     }
+
     let times = &[decoded.oldest, decoded.ts + Span::TICK].map(AsOf::At);
     let conditions = ReadConditions {
         router: &node.router,
@@ -294,13 +312,14 @@ async fn read(
             return Err(read_failure_status(ReadError::Behind));
         }
     }
+
     let layout =
         ReplyLayout::new(plan, caller, ResolvedRead::of_read(plan, read, requested.clone()).of_service(service));
     layout.resolved.record_use(node, plan, caller);
-    let [before, after] = [0, 1].map(|entity| {
-        let answers: Vec<_> = answers.iter().map(|column| vec![column[entity]]).collect();
+    let [before, after] = [0, 1].map(|row| {
+        let answers: Vec<_> = answers.iter().map(|column| vec![column[row]]).collect();
         let answers = AnswerColumns { selections: &selections, answers: &answers };
-        if entity == usize::from(node.health.settings.counts_after_push) {
+        if row == usize::from(node.health.settings.counts_after_push) {
             layout.resolved.sample(node, plan, answers);
         }
         let mut reply = Vec::new();

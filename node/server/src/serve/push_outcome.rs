@@ -1,4 +1,5 @@
-//! What has become of the event of a failed push. A trailer says it, so that no client depends on the wording.
+//! Whether the event of a failed push was appended. The outcome is sent in a gRPC trailer, so that no client depends on
+//! the wording of the error.
 
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -13,13 +14,15 @@ pub enum PushOutcome {
 }
 
 impl PushOutcome {
-    /// A call that is refused before the push begins has no trailer, and neither has a failed connection.
+    /// Reads the outcome from the trailer, or else infers it from the status code. There is no trailer if the call was
+    /// refused before the push began, or if the connection failed.
     #[must_use]
     pub fn of(status: &Status) -> Self {
         if let Some(stated) = status.metadata().get(TRAILER) {
             let known = [Self::NotAppended, Self::Appended].into_iter().find(|outcome| stated == outcome.name());
             return known.unwrap_or(Self::Unknown);
         }
+
         match status.code() {
             Code::InvalidArgument
             | Code::NotFound
@@ -42,6 +45,7 @@ impl PushOutcome {
             }
             Self::Appended => format!("the event was appended, but {why}; do not push it again, and read its features"),
         };
+
         let mut status = Status::new(status.code(), message);
         status.metadata_mut().insert(TRAILER, MetadataValue::from_static(self.name()));
         status

@@ -1,5 +1,5 @@
-//! The `GetFeatures` call. It works on the bytes of request and reply, because generated messages would cost more than the
-//! read itself. `grpc` has its framing. `entities` and `named_keys` are the two ways to send keys.
+//! The `GetFeatures` call. It works on the bytes of request and reply, because generated messages would cost more than
+//! the read itself. `grpc` has its framing. `entities` and `named_keys` are the two ways to send keys.
 
 mod entities;
 mod grpc;
@@ -54,10 +54,12 @@ impl ReadService {
     ) -> Result<Vec<u8>, Status> {
         let request = &BorrowedRequest::decode(message)?;
         tracing::Span::current().record("entities", request.rows());
-        let has_times = !request.entities.is_empty() && request.entities.iter().all(|it| it.as_of_micros.is_some());
+        let has_times =
+            !request.entities.is_empty() && request.entities.iter().all(|entity| entity.as_of_micros.is_some());
         if request.options.as_of_micros.is_none() && !has_times {
             self.node.clock.require_right()?;
         }
+
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         loop {
             let plan = &*self.node.router.plan();
@@ -89,14 +91,14 @@ impl ReadAttempt<'_> {
             return Err(Status::invalid_argument(message));
         }
         self.ticket.reserve(rows, resolved.size(self.options().width()))?;
-        // Boxed, because each layer above would copy their state.
-        match !self.request.options.keys.is_empty() || resolved.has_joined_view || resolved.has_keyless_view {
-            true => Box::pin(named_keys::read(self)).await,
-            false => Box::pin(entities::read(self)).await,
-        }
+
+        // The futures are boxed, because each enclosing future would otherwise copy their state.
+        let needs_named_keys =
+            !self.request.options.keys.is_empty() || resolved.has_joined_view || resolved.has_keyless_view;
+        if needs_named_keys { Box::pin(named_keys::read(self)).await } else { Box::pin(entities::read(self)).await }
     }
 
-    /// Views without join keys need no entity.
+    /// The number of rows in the reply. Views without join keys need no entity, and then have one row.
     fn rows(&self) -> usize {
         let is_keyless = !self.layout.resolved.has_join_keys && self.request.options.keys.is_empty();
         self.request.rows().max(is_keyless.into())
@@ -111,9 +113,12 @@ impl ReadAttempt<'_> {
         }
     }
 
+    /// The evaluation time of a row: that of its entity, or else that of the request, or else now.
     fn time(&self, row: usize, clock: Timestamp) -> AsOf {
-        let own = self.request.entities.get(row).and_then(|entity| entity.as_of_micros);
-        own.or(self.request.options.as_of_micros).map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros)))
+        let of_entity = self.request.entities.get(row).and_then(|entity| entity.as_of_micros);
+        of_entity
+            .or(self.request.options.as_of_micros)
+            .map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros)))
     }
 
     fn reply(&self, answers: AnswerColumns<'_>) -> Result<Vec<u8>, Status> {
@@ -121,10 +126,12 @@ impl ReadAttempt<'_> {
         let variable = layout.resolved.variable_bytes(answers);
         layout.resolved.check_lists(answers, variable).map_err(Status::invalid_argument)?;
         self.ticket.reserve_variable(variable)?;
+
         layout.resolved.sample(node, plan, answers);
         if !self.request.options.is_probe {
             layout.resolved.record_use(node, plan, self.caller);
         }
+
         let capacity = layout.capacity(answers.rows(), self.options()) + variable;
         Ok(grpc::framed(capacity, |out| layout.write(out, node, plan, answers, self.options())))
     }

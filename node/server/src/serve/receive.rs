@@ -1,4 +1,4 @@
-//! Receives the body of a read under its ticket.
+//! Receives the body of a read request, within the deadline and the memory allowance of its admission ticket.
 
 use axum::body::{Body, HttpBody as _};
 use featuregrid_admission::{ReadRefusal, ReadTicket};
@@ -12,11 +12,12 @@ pub(super) enum ReceiveError {
     Broken(axum::Error),
 }
 
-/// The body of a refused read is received too, but not stored. Otherwise, its connection could not be used again.
+/// Receives the whole body. If the ticket refuses it, the rest is still read and discarded, so that the connection can
+/// be reused.
 pub(super) async fn receive(body: Body, bytes_max: usize, ticket: &ReadTicket) -> Result<Vec<u8>, ReceiveError> {
     let all = async {
         let mut chunks = body.into_data_stream();
-        let mut received = Ok(Vec::new());
+        let mut received: Result<Vec<u8>, ReadRefusal> = Ok(Vec::new());
         let mut length = 0;
         while !chunks.is_end_stream()
             && let Some(chunk) = chunks.next().await
@@ -26,11 +27,13 @@ pub(super) async fn receive(body: Body, bytes_max: usize, ticket: &ReadTicket) -
             if length > bytes_max {
                 return Err(ReceiveError::TooLarge);
             }
-            received = received.and_then(|mut bytes| {
-                ticket.receive(chunk.len())?;
-                bytes.extend_from_slice(&chunk);
-                Ok(bytes)
-            });
+
+            if let Ok(bytes) = &mut received {
+                match ticket.receive(chunk.len()) {
+                    Ok(()) => bytes.extend_from_slice(&chunk),
+                    Err(refusal) => received = Err(refusal),
+                }
+            }
         }
         received.map_err(ReceiveError::Refused)
     };

@@ -1,6 +1,7 @@
 //! Explains stored dead letters by decoding them under the definitions in force, as a replay would.
 //!
-//! It changes their offsets, so the caller must have left out the erased ones.
+//! Records are decoded at altered offsets, which rules out the check for erasures. The caller must therefore have
+//! removed the erased dead letters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +25,9 @@ pub(super) struct DeadLetterExaminer {
 /// How a dead letter relates to the import of its event time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ImportOverlap {
-    /// The topic had it when the import began, so the files take its place.
+    /// The record was in the topic when the import began, so the imported files replace it.
     Replaced,
-    /// It arrived later, and the files may lack it.
+    /// The record arrived after the import began, so the files may lack it.
     Later,
 }
 
@@ -61,17 +62,21 @@ impl DeadLetterExaminer {
             headers: RecordHeaders::new(&dead_letter.headers),
             leader_epoch: None,
         };
+
         // After a failure of the store, the listing continues without waiting for it again.
-        if decoder.load_schemas(&record, |needed| self.schemas.get(needed)).is_err() {
+        let loaded = decoder.load_schemas(&record, |needed| self.schemas.get(needed));
+        if loaded.is_err() {
             self.schemas = OfflineSchemas::new(None, None);
             return None;
         }
+
         let outcome = decoder.record(&record)?;
         decoder.cut();
         Some(DecodedLetter { record, outcome, decoder })
     }
 
-    /// `None` unless its replay would be an event of a time that is imported, or is being imported.
+    /// Returns `None` unless replaying the dead letter would yield an event whose time a finished or running import
+    /// covers.
     pub(super) fn import_overlap(&mut self, dead_letter: &DeadLetter) -> Option<ImportOverlap> {
         let DeadLetter { partition, offset, .. } = *dead_letter;
         let until = Some(self.plan.imported_until(partition.source())).filter(|until| *until > Timestamp::MIN)?;
@@ -81,11 +86,13 @@ impl DeadLetterExaminer {
         (time < until).then_some(if is_replaced { ImportOverlap::Replaced } else { ImportOverlap::Later })
     }
 
-    /// `None` if there is nothing to add to the general text of its reason.
+    /// Explains why the record was rejected. Returns `None` if there is nothing to add to the general text of its
+    /// reason.
     pub(super) fn explain(&mut self, dead_letter: &DeadLetter) -> Option<String> {
         if self.import_overlap(dead_letter) == Some(ImportOverlap::Replaced) {
             return Some("its time was imported after it had arrived, so the files take its place".to_owned());
         }
+
         let DecodedLetter { record, outcome, decoder } = self.decode(dead_letter)?;
         let allowed = decoder.source_plan().allowed_lateness;
         let is_replayable = !decoder.source_plan().has_segments();

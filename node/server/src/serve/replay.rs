@@ -28,17 +28,17 @@ struct DeadLetterReplay<'a> {
     batch: Vec<DeadLetter>,
     matched: u64,
     replayed: u64,
-    /// Of the matched records, those whose time an import has.
+    /// The number of matched records whose event time an import covers.
     after_import: u64,
     /// The records that were left out, because a later import has replaced them.
     replaced: u64,
     erased: u64,
 }
 
-/// The dead letters that a caller asks for, and may have.
+/// The dead letters that a caller has requested and is allowed to access.
 pub(super) struct DeadLetterSelection {
     filter: v1::DeadLetterFilter,
-    /// `None` for all.
+    /// The selected sources, or `None` for all.
     sources: Option<Vec<SourceId>>,
 }
 
@@ -46,12 +46,15 @@ impl DeadLetterSelection {
     pub(super) fn new(node: &Node, caller: &CallerIdentity, filter: v1::DeadLetterFilter) -> Result<Self, Status> {
         let plan = node.router.plan();
         let rights = CallerRights::new(caller, &plan, &[AccessRole::Operate]);
-        filter.source.iter().try_for_each(|source| rights.require(ObjectKind::Source, source))?;
+        if let Some(source) = &filter.source {
+            rights.require(ObjectKind::Source, source)?;
+        }
+
         let names = filter.source.as_deref().map_or_else(|| plan.object_names(ObjectKind::Source), |name| vec![name]);
         let ids = names
             .into_iter()
             .filter(|name| rights.covers(ObjectKind::Source, name))
-            .filter_map(|it| plan.source_id(it));
+            .filter_map(|name| plan.source_id(name));
         Ok(Self { sources: (rights.is_limited() || filter.source.is_some()).then(|| ids.collect()), filter })
     }
 
@@ -86,6 +89,7 @@ pub(super) fn replay(
         replaced: 0,
         erased: 0,
     };
+
     let mut added = Ok(());
     node.dead_letters.for_each(&mut |dead_letter| {
         added = replay.add(dead_letter);
@@ -93,6 +97,7 @@ pub(super) fn replay(
     })?;
     added?;
     replay.flush()?;
+
     Ok(v1::ReplayDeadLettersResponse {
         matched: replay.matched,
         replayed: replay.replayed,
@@ -103,7 +108,8 @@ pub(super) fn replay(
 impl DeadLetterReplay<'_> {
     fn add(&mut self, dead_letter: DeadLetter) -> Result<(), DeadLetterError> {
         let node = self.node;
-        // An old row would replace a newer one, and the parent of a derived source would get the event twice.
+        // Records of tables and derived sources are never replayed: an old row would replace a newer one, and the
+        // parent of a derived source would get the event twice.
         let is_loaded = node.plans.latest().has_segments(dead_letter.partition.source());
         if is_loaded
             || dead_letter.payload.is_none()
@@ -112,6 +118,7 @@ impl DeadLetterReplay<'_> {
         {
             return Ok(());
         }
+
         if self.eraser.remains(&dead_letter)?.is_some() {
             self.erased += 1;
             return Ok(());
@@ -124,6 +131,7 @@ impl DeadLetterReplay<'_> {
             Some(_) => self.after_import += 1,
             None => {}
         }
+
         self.matched += 1;
         if !self.dry_run {
             self.batch.push(dead_letter);
@@ -131,15 +139,19 @@ impl DeadLetterReplay<'_> {
         if self.batch.len() >= REPLAY_RECORDS { self.flush() } else { Ok(()) }
     }
 
-    /// An erasure may have come into force since the batch was begun.
+    /// Removes from the batch what has been erased since the batch was started.
     fn follow_erasures(&mut self) -> Result<(), DeadLetterError> {
         if self.eraser.is_latest(&self.node.plans) {
             return Ok(());
         }
+
         self.eraser = DeadLetterEraser::latest(&self.node.plans, &self.node.objects);
         let count = self.batch.len();
-        self.batch =
-            self.batch.drain(..).filter_map(|it| self.eraser.filter(it).transpose()).collect::<Result<_, _>>()?;
+        self.batch = self
+            .batch
+            .drain(..)
+            .filter_map(|dead_letter| self.eraser.filter(dead_letter).transpose())
+            .collect::<Result<_, _>>()?;
         let erased = (count - self.batch.len()) as u64;
         self.matched -= erased;
         self.erased += erased;
@@ -151,9 +163,11 @@ impl DeadLetterReplay<'_> {
         if self.batch.is_empty() {
             return Ok(());
         }
+
         let level = self.node.plans.format_level();
         let places: Vec<_> = self.batch.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
-        let records: Vec<_> = self.batch.drain(..).map(|it| it.into_replay(clock::wall(), level)).collect();
+        let records: Vec<_> =
+            self.batch.drain(..).map(|dead_letter| dead_letter.into_replay(clock::wall(), level)).collect();
         self.node.log.append(&records)?;
         self.replayed += places.len() as u64;
         self.node.dead_letter_file.set_replayed(&places)

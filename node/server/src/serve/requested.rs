@@ -27,6 +27,7 @@ impl RequestedResults {
                 format!("the request has {} features; the limit is {SERVICE_ENTRIES_MAX}: split it", features.len());
             return Err(Status::invalid_argument(message));
         }
+
         let mut results = Vec::new();
         for entry in features {
             results.extend(plan.results_of_entry(entry)?);
@@ -72,22 +73,25 @@ impl RequestedResults {
 
     /// Groups the results by view, in request order and without duplicates.
     pub(super) fn selections(&self) -> Vec<ResultSelection> {
-        let mut of: Vec<(usize, Vec<usize>)> = Vec::new();
+        let mut by_view: Vec<(usize, Vec<usize>)> = Vec::new();
         for ServiceResult { view, result } in &self.results {
-            match of.iter_mut().find(|(known, _)| known == view) {
+            match by_view.iter_mut().find(|(known, _)| known == view) {
                 Some((_, results)) if results.contains(result) => {}
                 Some((_, results)) => results.push(*result),
-                None => of.push((*view, vec![*result])),
+                None => by_view.push((*view, vec![*result])),
             }
         }
-        of.into_iter().map(|(view, results)| ResultSelection { view, results: results.into() }).collect()
+        by_view.into_iter().map(|(view, results)| ResultSelection { view, results: results.into() }).collect()
     }
 }
 
 fn check_count(results: &[ServiceResult]) -> Result<(), Status> {
-    let too_many =
-        || Status::invalid_argument(format!("the request has more than {READ_FEATURES_MAX} features: split it"));
-    (results.len() <= READ_FEATURES_MAX).then_some(()).ok_or_else(too_many)
+    if results.len() > READ_FEATURES_MAX {
+        return Err(Status::invalid_argument(format!(
+            "the request has more than {READ_FEATURES_MAX} features: split it"
+        )));
+    }
+    Ok(())
 }
 
 /// The index of the feature view of this name.
@@ -96,8 +100,8 @@ pub(super) fn find_view(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
     plan.view_index(name).ok_or_else(|| UnknownName::View { name: name.to_owned(), known: known() })
 }
 
-/// The read index of a view, and the index of its result unless `feature` is empty. A person has typed the names, so an
-/// error has the nearest one.
+/// Returns the read index of a view, and the index of its result unless `feature` is empty. The names were typed by a
+/// person, so an error suggests the closest match.
 pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result<(usize, Option<usize>), Status> {
     let refuse = |unknown: UnknownName, near: Option<&str>| {
         let message = unknown.to_string();
@@ -107,12 +111,15 @@ pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result
             .map(|((what, _), near)| format!("{what}; did you mean `{near}`?"));
         Status::not_found(advised.unwrap_or(message))
     };
+
     let views = plan.readable_views().map(ReadableView::name);
     let at = plan.find_readable(view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
     let found = (!feature.is_empty()).then(|| RequestedResults::of_features(plan, &[(view, feature)])).transpose();
     let found = found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.readable(at).results())))?;
+
     let result = found.map(|found| found.results[0].result);
-    if let Some(first) = result.and_then(|it| plan.readable(at).results().nth(it)).filter(|name| *name != feature) {
+    if let Some(first) = result.and_then(|index| plan.readable(at).results().nth(index)).filter(|name| *name != feature)
+    {
         return Err(Status::not_found(format!("`{feature}` has a result for each field; name one, such as `{first}`")));
     }
     Ok((at, result))

@@ -1,4 +1,5 @@
-//! All that follows from the names of a read, whichever API it uses: what is read, and where each column finds its values.
+//! A read whose feature names are resolved against the definitions: which views to read, where each reply column finds
+//! its values, and how large the reply can be. The gRPC and Feast APIs share this form.
 
 use std::sync::Arc;
 
@@ -19,42 +20,45 @@ use crate::usage::RecentReaders;
 #[derive(Debug)]
 pub(super) struct ResolvedRead {
     requested: RequestedResults,
-    /// Empty unless the results were requested by its name.
+    /// The name of the requested feature service, or empty if there is none.
     service: String,
     readers: RecentReaders,
     pub(super) read: PreparedRead,
-    /// The first round of `read`.
+    /// The views that are read in the first round, with the keys of the request.
     pub(super) direct: Arc<[ResultSelection]>,
     pub(super) has_joined_view: bool,
     pub(super) has_table: bool,
     pub(super) has_timestamps: bool,
-    /// Whether some view of the first round has join keys, and whether some has none.
+    /// Whether some view of the first round has join keys.
     pub(super) has_join_keys: bool,
+    /// Whether some view of the first round has no join keys.
     pub(super) has_keyless_view: bool,
-    /// In the order of the reply.
+    /// The columns in the order of the reply.
     pub(super) columns: Vec<ReplyColumn>,
-    /// These three are for one entity.
+    /// The size of the answers for one entity.
     answers: ReplySize,
+    /// The size of the vectors of one entity.
     vector_bytes: usize,
+    /// The maximum size of the texts and lists of one entity.
     variable_bytes_max: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplyColumn {
-    /// Its read index.
+    /// The read index of the column's view.
     pub(super) view: usize,
     pub(super) result: usize,
-    /// Its index in the readings of the view.
+    /// The index of the value in the readings of the view.
     pub(super) place: usize,
     is_variable: bool,
-    /// Whether it counts towards [`REPLY_VECTOR_BYTES_MAX`]. The lists of earlier releases do not.
+    /// Whether the column counts towards [`REPLY_VECTOR_BYTES_MAX`]. The list types of earlier releases do not.
     is_bounded_list: bool,
 }
 
 /// The bytes that values take in one encoding.
 #[derive(Clone, Copy)]
 pub(super) struct EncodedWidth {
-    /// With its status.
+    /// The size of one value, including its status.
     pub(super) value: usize,
     pub(super) vector_number: usize,
 }
@@ -64,7 +68,7 @@ pub(super) struct EncodedWidth {
 pub(super) struct AnswerColumns<'a> {
     /// Joined views come after their joins.
     pub(super) selections: &'a [ResultSelection],
-    /// For each selection, by row.
+    /// The answers of each selection, by row.
     pub(super) answers: &'a [Vec<ViewAnswer<'a>>],
 }
 
@@ -89,17 +93,21 @@ impl ResolvedRead {
             })
         };
         let columns: Vec<ReplyColumn> = requested.results.iter().filter_map(column).collect();
+
         let joins = read.joined.iter().flat_map(|(_, evaluator)| evaluator.view.keyed_joins());
         let keyed = joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
         Self {
             answers: answer_size(plan, selections().chain(keyed)),
-            vector_bytes: columns.iter().map(|it| plan.readable(it.view).result_type(it.result).vector_bytes()).sum(),
-            variable_bytes_max: columns.iter().map(|it| variable_bytes_max(plan, it.view, it.result)).sum(),
+            vector_bytes: columns
+                .iter()
+                .map(|column| plan.readable(column.view).result_type(column.result).vector_bytes())
+                .sum(),
+            variable_bytes_max: columns.iter().map(|column| variable_bytes_max(plan, column.view, column.result)).sum(),
             has_timestamps: columns
                 .iter()
-                .any(|it| plan.readable(it.view).result_type(it.result).item() == ValueType::Timestamp),
-            has_join_keys: read.direct.iter().any(|it| !plan.views[it.view].keys.is_empty()),
-            has_keyless_view: read.direct.iter().any(|it| plan.views[it.view].keys.is_empty()),
+                .any(|column| plan.readable(column.view).result_type(column.result).item() == ValueType::Timestamp),
+            has_join_keys: read.direct.iter().any(|selection| !plan.views[selection.view].keys.is_empty()),
+            has_keyless_view: read.direct.iter().any(|selection| plan.views[selection.view].keys.is_empty()),
             columns,
             direct: read.direct.as_slice().into(),
             has_joined_view: !read.joined.is_empty(),
@@ -119,7 +127,7 @@ impl ResolvedRead {
         plan.deprecations(&self.requested.results, &self.service)
     }
 
-    /// Not inlined, so that a profile shows its cost.
+    /// Records that the caller has read these features. Not inlined, so that a profile shows the cost.
     #[inline(never)]
     pub(super) fn record_use(&self, node: &Node, plan: &Plan, caller: &CallerIdentity) {
         if !self.columns.is_empty() && node.usage.is_first_read(&self.readers, &caller.name) {
@@ -132,6 +140,7 @@ impl ResolvedRead {
         if self.vector_bytes.saturating_mul(rows) <= REPLY_VECTOR_BYTES_MAX {
             return Ok(());
         }
+
         let limit = REPLY_VECTOR_BYTES_MAX >> 20;
         let fitting = REPLY_VECTOR_BYTES_MAX / self.vector_bytes;
         Err(format!(
@@ -139,14 +148,16 @@ impl ResolvedRead {
         ))
     }
 
-    /// Refuses a reply with too many lists. They count as long as they are, since most are far from full.
+    /// Refuses a reply whose lists are too large. Actual lengths are used, since most lists are far below their
+    /// maximum.
     pub(super) fn check_lists(&self, answers: AnswerColumns<'_>, variable_bytes: usize) -> Result<(), String> {
         let rows = answers.rows();
         let mut bytes = self.vector_bytes * rows;
-        // In memory, an item is larger.
+        // `variable_bytes` is an upper bound, because a list item is larger in memory than in the reply.
         if bytes + variable_bytes <= REPLY_VECTOR_BYTES_MAX {
             return Ok(());
         }
+
         for column in self.columns.iter().filter(|column| column.is_bounded_list) {
             for row in answers.of_view(column.view) {
                 let CompactValue::Large(Value::List(items)) = row.readings.at(column.place).value else { continue };
@@ -157,6 +168,7 @@ impl ResolvedRead {
         if bytes <= REPLY_VECTOR_BYTES_MAX {
             return Ok(());
         }
+
         let limit = REPLY_VECTOR_BYTES_MAX >> 20;
         let fitting = REPLY_VECTOR_BYTES_MAX / bytes.div_ceil(rows);
         Err(format!("the lists of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"))
@@ -171,10 +183,11 @@ impl ResolvedRead {
         }
     }
 
-    /// Those of the texts and lists in the reply.
+    /// The total size of the texts and lists in the reply.
     pub(super) fn variable_bytes(&self, answers: AnswerColumns<'_>) -> usize {
         let columns = self.columns.iter().filter(|column| column.is_variable);
-        let values = columns.flat_map(|it| answers.of_view(it.view).iter().map(|row| row.readings.at(it.place).value));
+        let values = columns
+            .flat_map(|column| answers.of_view(column.view).iter().map(|row| row.readings.at(column.place).value));
         values.map(|value| if let CompactValue::Large(large) = value { large.variable_bytes() } else { 0 }).sum()
     }
 
@@ -194,7 +207,7 @@ impl<'a> AnswerColumns<'a> {
         self.answers.first().map_or(0, Vec::len)
     }
 
-    /// By row; empty if the view was not read.
+    /// The answers of one view, by row; empty if the view was not read.
     pub(super) fn of_view(self, view: usize) -> &'a [ViewAnswer<'a>] {
         self.selections.iter().position(|selection| selection.view == view).map_or(&[], |at| &self.answers[at])
     }

@@ -1,7 +1,7 @@
 //! Writes a `GetFeaturesResponse` straight from the answers of the shards.
 //!
-//! The names are encoded once, in a [`ReplyLayout`]. `column` gathers the values of a feature, which `named` or `packed`
-//! writes. `views` adds times and tokens, and `protobuf` has the few rules of the encoding that they need.
+//! The names are encoded once, in a [`ReplyLayout`]. `column` gathers the values of a feature, which `named` or
+//! `packed` writes. `views` adds times and tokens, and `protobuf` has the few rules of the encoding that they need.
 
 mod column;
 mod named;
@@ -28,20 +28,22 @@ use crate::telemetry::feature_status;
 const CONTROL_INDEX: u8 = 3;
 const SOURCES: u8 = 5;
 const DEPRECATIONS: u8 = 7;
-/// Of a column or a view: keys, lengths and a short token.
+/// The estimated overhead of a column or a view: field keys, lengths and a short token.
 const OVERHEAD_BYTES: usize = 16;
 
 /// A resolved read with the constant parts of its reply.
 #[derive(Debug)]
 pub(super) struct ReplyLayout {
     pub(super) resolved: ResolvedRead,
-    /// By column.
+    /// The encoded names of each column.
     heads: Vec<ColumnHead>,
-    /// The field `columns` of a packed reply, and its hash.
+    /// The encoded field `columns` of a packed reply.
     packed_heads: Vec<u8>,
+    /// The hash of `packed_heads`, which are omitted for a client that already has this id. Never 0.
     id: u64,
-    /// These two are encoded fields of the reply.
+    /// The encoded field `sources` of the reply.
     sources: Vec<u8>,
+    /// The encoded field `deprecations` of the reply.
     deprecations: Vec<u8>,
 }
 
@@ -54,10 +56,10 @@ struct ColumnHead {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReplyOptions {
-    /// The layout that the client knows, if it wants a packed reply.
+    /// Set if the client wants a packed reply, to the id of the layout that it already has.
     pub(super) packed: Option<u64>,
     pub(super) packs_vectors: bool,
-    /// For pushes, and for reads that name their keys.
+    /// Forces the reply to include types. Set for pushes, and for reads that name their keys.
     pub(super) needs_types: bool,
 }
 
@@ -93,17 +95,23 @@ impl ReplyLayout {
             }
         }
         let packed_heads = v1::PackedFeatures { columns, ..Default::default() }.encode_to_vec();
+
         let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
-        let [mut sources, mut deprecations] = [Vec::new(), Vec::new()];
+        let mut sources = Vec::new();
         for source in &plan.sources {
             let name = if rights.sees_source(&source.name) { &source.name } else { "" };
             sources.nested(SOURCES, |out| out.extend_from_slice(name.as_bytes()));
         }
-        resolved.deprecations(plan).iter().for_each(|sentence| deprecations.bytes(DEPRECATIONS, sentence.as_bytes()));
+
+        let mut deprecations = Vec::new();
+        for sentence in resolved.deprecations(plan) {
+            deprecations.bytes(DEPRECATIONS, sentence.as_bytes());
+        }
+
         Self { resolved, heads, sources, deprecations, id: xxh3_64(&packed_heads).max(1), packed_heads }
     }
 
-    /// Enough for most replies, without their texts and lists.
+    /// A buffer size that is enough for most replies, excluding their texts and lists.
     pub(super) fn capacity(&self, rows: usize, options: ReplyOptions) -> usize {
         self.packed_heads.len() + self.heads.len() * OVERHEAD_BYTES + rows * self.resolved.size(options.width()).fixed
     }
@@ -127,7 +135,7 @@ impl ReplyLayout {
         out.extend_from_slice(&self.deprecations);
     }
 
-    /// With types and sources, a client needs no description.
+    /// Whether the reply includes types and source names, with which a client can decode it without calling `Describe`.
     fn has_types(&self, options: ReplyOptions) -> bool {
         options.needs_types || self.resolved.has_table || self.resolved.has_joined_view || self.resolved.has_timestamps
     }
@@ -141,7 +149,9 @@ impl ReplyLayout {
     ) {
         let mut packed = options.packed.map(|known| PackedWriter::begin(out, self, known, answers.rows()));
         let mut column = GatheredColumn::new(answers.rows());
-        let mut heads = self.heads.iter().map(|it| if self.has_types(options) { &it.with_type } else { &it.names });
+        let mut heads =
+            self.heads.iter().map(|head| if self.has_types(options) { &head.with_type } else { &head.names });
+
         for run in self.resolved.columns_by_view() {
             let mut counts = [0; ValueStatus::ALL.len()];
             column.set_view(answers.of_view(run[0].view));
@@ -154,17 +164,19 @@ impl ReplyLayout {
             }
             count(run[0].view, counts);
         }
+
         if let Some(packed) = packed {
             packed.finish(out);
         }
     }
 }
 
-/// The replies for the lists of earlier releases stay the same. `Describe` has their lengths.
-fn reply_type(of: ResultType) -> v1::DataType {
-    match of {
-        ResultType::List(list) if !list.needs_level_four() => v1::DataType { max_length: 0, ..of.into() },
-        _ => of.into(),
+/// The type as it is sent. The list types of earlier releases omit their maximum length, so that their replies stay the
+/// same; `Describe` reports it.
+fn reply_type(result_type: ResultType) -> v1::DataType {
+    match result_type {
+        ResultType::List(list) if !list.needs_level_four() => v1::DataType { max_length: 0, ..result_type.into() },
+        _ => result_type.into(),
     }
 }
 

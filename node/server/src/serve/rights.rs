@@ -1,5 +1,5 @@
-//! Keeps a call to the objects that the grants of its caller have. `replies` removes all others from its reply, and
-//! `hidden_names` from its messages.
+//! Restricts a call to the objects that its caller has been granted. `replies` removes all other objects from replies,
+//! and `hidden_names` removes their names from messages.
 //!
 //! A name is checked before it is looked up, so that a hidden object and a missing one get the same error.
 
@@ -19,15 +19,15 @@ pub(super) use self::hidden_names::HIDDEN;
 use self::hidden_names::HiddenNames;
 use crate::node::Node;
 
-/// Each of these lets a caller see the definitions and the status of an object.
+/// The roles that each let a caller see the definitions and the status of an object.
 pub(super) const SEEING: &[AccessRole] = &[AccessRole::Read, AccessRole::Define, AccessRole::Operate];
-/// Stands for a reason that may name the objects of others.
+/// Replaces a reason that may name the objects of other owners.
 const WITHHELD: &str = "the details need a grant without `only`";
 
 pub(super) struct CallerRights<'p> {
     identity: Arc<str>,
     roles: &'static [AccessRole],
-    /// `None` for all objects.
+    /// The granted objects, or `None` if the caller may access all.
     scope: Option<Arc<ObjectScope>>,
     plan: &'p Plan,
 }
@@ -51,12 +51,16 @@ impl<'p> CallerRights<'p> {
     }
 
     pub(super) fn covers(&self, kind: ObjectKind, name: &str) -> bool {
-        // What a backfill adds has its owner only in the target.
-        let target =
-            self.plan.backfill().map(|it| &it.target).filter(|_| self.plan.metadata.owner(kind, name).is_empty());
+        // An object that a running backfill adds has its owner only in the backfill's target plan.
+        let target = self
+            .plan
+            .backfill()
+            .map(|backfill| &backfill.target)
+            .filter(|_| self.plan.metadata.owner(kind, name).is_empty());
         self.scope().is_none_or(|scope| scope.covers(target.unwrap_or(self.plan), kind, name))
     }
 
+    /// Fails if a caller with limited rights names an object that is not granted or not served.
     pub(super) fn require(&self, kind: ObjectKind, name: &str) -> Result<(), Status> {
         let exists = || self.plans().any(|plan| plan.object_names(kind).contains(&name));
         if !self.is_limited() || self.covers(kind, name) && self.plan.object_names(kind).contains(&name) {
@@ -66,6 +70,7 @@ impl<'p> CallerRights<'p> {
             let when = if exists() { " until the backfill has ended" } else { "" };
             return Err(Status::not_found(format!("there is no {} `{name}`{when}", kind.name())));
         }
+
         let roles = self.roles.iter().map(|role| role.name()).collect::<Vec<_>>().join(" or ");
         let scope = self.scope().map(ToString::to_string).unwrap_or_default();
         Err(self
@@ -76,12 +81,14 @@ impl<'p> CallerRights<'p> {
         Status::permission_denied(format!("{} may not {action}", self.identity))
     }
 
-    /// Checks the names of a read. One of `features` is `VIEW` or `VIEW:FEATURE`, and `service` may be empty.
+    /// Checks the names of a read. Each of `features` is `VIEW` or `VIEW:FEATURE`, and `service` may be empty.
     pub(super) fn require_read(&self, views: &[String], features: &[String], service: &str) -> Result<(), Status> {
         if !service.is_empty() {
             self.require(ObjectKind::Service, service)?;
         }
-        views.iter().try_for_each(|view| self.require(ObjectKind::View, view))?;
+        for view in views {
+            self.require(ObjectKind::View, view)?;
+        }
         for entry in features {
             let (view, feature) = entry.split_once(':').unwrap_or((entry, ""));
             self.require_feature(view, feature)?;
@@ -89,23 +96,25 @@ impl<'p> CallerRights<'p> {
         Ok(())
     }
 
-    /// An empty `feature` stands for the whole view.
+    /// Fails unless a feature is granted through its view or a service. An empty `feature` means the whole view.
     pub(super) fn require_feature(&self, view: &str, feature: &str) -> Result<(), Status> {
-        self.require(ObjectKind::View, view)
-            .or_else(|refusal| self.is_in_service(view, feature).then_some(()).ok_or(refusal))
+        match self.require(ObjectKind::View, view) {
+            Err(_) if self.is_in_service(view, feature) => Ok(()),
+            result => result,
+        }
     }
 
     pub(super) fn sees_feature(&self, view: &str, feature: &str) -> bool {
         self.covers(ObjectKind::View, view) || self.is_in_service(view, feature)
     }
 
-    /// The name of a source is part of the views on it.
+    /// Whether the caller may see the name of a source. Access to a view on the source is enough.
     pub(super) fn sees_source(&self, name: &str) -> bool {
         let plan = self.plan;
         let mut views = plan.views.iter().enumerate().filter(|(_, view)| plan.source_of(view).name == name);
         self.covers(ObjectKind::Source, name)
             || views.any(|(at, view)| {
-                self.covers(ObjectKind::View, &view.name) || self.of_services().any(|it| it.view == at)
+                self.covers(ObjectKind::View, &view.name) || self.of_services().any(|result| result.view == at)
             })
     }
 
@@ -114,7 +123,7 @@ impl<'p> CallerRights<'p> {
         self.of_services().any(|result| Some(result.view) == view && self.plan.result_name(result) == feature)
     }
 
-    /// A service grants its features.
+    /// The features that the caller may access through granted services.
     fn of_services(&self) -> impl Iterator<Item = ServiceResult> {
         let services = self.plan.services.iter().filter(|service| self.covers(ObjectKind::Service, &service.name));
         services.flat_map(|service| service.results.iter().copied())
@@ -127,12 +136,14 @@ impl<'p> CallerRights<'p> {
             .map(|why| if self.is_limited() { format!("a partition is halted; {WITHHELD}") } else { why })
     }
 
+    /// The served plan, and the target plan of a running backfill.
     fn plans(&self) -> impl Iterator<Item = &'p Plan> + use<'p> {
         [self.plan].into_iter().chain(self.plan.backfill().map(|backfill| &backfill.target))
     }
 
     pub(super) fn hidden_names(&self) -> HiddenNames<'p> {
-        let [mut hidden, mut visible] = [BTreeSet::new(), BTreeSet::new()];
+        let mut hidden = BTreeSet::new();
+        let mut visible = BTreeSet::new();
         for plan in self.plans().filter(|_| self.is_limited()) {
             for kind in ObjectKind::ALL {
                 for name in
@@ -141,9 +152,12 @@ impl<'p> CallerRights<'p> {
                     let names = if self.covers(kind, name) { &mut visible } else { &mut hidden };
                     let sources =
                         plan.sources.iter().filter(|source| kind == ObjectKind::Source && source.name == name);
-                    names.extend(sources.filter(|it| it.derived.is_none()).map(|it| &*it.topic).chain([name]));
+                    names.extend(
+                        sources.filter(|source| source.derived.is_none()).map(|source| &*source.topic).chain([name]),
+                    );
                 }
             }
+
             let views = plan.views.iter().filter(|view| self.covers(ObjectKind::View, &view.name));
             visible.extend(views.flat_map(|view| [&*view.entity, &plan.source_of(view).name]));
         }

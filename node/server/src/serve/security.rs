@@ -18,7 +18,7 @@ use crate::tls::{ClientCertificates, NodeDialer, TlsContext};
 #[derive(Clone, Default)]
 pub struct PortSecurity {
     tls: Option<Arc<TlsContext>>,
-    /// On the gRPC port. Feast's clients and probes present none.
+    /// Whether the gRPC port requires client certificates. Feast's clients and probes present none.
     certificates: ClientCertificates,
     pub(super) access: Option<Arc<AccessControl>>,
 }
@@ -36,19 +36,25 @@ impl PortSecurity {
         Ok(Self { tls, certificates, access })
     }
 
-    /// Connects to other nodes, with the certificate of this one.
+    /// A dialer that connects to other nodes with this node's certificate.
     #[must_use]
     pub fn dialer(&self) -> NodeDialer {
         NodeDialer::new(self.tls.clone()).with_credential(ClientCredential::default())
     }
 
+    /// The TLS context of a port, if it uses TLS. Without access control, only the gRPC port does.
     pub(super) fn tls(&self, api: ClientApi) -> Option<&Arc<TlsContext>> {
-        self.tls.as_ref().filter(|_| self.access.as_ref().map_or(api == ClientApi::Grpc, |it| it.speaks_tls(api)))
+        self.tls
+            .as_ref()
+            .filter(|_| self.access.as_ref().map_or(api == ClientApi::Grpc, |access| access.speaks_tls(api)))
     }
 
-    /// `render` turns a refusal into the reply of that port.
+    /// Adds access control to `routes`, if it is configured. `render` turns a refusal into a reply for that port.
     pub(super) fn guard(&self, api: ClientApi, routes: Router, render: fn(&CallRefusal) -> Response) -> Router {
-        self.access.iter().fold(routes, |routes, access| access.guard(api, routes, render))
+        match &self.access {
+            Some(access) => access.guard(api, routes, render),
+            None => routes,
+        }
     }
 
     /// The console has no guard of its own: each page passes its credential on to the gRPC API.
@@ -77,7 +83,7 @@ impl PortSecurity {
         let is_grpc = api == ClientApi::Grpc;
         let calls = ReadPort {
             is_grpc,
-            // Otherwise, each call would build its route anew.
+            // `with_state` finalizes the routes, which each call would otherwise build again.
             routes: routes.with_state(()),
             read_path,
             shortcut: self.access.is_none().then_some(read),

@@ -43,7 +43,7 @@ impl FeatureGridService {
 
 #[tonic::async_trait]
 impl FeatureGrid for FeatureGridService {
-    /// The route of [`super::read`] takes all calls of this path.
+    /// Never called, because the route of [`super::read`] handles this path.
     async fn get_features(
         &self,
         _: Request<v1::GetFeaturesRequest>,
@@ -64,11 +64,13 @@ impl FeatureGrid for FeatureGridService {
         let deadline = deadline(&request);
         let (metadata, extensions, request) = request.into_parts();
         self.node.metrics.record_request(client(metadata.as_ref()));
+
         let source = &request.source;
         let bytes = request.payload.len();
         let span = tracing::debug_span!("push", source, bytes, trace_id = field::Empty, parent_id = field::Empty);
         traceparent::record_ids(&span, caller(metadata.as_ref()));
         let _traced = traces::span("push", caller(metadata.as_ref()));
+
         let answer = push::push(&self.node, CallerIdentity::of(&extensions), request, deadline).instrument(span).await;
         self.node.metrics.record_push(outcome(&answer), clock::monotonic() - begin);
         answer.map(Response::new)
@@ -82,6 +84,7 @@ impl FeatureGrid for FeatureGridService {
         let mut description = v1::Description::from(&*plan);
         CallerRights::new(caller, &plan, roles)
             .restrict_description(&CallerRights::new(caller, &plan, &AccessRole::ALL), &mut description);
+
         Ok(Response::new(v1::DescribeResponse {
             description: Some(description),
             control_index: plan.index.0,
@@ -109,6 +112,7 @@ pub(super) fn client(headers: &HeaderMap) -> ClientLibrary {
     headers.get(USER_AGENT).map_or(ClientLibrary::Other, |agent| ClientLibrary::of_user_agent(agent.as_bytes()))
 }
 
+/// The caller's `traceparent` header.
 pub(super) fn caller(headers: &HeaderMap) -> Option<&[u8]> {
     headers.get(const { HeaderName::from_static(traceparent::HEADER) }).map(|value| value.as_bytes())
 }

@@ -1,4 +1,5 @@
-//! The `featuregrid.v1.Sinks` service.
+//! The `featuregrid.v1.Sinks` service: lists sinks, previews and resends their records, and lists and replays their
+//! dead letters.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -38,6 +39,7 @@ impl Sinks for SinkService {
             self.0.sinks.summarize(&query, quotation_policy(&request)),
             self.0.sinks.ranges_left_to_resend()
         );
+
         let plan = self.0.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, &[AccessRole::Read, AccessRole::Operate]);
         reply.sinks.retain(|sink| rights.covers(ObjectKind::Sink, &sink.name));
@@ -52,6 +54,7 @@ impl Sinks for SinkService {
         let v1::ShowSinkRecordRequest { sink, keys } = request.into_inner();
         let evaluator = self.evaluator(&sink)?;
         let sink = &evaluator.sink;
+
         let slots: BTreeSet<usize> = sink.views.iter().flat_map(|view| view.keys.clone()).collect();
         let names: Vec<&str> = slots.iter().map(|slot| sink.slots[*slot].name.as_str()).collect();
         let mut record = evaluator.new_record(String::new(), Vec::new(), clock::wall());
@@ -60,6 +63,7 @@ impl Sinks for SinkService {
             let usage = || format!("sink `{}` needs exactly these keys: {}=VALUE", sink.name, names.join("=VALUE "));
             record.values[*slot] = Value::Text(key.ok_or_else(|| Status::invalid_argument(usage()))?.as_str().into());
         }
+
         self.0.sinks.fill_current(&evaluator, &mut record).await.map_err(read_status)?;
         Ok(Response::new(v1::ShowSinkRecordResponse { record: json::to_string(sink.columns(), &record.values) }))
     }
@@ -71,12 +75,14 @@ impl Sinks for SinkService {
         if !sink.follows_log() {
             return Err(Status::invalid_argument(format!("sink `{name}` logs reads, which cannot be sent again")));
         }
+
         if self.0.sinks.stores_resends() {
             self.0.sinks.store_resend(&sink).await.map_err(|error| error.context("the request may not be stored"))?;
             // Any query makes the other nodes read the request.
             self.0.sinks.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await;
             return Ok(Response::new(v1::ResendSinkResponse {}));
         }
+
         let sinks =
             self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }, QuotationPolicy::Hide).await.sinks;
         if sinks.iter().any(|sink| sink.name == name && sink.offsets.is_empty()) {
@@ -95,9 +101,11 @@ impl Sinks for SinkService {
     ) -> Reply<Self::ListSinkDeadLettersStream> {
         self.require(&request, &request.get_ref().sink)?;
         let filter = checked(request)?;
+        // The dead letters of a removed sink can still be listed, so only a name that never existed is refused.
         if !self.0.plans.history().iter().any(|activation| activation.plan.sink(&filter.sink).is_some()) {
             self.evaluator(&filter.sink)?;
         }
+
         let sinks = Arc::clone(&self.0.sinks);
         let (sender, receiver) = mpsc::channel(256);
         #[expect(clippy::disallowed_methods, reason = "the stream of one call")]

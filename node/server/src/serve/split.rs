@@ -14,7 +14,7 @@ use crate::cluster::ownership::{ApplyError, RequestedChange};
 use crate::node::Node;
 
 pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result<v1::SplitRangesResponse, Status> {
-    // In this order: a split in between supersedes the proposal.
+    // The plan is read before the number of ranges, so that a split in between supersedes this proposal.
     let plan = node.plans.latest();
     let previous_ranges = node.router.ranges();
     if !ranges.is_power_of_two() || !(previous_ranges..=RANGES_MAX).contains(&ranges) {
@@ -22,6 +22,7 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
             "the cluster has {previous_ranges} ranges and cannot get {ranges}; choose a power of two from {previous_ranges} to {RANGES_MAX}"
         )));
     }
+
     let mut paused_micros = 0;
     if ranges > previous_ranges {
         if node.plans.format_level() < FormatLevel::THREE {
@@ -32,12 +33,14 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
                 "a backfill is running; wait until it has ended, or end it with `featuregrid apply --cancel`",
             ));
         }
+
         let change = ControlChange::Split { definitions: node.plans.text(plan.index).to_string(), ranges };
         let upgraded_nodes = node.upgraded_nodes().await;
         let change = RequestedChange::Entry { change, after: plan.revision(), upgraded_nodes };
         let applied = node.ownership.apply(change, deadline.into()).await;
         paused_micros = applied.map_err(refusal)?.paused.0;
     }
+
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let unowned_ranges = unowned(node);
@@ -66,7 +69,7 @@ fn unowned(node: &Node) -> u32 {
     view.states().filter(|(range, _)| !is_owned(*range)).count() as u32
 }
 
-/// The number of ranges to split into if the largest snapshot has this size, or 0.
+/// The number of ranges to split into if the largest snapshot has this size, or 0 if no split is advised.
 pub(super) fn advised_ranges(ranges: u32, largest_bytes: u64) -> u32 {
     let factor = largest_bytes.div_ceil(SNAPSHOT_BYTES_ADVISED).next_power_of_two();
     let advised = u64::from(ranges).saturating_mul(factor).min(RANGES_MAX.into()) as u32;

@@ -1,4 +1,4 @@
-//! The `featuregrid.v1.Tables` service.
+//! The `featuregrid.v1.Tables` service: lists tables and derived sources, and loads a table on request.
 
 use std::sync::Arc;
 
@@ -28,11 +28,19 @@ impl Tables for TableService {
         let plan = self.0.router.plan();
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
         tables.retain(|table| rights.covers(kind_of(&plan, &table.name), &table.name));
-        for mut derived in
-            self.0.derived.summarize().await.into_iter().filter(|it| rights.covers(ObjectKind::Source, &it.name))
+
+        for mut derived in self
+            .0
+            .derived
+            .summarize()
+            .await
+            .into_iter()
+            .filter(|summary| rights.covers(ObjectKind::Source, &summary.name))
         {
             let hidden = rights.hidden_names();
-            derived.warnings.iter_mut().chain([&mut derived.reason]).for_each(|text| *text = hidden.redact(text));
+            for text in derived.warnings.iter_mut().chain([&mut derived.reason]) {
+                *text = hidden.redact(text);
+            }
             tables.push(derived);
         }
         Ok(Response::new(v1::ListTablesResponse { tables }))
@@ -45,10 +53,11 @@ impl Tables for TableService {
         let rights = CallerRights::of(request.extensions(), &plan, roles);
         let kind = kind_of(&plan, table);
         rights.require(kind, table)?;
-        // The usual error lists all tables.
+        // The usual error lists all tables, which a caller with limited rights must not see.
         if rights.is_limited() && plan.source_id(table).and_then(|source| plan.table_of(source)).is_none() {
             return Err(Status::not_found(format!("`{table}` is no table")));
         }
+
         let deadline = deadline(&request);
         let sync = |mode| self.0.tables.sync(table, mode, quotation_policy(&request), deadline);
         let synced = match (accept, prune) {
@@ -57,6 +66,7 @@ impl Tables for TableService {
             (false, true) => sync(LoadMode::Prune).await,
             (false, false) => sync(if compare { LoadMode::Compare } else { LoadMode::Requested }).await,
         };
+
         let mut synced = synced?;
         if synced.last_load.is_some_and(|load| load.changed + load.deleted > 0) {
             synced.warnings.extend(fills::advice_after_load(&plan, table).filter(|_| !rights.is_limited()));
@@ -65,7 +75,8 @@ impl Tables for TableService {
     }
 }
 
-/// A view of another owner may have the name of a source with `row_key`.
+/// The kind of object whose rights apply. A table counts as a view, but a source with `row_key` does not, because a
+/// view of another owner may have the same name.
 fn kind_of(plan: &Plan, table: &str) -> ObjectKind {
     if plan.source_id(table).is_some_and(|source| plan.has_row_key(source)) {
         ObjectKind::Source

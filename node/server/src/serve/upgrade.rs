@@ -23,17 +23,19 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
     let to = FormatLevel::NEWEST;
     let previous = node.plans.format_level();
     if previous < to {
-        // Its control entry would end the backfill.
+        // The upgrade's control entry would end a running backfill.
         if node.plans.latest().backfill().is_some() {
             return Err(Status::failed_precondition(
                 "a backfill is running; wait until it has ended, or end it with `featuregrid apply --cancel`",
             ));
         }
-        // From format level 3 on, leases depend on reads.
+        // From format level 3 on, leases depend on strongly consistent reads of the object store.
         selftest::check(&node.objects).await.map_err(ClassifiedError::from)?;
     }
+
     loop {
-        // Also after the activation: an old node may have started while the decision was being written.
+        // The check is repeated after the activation: an old node may have started while the decision was being
+        // written.
         let MemberLevels { confirmed, too_old, unreachable } = node.member_levels(to, deadline).await;
         let level = node.plans.format_level();
         if !too_old.is_empty() {
@@ -45,6 +47,7 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
         if level >= to {
             return Ok(v1::UpgradeResponse { format_level: level.0, previous_format_level: previous.0 });
         }
+
         let why = if unreachable.is_empty() {
             let change = RequestedChange::Level(LevelUpgrade { to, confirmed });
             match node.ownership.apply(change, deadline.into()).await {
@@ -58,6 +61,7 @@ pub(super) async fn upgrade(node: &Node, deadline: Instant) -> Result<v1::Upgrad
         } else {
             format!("no reply from {}", unreachable.join(", "))
         };
+
         if Instant::now() + RETRY_DELAY >= deadline {
             return Err(Status::deadline_exceeded(format!(
                 "the upgrade did not finish in time: {why}; check `featuregrid members` and the object store, then run it again"

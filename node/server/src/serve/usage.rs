@@ -24,7 +24,7 @@ pub(super) async fn get(node: &Node, rights: &CallerRights<'_>, plan: &Plan) -> 
     reply
 }
 
-/// A person should confirm each of its warnings.
+/// The usage of the features and services that a change removes or redefines. A person should confirm each warning.
 pub(super) async fn of_change(
     node: &Node,
     rights: &CallerRights<'_>,
@@ -38,12 +38,13 @@ pub(super) async fn of_change(
     if subjects.is_empty() {
         return v1::GetUsageResponse::default();
     }
+
     let mut reply = report(node, rights, served, target, subjects).await;
     reply.warnings.extend(in_use(&reply.usage, clock::wall()));
     reply
 }
 
-/// The sinks that are in both plans count as readers.
+/// Reports the last reads of the `subjects` that the caller may see. Sinks that are in both plans count as readers.
 async fn report(
     node: &Node,
     rights: &CallerRights<'_>,
@@ -60,6 +61,7 @@ async fn report(
             &LastRead { time: clock::wall(), identity: format!("sink:{name}") },
         );
     }
+
     let visible = |subject: UsageSubject| {
         let read = |read: &LastRead| v1::LastRead { identity: read.identity.clone(), time_micros: read.time.0 };
         let usage = v1::FeatureUsage { reads: record.reads(&subject).iter().map(read).collect(), ..Default::default() };
@@ -80,10 +82,11 @@ fn in_use(usage: &[v1::FeatureUsage], now: Timestamp) -> Vec<String> {
     let mut warnings = Vec::new();
     for object in usage.chunk_by(|one, next| one.view == next.view && one.service == next.service) {
         let mut by_readers: BTreeMap<BTreeSet<&str>, Vec<String>> = BTreeMap::new();
-        for it @ v1::FeatureUsage { view, feature, service, .. } in object {
+        for entry @ v1::FeatureUsage { view, feature, service, .. } in object {
             let name = if view.is_empty() { format!("service `{service}`") } else { format!("`{view}:{feature}`") };
-            by_readers.entry(it.recent_readers(now)).or_default().push(name);
+            by_readers.entry(entry.recent_readers(now)).or_default().push(name);
         }
+
         for (readers, names) in by_readers.into_iter().filter(|(readers, _)| !readers.is_empty()) {
             let (named, others) = names.split_at(names.len().min(NAMED_MAX));
             let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };

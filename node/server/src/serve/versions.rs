@@ -63,6 +63,8 @@ fn one_version(node: &Node, history: &ActivationHistory, index: ControlIndex) ->
     }
 }
 
+/// Returns the versions from `first` on that fit into a page. A text equal to that of the previous version is left
+/// empty.
 fn page(node: &Node, history: &ActivationHistory, first: ControlIndex) -> v1::GetDefinitionsResponse {
     let mut reply = v1::GetDefinitionsResponse::default();
     let mut bytes = 0;
@@ -132,8 +134,8 @@ fn omit_text(change: &mut ControlChange, text: &str) {
     }
 }
 
-/// `GetBackfill` has the whole reason of a failure, for those who may see it. With the digests of an erasure and their
-/// salt, a caller could test who was erased.
+/// Removes the sensitive parts of an entry. The full reason of a failure is available from `GetBackfill`, to callers
+/// who may see it. The digests and salt of an erasure would let a caller test who was erased.
 fn public_entry(mut entry: ControlEntry) -> ControlEntry {
     match &mut entry.change {
         ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } => *why = why.to_string().into(),

@@ -1,4 +1,4 @@
-//! Keeps the newest records of the tail of a source, each with its decoded fields.
+//! Collects the newest records of a source for the `ListEvents` call, each with its decoded fields.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::keys::named_parts;
 use super::tail::TailCollector;
 use crate::past::PastRecord;
 
-// What a person can read of one record.
+// These limits keep the description of one record short enough for a person to read.
 const PAYLOAD_BYTES_MAX: usize = 4096;
 const TEXT_CHARS_MAX: usize = 200;
 const EVENTS_MAX: usize = 5;
@@ -25,17 +25,19 @@ const ENTITIES_MAX: usize = 16;
 pub(super) struct NewestRecords {
     plan: Arc<Plan>,
     limit: usize,
-    /// By the index of the view: whether the caller may see it.
+    /// Whether the caller may see each view, by view index.
     visible_views: Vec<bool>,
     /// The greatest log timestamp of each partition so far.
     clocks: BTreeMap<PartitionId, Timestamp>,
     records: BTreeMap<ArrivalOrder, v1::RecentRecord>,
 }
 
-/// Within a partition it is the order of offsets, whatever timestamps the producers have set.
+/// The sort key of a record. Within a partition, records sort by offset, whatever timestamps the producers have set.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ArrivalOrder {
+    /// False for imported records, which sort before those of the log.
     is_in_log: bool,
+    /// The greatest log timestamp in the partition up to this record.
     clock: Timestamp,
     offset: Offset,
     partition: PartitionId,
@@ -65,6 +67,7 @@ impl NewestRecords {
     fn keep(&mut self, partition: PartitionId, record: v1::RecentRecord) {
         let clock = self.clocks.entry(partition).or_insert(Timestamp::MIN);
         *clock = record.timestamp_micros.map_or(*clock, Timestamp).max(*clock);
+
         let order = ArrivalOrder { is_in_log: !partition.is_import(), clock: *clock, offset: record.offset, partition };
         self.records.insert(order, record);
         if self.records.len() > self.limit {
@@ -74,7 +77,8 @@ impl NewestRecords {
 }
 
 impl TailCollector for NewestRecords {
-    /// One partition may have all of the newest, each followed by the marker of its transaction.
+    /// Twice the limit, because one partition may hold all of the newest records, each followed by a transaction
+    /// marker.
     fn depth(&self, _: u64) -> u64 {
         2 * self.limit as u64
     }
@@ -95,11 +99,13 @@ impl TailCollector for NewestRecords {
                 events.push(describe_event(source, event));
             }
         });
+
         let Some(outcome) = outcome? else { return Ok(()) };
         if is_erased(record, outcome, decoder) {
             decoder.cut();
             return Ok(());
         }
+
         let payload = record.raw().and_then(|raw| raw.payload);
         let explanation = record.raw().and_then(|raw| decoder.explain(raw, outcome));
         let described = v1::RecentRecord {
@@ -119,10 +125,12 @@ impl TailCollector for NewestRecords {
     }
 }
 
-/// The decoder does not skip a record with an unreadable payload, although its key or a header may tell whose it is.
+/// Whether the record belongs to an erased key. Refused records need a separate check: the decoder does not skip a
+/// record with an unreadable payload, although its key or a header may identify the entity.
 fn is_erased(record: &PastRecord<'_>, outcome: RecordOutcome, decoder: &mut RecordDecoder) -> bool {
     let refused = record.raw().filter(|_| outcome.refusal().is_some());
-    decoder.erased().is_some() || refused.and_then(|raw| decoder.remains(raw)).is_some_and(|it| it.payload.is_none())
+    decoder.erased().is_some()
+        || refused.and_then(|raw| decoder.remains(raw)).is_some_and(|remains| remains.payload.is_none())
 }
 
 fn outcome_name(record: &PastRecord<'_>, outcome: RecordOutcome) -> &'static str {
@@ -137,6 +145,7 @@ fn outcome_name(record: &PastRecord<'_>, outcome: RecordOutcome) -> &'static str
 fn describe_event(source: &SourcePlan, event: &ParsedRecord<'_>) -> v1::RecentEvent {
     let fields = source.slots().zip(event.fields).enumerate().map(|(slot, (field, value))| v1::RecentField {
         name: field.name.clone(),
+        // The slot after the declared fields is the event time.
         value: match slot == source.fields.len() {
             true => event.event_time.map(|time| quoted(&time.to_string())),
             false => json_of(value),

@@ -1,4 +1,4 @@
-//! Counts the events of each key that a view has in the tail of its source.
+//! Counts the events of each key of a view in the newest records of its source, for the `ListKeys` call.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -13,11 +13,11 @@ use featuregrid_protocol::wire::v1;
 use super::tail::TailCollector;
 use crate::past::PastRecord;
 
-/// Enough to find a key with a hundredth of the events.
+/// The number of records to read, which is enough to find a key with a hundredth of the events.
 const RECORDS: u64 = 2000;
-/// The last offsets of a partition may be markers of transactions.
+/// The minimum number of offsets to read per partition, because the last ones may be transaction markers.
 const DEPTH_MIN: u64 = 10;
-/// Only exploded records reach it. Further keys are left out.
+/// The maximum number of keys to count; further keys are left out. Only exploded records can reach the limit.
 const KEYS_MAX: usize = 20_000;
 
 pub(super) struct KeyTally {
@@ -43,8 +43,10 @@ impl KeyTally {
             newest_event_micros: events.newest.0,
         });
         let mut keys: Vec<_> = keys.collect();
+
         keys.sort_by_key(|key| Reverse(key.newest_event_micros));
         let recent = keys.iter().take(limit).cloned().collect();
+
         keys.sort_by_key(|key| Reverse(key.events));
         keys.truncate(limit);
         v1::ListKeysResponse { recent, busy: keys, records_read: self.records }
@@ -65,6 +67,7 @@ impl TailCollector for KeyTally {
         record.decode(decoder, schemas, |_| {})?;
         let Some(chunk) = decoder.cut() else { return Ok(()) };
         self.records += 1;
+
         let is_deletion = record.raw().is_some_and(|raw| raw.payload.is_none());
         for row in chunk.rows.iter().filter(|row| usize::from(row.head.view) == self.view) {
             if is_deletion {

@@ -1,4 +1,5 @@
-//! Reads the last records of each partition of a source, and those of its import if they are too few.
+//! Reads the *tail* of a source: the last records of each partition. If the log has too few, the last rows of the
+//! source's import are added.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -25,10 +26,10 @@ use crate::services::NodeServices;
 const POLL_WAIT: Duration = Duration::from_millis(50);
 
 pub(super) trait TailCollector: Send + 'static {
-    /// How many offsets it needs of each of so many partitions.
+    /// How many offsets to read from each partition, given the number of partitions.
     fn depth(&self, partitions: u64) -> u64;
 
-    /// Gets the records of each partition in order, with the decoder of that partition.
+    /// Receives the records of each partition in order, with the decoder of that partition.
     fn take(
         &mut self,
         record: &PastRecord<'_>,
@@ -48,24 +49,29 @@ struct PartitionTail {
 }
 
 impl SourceTail {
-    /// Blocks until all is read, or the call is cancelled.
+    /// Passes the tail to `collector`. Blocks until everything is read or the call is cancelled.
     pub(super) fn read(
         &self,
         services: &NodeServices,
         is_cancelled: &AtomicBool,
-        into: &mut dyn TailCollector,
+        collector: &mut dyn TailCollector,
     ) -> Result<(), PastError> {
         let schemas = crate::explain::schemas(services);
-        let mut tails = self.partitions(services, into)?;
+        let mut tails = self.partitions(services, collector)?;
         let logged = tails.values().map(|tail| tail.unread.end - tail.unread.start).sum();
-        let lacking = into.depth(1).saturating_sub(logged);
+        let lacking = collector.depth(1).saturating_sub(logged);
+
         let source = &self.plan.sources[usize::from(self.source.0)];
-        // The last fill of a removed source may be deleted.
+        // A fill holds the lookups that were computed for past events. The last fill of a removed source may be
+        // deleted.
         let mut filled = if source.past.is_pending { None } else { crate::explain::filled_lookups(services, source)? };
         let mut take = |record: &PastRecord<'_>, decoder: &mut RecordDecoder| {
-            filled.iter_mut().try_for_each(|filled| filled.prepare(decoder, record.offset))?;
-            into.take(record, decoder, &schemas)
+            if let Some(filled) = &mut filled {
+                filled.prepare(decoder, record.offset)?;
+            }
+            collector.take(record, decoder, &schemas)
         };
+
         if lacking > 0
             && let Some(import) =
                 services.runtime.block_on(open_import_from(&*services.objects, source, Timestamp::MAX))?
@@ -77,6 +83,7 @@ impl SourceTail {
             let reader = PastReader::new(&self.plan, services, is_cancelled);
             reader.read_import(self.source, &import, file, first, take).map(drop)?;
         }
+
         self.read_inherited(services, &mut tails, is_cancelled, &mut take)?;
         read_log(services, tails, is_cancelled, take)
     }
@@ -95,13 +102,14 @@ impl SourceTail {
         if early.is_empty() {
             return Ok(());
         }
+
         let parent = services.runtime.block_on(services.history_of(&self.plan, source.import_name()))?;
         let reader = PastReader::new(&self.plan, services, is_cancelled);
         for (partition, PartitionTail { unread, decoder }) in early {
             let inherited = unread.start..start(partition).min(unread.end);
             let history = parent.partition(partition.number());
             for piece in reader.scan(&history, inherited.clone(), ScanLength::Whole)? {
-                // A sample of recent records shows those that are still stored.
+                // Gaps in the history are skipped, because this is only a sample of recent records.
                 let HistoryPiece::File(file) = piece? else { continue };
                 let take = &mut |record: &PastRecord<'_>| match inherited.contains(&record.offset) {
                     true => take(record, decoder).map(ControlFlow::Continue),
@@ -114,19 +122,22 @@ impl SourceTail {
         Ok(())
     }
 
-    /// Those that have records.
+    /// Returns the offsets to read and a decoder for each partition that has records.
     fn partitions(
         &self,
         services: &NodeServices,
         collector: &dyn TailCollector,
     ) -> Result<BTreeMap<PartitionId, PartitionTail>, PastError> {
         let mut retained = BTreeMap::new();
-        for partition in services.progress.partitions().into_iter().filter(|it| it.source() == self.source) {
+        for partition in
+            services.progress.partitions().into_iter().filter(|partition| partition.source() == self.source)
+        {
             let bounds = OutagePolicy::Fail.request(|| services.log.bounds(partition));
             let bounds = bounds.map_err(PastError::LogUnavailable)?;
             retained.insert(partition, bounds.earliest.max(services.progress.start_offset(partition))..bounds.end);
         }
         retained.retain(|_, offsets| !offsets.is_empty());
+
         let depth = collector.depth(retained.len().max(1) as u64);
         let tails = retained.into_iter().map(|(partition, Range { start, end })| {
             let first = start.max(end.saturating_sub(depth));
@@ -140,7 +151,7 @@ impl SourceTail {
     }
 }
 
-/// All partitions at the same time, because a broker delays its answer at the end of each.
+/// Reads all partitions with one consumer, because a broker delays its answer at the end of each partition.
 fn read_log(
     services: &NodeServices,
     mut tails: BTreeMap<PartitionId, PartitionTail>,
@@ -153,6 +164,7 @@ fn read_log(
         if is_cancelled.load(Ordering::Relaxed) {
             return Err(PastError::Cancelled);
         }
+
         let mut taken = Ok(());
         let polled = consumer.poll(POLL_WAIT, &mut |event| {
             let (LogEvent::Record(partition, _) | LogEvent::End(partition, _)) = event;
@@ -168,6 +180,7 @@ fn read_log(
             };
             unread.start = unread.start.max(next);
         });
+
         match polled {
             // The known start of the log was outdated, or retention has overtaken the reader.
             Err(

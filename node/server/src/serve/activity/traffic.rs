@@ -15,15 +15,16 @@ use crate::services::NodeServices;
 use crate::telemetry::{HistogramCounts, NodeMetrics, RequestOutcome};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
-/// One minute.
+/// The number of read samples to retain, which covers one minute.
 const READ_SAMPLES: usize = 6;
-/// One hour.
+/// The number of lag samples to retain, which covers one hour.
 const LAG_SAMPLES: usize = 360;
 
 pub(super) struct TrafficHistory {
     services: Arc<NodeServices>,
-    /// Both have the newest first.
+    /// The samples of the read counters, newest first.
     reads: Mutex<VecDeque<ReadSample>>,
+    /// The samples of the lag, newest first.
     lags: Mutex<VecDeque<LagSample>>,
 }
 
@@ -99,12 +100,14 @@ impl ReadSample {
 }
 
 impl LagSample {
-    /// `None` while the node has no position in the log: before its ranges are restored, and after a drain.
+    /// Samples the lag. Returns `None` while the node has no position in the log: before its ranges are restored, and
+    /// after a drain.
     fn of(services: &NodeServices) -> Option<Self> {
         let replicas = services.router.replicas().view();
         if !replicas.is_restored() || replicas.fed().is_empty() {
             return None;
         }
+
         let NodeServices { progress, visible, .. } = services;
         let applied = visible.offsets();
         let mut records = BTreeMap::new();

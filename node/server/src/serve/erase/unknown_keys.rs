@@ -16,10 +16,12 @@ use crate::routing::{EntityLookup, RoutedRead};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// `keys` are sorted. It leaves most of the time until `deadline` to the erasure.
+/// Returns a warning for each join key with unknown values. `keys` must be sorted. Most of the time until `deadline` is
+/// left for the erasure itself.
 pub(super) async fn warnings(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Vec<String> {
     let now = Instant::now();
     let deadline = now + TIMEOUT.min(deadline.saturating_duration_since(now) / 4);
+
     let mut warnings = Vec::new();
     for keys in keys.chunk_by(|one, next| one.join_key == next.join_key) {
         if let Ok(Some(unknown @ 1..)) = timeout_at(deadline.into(), count_unknown(node, plan, keys, deadline)).await {
@@ -31,19 +33,25 @@ pub(super) async fn warnings(node: &Node, plan: &Plan, keys: &[ErasureKey], dead
     warnings
 }
 
-/// Among values of one join key. `None` if no view has only that join key, or if a read fails.
+/// Counts the values of one join key for which no view has an entity. Returns `None` if no view has only that join key,
+/// or if a read fails.
 async fn count_unknown(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Option<usize> {
     let fits = |view: &usize| matches!(&plan.views[*view].keys[..], [(name, _)] if *name == keys[0].join_key);
     let views = Vec::from_iter((0..plan.views.len()).filter(fits));
     if views.is_empty() {
         return None;
     }
+
     let ends = node.all_log_ends().await.ok()?;
     let mut unknown = Vec::from_iter(keys.iter().filter(|key| key.value.len() <= KEY_PART_BYTES_MAX).map(entity));
     let too_long = keys.len() - unknown.len();
+
+    // Each view is asked only for the keys that no earlier view has.
     for view in views {
         let mut at_least = ends.clone();
-        at_least.0.retain(|it, end| it.source() == plan.views[view].source && *end > node.progress.start_offset(*it));
+        at_least.0.retain(|partition, end| {
+            partition.source() == plan.views[view].source && *end > node.progress.start_offset(*partition)
+        });
         for entities in std::mem::take(&mut unknown).chunks(READ_ENTITIES_MAX) {
             let read = RoutedRead {
                 index: plan.index,

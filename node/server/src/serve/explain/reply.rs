@@ -1,4 +1,4 @@
-//! Encodes explanations.
+//! Converts the explanation of an entity, with its windows, tiles, inputs and events, into the gRPC reply.
 
 use std::ops::Range;
 
@@ -26,6 +26,7 @@ pub(super) fn of_entity(
     let EntityExplanation { reading, positions, windows, tiles, version, .. } = explanation;
     let view = &plan.views[view];
     let values = values(ReadableView::Stored(view), &reading.readings, reading.edge);
+
     let aggregate = result.and_then(|result| Some((view.features.get(result)?, &reading.readings[result])));
     let derived = result.and_then(|result| view.derived.get(result.checked_sub(view.features.len())?));
     let input = |(input, _)| match view.formula_input(input) {
@@ -39,6 +40,7 @@ pub(super) fn of_entity(
         _ if view.table.is_some() => "table",
         _ => "view",
     };
+
     v1::ExplainResponse {
         kind: kind.to_owned(),
         as_of_micros: reading.evaluation_time.0,
@@ -116,15 +118,16 @@ fn tile(tile: &TileFacts) -> v1::ExplainedTile {
     }
 }
 
-/// The state knows a window of the last events only by its outer bounds.
+/// Restricts the tiles of a last-N window to its newest N events. The state records only the outer bounds of such a
+/// window.
 fn limited(mut tiles: Vec<v1::ExplainedTile>, window: Option<Window>) -> Vec<v1::ExplainedTile> {
     let Some(Window::LastN { n, .. }) = window else { return tiles };
-    let mut left = u64::from(n);
+    let mut remaining = u64::from(n);
     for tile in tiles.iter_mut().rev().filter(|tile| tile.in_window) {
-        tile.in_window = left > 0;
+        tile.in_window = remaining > 0;
         if tile.in_window {
-            tile.events = tile.events.min(left);
-            left -= tile.events;
+            tile.events = tile.events.min(remaining);
+            remaining -= tile.events;
         }
     }
     tiles
@@ -149,7 +152,7 @@ fn lookup(ListedLookup { name, value, mark }: ListedLookup) -> v1::ExplainedLook
     v1::ExplainedLookup { name, value: value.to_string(), mark: mark.map_or("", |mark| mark.name()).to_owned() }
 }
 
-/// Empty unless the requested result has the flag `inexact_input`, and uses lookups.
+/// Explains the flag `inexact_input`. Empty unless the requested result has that flag and uses lookups.
 pub(super) fn why_inexact(
     Explainer { plan, result, .. }: &Explainer<'_>,
     view: &ViewPlan,
@@ -160,7 +163,7 @@ pub(super) fn why_inexact(
     flagged.and_then(|result| inexact_reason(plan.source_of(view), view, result, listing)).unwrap_or_default()
 }
 
-/// Another result of the requested view.
+/// Describes an input that is another result of the requested view.
 pub(super) fn own_input(request: &v1::ExplainRequest, value: &v1::ExplainedValue) -> v1::ExplainedInput {
     v1::ExplainedInput {
         name: value.feature.clone(),
@@ -172,7 +175,7 @@ pub(super) fn own_input(request: &v1::ExplainRequest, value: &v1::ExplainedValue
     }
 }
 
-/// `found` has the key and the result, unless the key of the join is null.
+/// Describes an input that comes from a join. `found` has the key and the result, unless the key of the join is null.
 pub(super) fn join_input(
     join: &str,
     view: &ViewPlan,
@@ -199,20 +202,21 @@ pub(super) fn join_input(
     }
 }
 
-/// As the caller has sent it.
+/// Describes an input that is a request value, as the caller sent it.
 pub(super) fn request_input(request: &v1::ExplainRequest, declared: &RequestValue) -> v1::ExplainedInput {
     let column = request.request.iter().find(|column| column.name == declared.name && column.nulls.is_empty());
     let value = column.and_then(|column| match column.values.as_ref()? {
         Values::Ints(ints) => Some(Value::Int((*ints.values.first()?).into())),
-        Values::Decimals(it) => {
-            Some(Value::Decimal { unscaled: (*it.unscaled.first()?).into(), scale: it.scale.min(38) as u8 })
+        Values::Decimals(decimals) => {
+            Some(Value::Decimal { unscaled: (*decimals.unscaled.first()?).into(), scale: decimals.scale.min(38) as u8 })
         }
         Values::Floats(floats) => Some(Value::Float(*floats.values.first()?)),
         Values::Texts(texts) => Some(Value::Text(texts.values.first()?.as_str().into())),
         Values::Bools(bools) => Some(Value::Bool(*bools.values.first()?)),
         Values::TimestampsMicros(times) => Some(Value::Timestamp(Timestamp(*times.values.first()?))),
     });
-    let is_bare = |text: &str| serde_json::from_str(text).is_ok_and(|it: Json| it.is_number() || it.is_boolean());
+
+    let is_bare = |text: &str| serde_json::from_str(text).is_ok_and(|json: Json| json.is_number() || json.is_boolean());
     let value = match value {
         // The command line sends all values as text.
         Some(Value::Text(text)) if declared.kind != FieldKind::Text && is_bare(&text) => text.to_string(),

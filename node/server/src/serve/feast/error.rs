@@ -33,7 +33,7 @@ impl FeastError {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
-    /// For a name that a caller with limited rights has sent.
+    /// Converts the refusal of a name that a caller with limited rights has sent.
     pub(super) fn of_rights(refusal: Status) -> Self {
         match refusal.code() {
             Code::NotFound => {
@@ -110,7 +110,7 @@ impl From<&CallRefusal> for FeastError {
 
 impl IntoResponse for FeastError {
     fn into_response(self) -> Response {
-        // For the audit log.
+        // A denial is attached to the response for the audit log.
         let denial =
             (self.status == StatusCode::FORBIDDEN).then(|| Extension(Status::permission_denied(&self.message)));
         (self.status, super::http::JSON, denial, self.detail()).into_response()

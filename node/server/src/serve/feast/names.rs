@@ -10,7 +10,7 @@ use crate::serve::requested::RequestedResults;
 use crate::serve::resolved::ResolvedRead;
 use crate::serve::rights::CallerRights;
 
-/// Before percent-encoding. Proxies refuse long headers.
+/// The size limit of the deprecation header before percent-encoding. Proxies refuse long headers.
 const HEADER_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
@@ -18,6 +18,7 @@ pub(super) struct FeastNames {
     pub(super) resolved: ResolvedRead,
     /// The result names of the reply, each in quotes and after a comma.
     pub(super) encoded: String,
+    /// The header value that lists the deprecated features of the request, if there are any.
     pub(super) deprecations: Option<HeaderValue>,
 }
 
@@ -27,12 +28,13 @@ impl FeastNames {
         caller: &CallerIdentity,
         service: &str,
         features: &[String],
-        full: bool,
+        full_names: bool,
     ) -> Result<Self, FeastError> {
         let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
         let requested = requested(plan, &rights, Some(service).filter(|name| !name.is_empty()), features)?;
-        let encoded = names(plan, &requested, full)?.iter().flat_map(|name| [",\"", name, "\""]).collect();
+        let encoded = names(plan, &requested, full_names)?.iter().flat_map(|name| [",\"", name, "\""]).collect();
         let resolved = ResolvedRead::new(plan, requested).of_service(service);
+
         let sentences = resolved.deprecations(plan).join("; ");
         let encoded_byte = |byte: u8| match byte {
             b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
@@ -60,6 +62,7 @@ fn requested(
         rights.require(ObjectKind::Service, service).map_err(FeastError::of_rights)?;
         return Ok(RequestedResults::of_service(plan, service)?);
     }
+
     if features.is_empty() {
         return Err(FeastError::bad_request("`features` is missing; send [\"view:feature\"], or a feature_service"));
     }
@@ -68,24 +71,28 @@ fn requested(
             format!("the request has {} features; the limit is {SERVICE_ENTRIES_MAX}: split it", features.len());
         return Err(FeastError::bad_request(message));
     }
+
     let pair = |feature: &'_ String| match feature.split_once(':') {
         Some((view, name)) => Ok((view.strip_suffix("@latest").unwrap_or(view).to_owned(), name.to_owned())),
         None => Err(FeastError::bad_request(format!("`{feature}` is not a feature; write view:feature"))),
     };
     let pairs = features.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
     let pairs: Vec<(&str, &str)> = pairs.iter().map(|(view, name)| (view.as_str(), name.as_str())).collect();
-    pairs.iter().try_for_each(|(view, name)| rights.require_feature(view, name)).map_err(FeastError::of_rights)?;
+    for (view, name) in &pairs {
+        rights.require_feature(view, name).map_err(FeastError::of_rights)?;
+    }
     Ok(RequestedResults::of_features(plan, &pairs)?)
 }
 
 /// The result names. They must be unique, since clients identify columns by name.
-fn names(plan: &Plan, requested: &RequestedResults, full: bool) -> Result<Vec<String>, FeastError> {
+fn names(plan: &Plan, requested: &RequestedResults, full_names: bool) -> Result<Vec<String>, FeastError> {
     let name = |ServiceResult { view, result }: &ServiceResult| {
         let view = plan.readable(*view);
         let result = view.results().nth(*result).unwrap_or_default();
-        if full { format!("{}__{result}", view.name()) } else { result.to_owned() }
+        if full_names { format!("{}__{result}", view.name()) } else { result.to_owned() }
     };
     let names: Vec<String> = requested.results.iter().map(name).collect();
+
     let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
     sorted.sort_unstable();
     if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {

@@ -1,7 +1,7 @@
 //! A read through Feast's HTTP API.
 //!
-//! One timeout covers receiving the body, waiting for a turn and the read. A reply has a single evaluation time, returned
-//! in the header `featuregrid-instant`; `featuregrid get --as-of` with that time returns the same values.
+//! One timeout covers receiving the body, waiting for a turn and the read. A reply has a single evaluation time,
+//! returned in the header `featuregrid-instant`; `featuregrid get --as-of` with that time returns the same values.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,7 +74,9 @@ async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent:
     let caller = caller(request.headers());
     traceparent::record_ids(&span, caller);
     let _traced = traces::span("read", caller);
+
     let response = respond(&state, request, unsent).instrument(span).await.into_response();
+
     let outcome = match response.status() {
         StatusCode::OK => RequestOutcome::Ok,
         StatusCode::SERVICE_UNAVAILABLE => RequestOutcome::Unavailable,
@@ -91,15 +93,17 @@ async fn respond(state: &HandlerState, request: Request, unsent: Arc<UnsentRepli
     let (Parts { extensions, .. }, body) = request.into_parts();
     let caller = CallerIdentity::of(&extensions);
     let body = receive(body, FEAST_BODY_BYTES_MAX, &ticket).await?;
-    // Boxed, because each layer above would copy its state.
+
+    // The future is boxed, because each enclosing future would otherwise copy its state.
     let answered =
         tokio::time::timeout_at(ticket.expires().into(), ticket.run(|| answer(state, caller, &body, &ticket).boxed()));
     let FeastAnswer { evaluation_time, reply, deprecations } = answered.await.map_err(|_| ReceiveError::Slow)??;
+
     let body = Body::new(ReplyBody::new(reply.into_bytes(), ReplyProtocol::Http, &ticket, unsent));
     Ok((
         JSON,
         [(EVALUATION_TIME_HEADER, reply::format_timestamp(evaluation_time))],
-        deprecations.map(|it| [(DEPRECATIONS_HEADER, it)]),
+        deprecations.map(|value| [(DEPRECATIONS_HEADER, value)]),
         body,
     )
         .into_response())
@@ -113,6 +117,7 @@ async fn answer(
 ) -> Result<FeastAnswer, FeastError> {
     let wrong_clock = |error: WrongClock| FeastError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
     node.clock.require_right().map_err(wrong_clock)?;
+
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let plan = node.router.plan();
@@ -120,6 +125,7 @@ async fn answer(
         let resolved = &query.names.resolved;
         tracing::Span::current().record("entities", query.rows);
         ticket.reserve(query.rows, resolved.size(reply::WIDTH))?;
+
         let (evaluation_time, answers) = match read_at_common_time(node, &plan, &query, ticket).await {
             // The definitions changed during the read: resolve the names again.
             Err(ReadError::Redefined) if backoff.pause_before(ticket.expires() - DEADLINE_MARGIN).await => continue,
@@ -128,11 +134,13 @@ async fn answer(
             }
             answered => answered?,
         };
+
         let (selections, columns) = answers.columns();
         let columns = AnswerColumns { selections: &selections, answers: &columns };
         let variable_bytes = resolved.variable_bytes(columns);
         resolved.check_lists(columns, variable_bytes).map_err(FeastError::bad_request)?;
         ticket.reserve_variable(variable_bytes)?;
+
         node.sinks.log_answers(&plan, &answers);
         resolved.sample(node, &plan, columns);
         resolved.record_use(node, &plan, caller);

@@ -14,12 +14,12 @@ use crate::telemetry::feature_status::{self, FeatureStatusCounters};
 
 /// How Feast writes that there is no event.
 const NO_EVENT: &str = "1970-01-01T00:00:00Z";
-/// A value has a status and a time.
+/// The estimated sizes in JSON. The size of a value includes its status and its time.
 pub(super) const WIDTH: EncodedWidth = EncodedWidth { value: 64, vector_number: 12 };
-/// The keys and brackets of a column.
+/// The size of the keys and brackets of a column.
 const COLUMN_BYTES: usize = 64;
 
-/// Encodes a reply, and counts its statuses. `variable_bytes` are those of its texts and lists.
+/// Encodes a reply, and counts its statuses. `variable_bytes` is the size of its texts and lists.
 pub(super) fn encode(
     query: &FeastQuery<'_>,
     answers: AnswerColumns<'_>,
@@ -30,6 +30,7 @@ pub(super) fn encode(
     let constant = query.names.encoded.len() + (1 + query.entities.len() + resolved.columns.len()) * COLUMN_BYTES;
     let row = resolved.size(WIDTH).fixed + query.entities.len() * WIDTH.value;
     let mut text = String::with_capacity(constant + query.rows * row + variable_bytes);
+
     text.push_str("{\"metadata\":{\"feature_names\":");
     list(&mut text, query.entities.iter().map(|(name, _)| *name), quote);
     // Remove the closing bracket of the JSON array, to append the feature names.
@@ -40,6 +41,8 @@ pub(super) fn encode(
         &query.names.encoded
     });
     text.push_str("]},\"results\":[");
+
+    // The join keys come first, as columns of their own.
     for (_, values) in &query.entities {
         open(&mut text);
         list(&mut text, values.iter(), |text, value| text.push_str(value));
@@ -49,6 +52,7 @@ pub(super) fn encode(
         list(&mut text, values.iter(), |text, _| quote(text, NO_EVENT));
         text.push('}');
     }
+
     for columns in resolved.columns_by_view() {
         let rows = answers.of_view(columns[0].view);
         let newest: Vec<Option<String>> =
@@ -73,6 +77,7 @@ pub(super) fn encode(
         }
         feature_status::add(counters, columns[0].view, counts);
     }
+
     text.push_str("],\"status\":true}");
     text
 }
@@ -96,23 +101,26 @@ fn list<T>(text: &mut String, items: impl Iterator<Item = T>, mut write: impl Fn
     text.push(']');
 }
 
-/// Names, statuses and times: definitions allow nothing in them that JSON would escape.
+/// Quotes a name, a status or a time. Nothing is escaped, because the definitions allow no character that would need
+/// it.
 fn quote(text: &mut String, word: &str) {
     text.push('"');
     text.push_str(word);
     text.push('"');
 }
 
-/// Equal to [`value`], without the machinery of `fmt` for the most frequent kinds.
+/// Writes the same text as [`value`], but avoids the overhead of `fmt` for the most frequent kinds.
 #[inline]
-fn compact(text: &mut String, of: CompactValue<'_>) {
+fn compact(text: &mut String, compact_value: CompactValue<'_>) {
     let mut buffer = itoa::Buffer::new();
-    match of {
+    match compact_value {
         CompactValue::Int(int) => text.push_str(buffer.format(int)),
         CompactValue::Decimal { unscaled, scale } => {
             let digits = buffer.format(unscaled.unsigned_abs());
             let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale.into()));
-            text.extend((unscaled < 0).then_some('-'));
+            if unscaled < 0 {
+                text.push('-');
+            }
             text.push_str(if whole.is_empty() { "0" } else { whole });
             text.push('.');
             let significant = fraction.trim_end_matches('0');
@@ -142,6 +150,7 @@ fn value(text: &mut String, value: &Value) {
         | Value::Counts(_)
         | Value::Vector(_) => {}
     }
+
     // Writing to a string cannot fail.
     let _ = write!(text, "{value}");
     if matches!(value, Value::Decimal { .. }) && !text[from..].contains('.') {
@@ -149,7 +158,8 @@ fn value(text: &mut String, value: &Value) {
     }
 }
 
-/// Feast's client cannot infer the type of `[]` or `{}`, and refuses the whole reply.
+/// Whether a value is an empty collection, which is sent as null. Feast's client cannot infer the type of `[]` or `{}`,
+/// and would refuse the whole reply.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::List(values) => values.is_empty(),
@@ -170,7 +180,7 @@ fn number(text: &mut String, float: f64) {
 /// Maps the seven statuses to Feast's four.
 fn status(reading: &CompactReading<'_>) -> &'static str {
     match reading.status {
-        ValueStatus::Present | ValueStatus::Defaulted if matches!(reading.value, CompactValue::Large(it) if is_empty(it)) => {
+        ValueStatus::Present | ValueStatus::Defaulted if matches!(reading.value, CompactValue::Large(large) if is_empty(large)) => {
             "NULL_VALUE"
         }
         ValueStatus::Present | ValueStatus::Defaulted => "PRESENT",

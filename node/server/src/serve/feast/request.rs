@@ -61,25 +61,29 @@ pub(super) fn parse_query<'a>(
 ) -> Result<FeastQuery<'a>, FeastError> {
     let body = parse_body::<&RawValue>(bytes)?;
     let service = body.feature_service.as_deref().unwrap_or_default();
-    // JSON has neither a byte 0 nor a byte 1, so the flag also separates the two.
+    // In the cache key, the flag also separates the features from the service, because JSON contains no byte 0 or 1.
     let key =
         [body.features.map_or("", RawValue::get).as_bytes(), &[body.full_feature_names.into()], service.as_bytes()];
     let names = cache.get(plan, caller, &key.concat(), || {
         let features = parse_body::<Vec<String>>(bytes)?.features.unwrap_or_default();
         FeastNames::new(plan, caller, service, &features, body.full_feature_names)
     })?;
+
     let rows = match body.entities.is_empty() && !names.resolved.has_join_keys {
         true => 1,
         false => rows(&body.entities, names.resolved.columns.len())?,
     };
     names.resolved.check_vectors(rows).map_err(FeastError::bad_request)?;
+
     let read = names.resolved.read.bind(plan);
     let sent = request_values(plan, &read.views(), rows, &body.entities)?;
     let mut used: Vec<&str> = Vec::new();
     let groups = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |view, keys| {
-        used.extend(keys.iter().filter(|key| !used.contains(key)).copied().collect::<Vec<_>>());
+        let new_keys: Vec<_> = keys.iter().filter(|key| !used.contains(key)).copied().collect();
+        used.extend(new_keys);
         encode(plan, view, keys, &body.entities, rows)
     })?;
+
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
     Ok(FeastQuery { entities, rows, names, groups, read, sent })
@@ -96,6 +100,7 @@ fn rows(entities: &BTreeMap<String, Vec<&RawValue>>, features: usize) -> Result<
             format!("entities: `{first}` has {rows} values and `{other}` has {ragged}; send the same number for each");
         return Err(FeastError::bad_request(message));
     }
+
     if rows == 0 {
         return Err(FeastError::bad_request(format!("entities: `{first}` has no values")));
     }
@@ -122,6 +127,7 @@ fn request_values(
     let declares = |view: ReadableView<'_>, name: &str| view.request().iter().any(|value| value.name == name);
     let is_keyed = |view: ReadableView<'_>, name: &str| view.join_keys().contains(&name);
     let requested_views = || views.iter().map(|view| plan.readable(*view));
+
     let mut columns = Vec::new();
     for (name, values) in entities {
         if requested_views().any(|view| declares(view, name)) {
@@ -142,7 +148,7 @@ fn request_values(
     request::values(plan, views, rows, &columns).map_err(|refused| FeastError::bad_request(refused.to_string()))
 }
 
-/// The keys of the rows.
+/// Encodes the key of each row from the columns named `keys`.
 fn encode(
     plan: &Plan,
     view: &ViewPlan,

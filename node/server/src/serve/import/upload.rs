@@ -1,7 +1,7 @@
 //! Stores the files of an import without their erased rows (PROTOCOLS X R4).
 //!
-//! No client has the digests, so the node replaces these rows, as an erasure does in stored files. The index stays the
-//! same, and so a repeated import is still recognized.
+//! Clients do not have the digests of erased keys, so the node replaces these rows, as an erasure does in stored files.
+//! The import's index stays the same, so a repeated import is still recognized.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,14 +21,15 @@ use featuregrid_protocol::wire::v1::PutImportFileRequest;
 use crate::node::Node;
 use crate::past::read_in_background;
 
-/// For a schema, and for replacing a file.
+/// The timeout for fetching a schema, and for replacing a file.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the number of erased rows.
+/// Stores one file, and returns the number of its erased rows.
 pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) -> Result<u64, ClassifiedError> {
     if request.is_index && ImportId::of(&request.content).0 != request.import {
         return Err(ClassifiedError::invalid("the index is not that of the import"));
     }
+
     let request = Arc::new(request);
     let row = (!request.is_index).then_some(request.first_row);
     let key = ObjectKey::Import(request.source.clone(), ImportId(request.import), row);
@@ -43,6 +44,7 @@ pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) ->
         } else if records > 0 {
             overwrite(&*node.objects, &key, content.into(), None, TIMEOUT).await?;
         }
+
         // An erasure that has begun meanwhile may have listed the store before this file was there.
         if node.plans.latest().erasures.last_index() == plan.erasures.last_index() {
             return Ok(records);
@@ -64,11 +66,13 @@ async fn without_erased_rows(
     if request.columns.is_empty() {
         return Err(ClassifiedError::refused("the cluster has erased keys; import with the release that it runs"));
     }
+
     let ImportIndex { tables, .. } = codec::decode(&request.columns).map_err(ClassifiedError::invalid)?;
     let services = Arc::clone(&node.services);
     let schemas = SharedSchemas::new(move |needed| {
         Ok(services.runtime.block_on(services.schemas.wait_for(needed, Instant::now() + TIMEOUT))?)
     });
+
     let plan = Arc::clone(plan);
     let file = Arc::clone(request);
     let rewritten = read_in_background(move |_| {

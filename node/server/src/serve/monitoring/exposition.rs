@@ -19,12 +19,13 @@ fn accepts_openmetrics(accept: &str) -> bool {
     let is_refusal = |parameter: &str| parameter.strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0));
     accept.split(',').any(|range| {
         let mut parts = range.split(';').map(str::trim);
-        parts.next().is_some_and(|it| it.eq_ignore_ascii_case("application/openmetrics-text")) && !parts.any(is_refusal)
+        let media_type = parts.next().unwrap_or_default();
+        media_type.eq_ignore_ascii_case("application/openmetrics-text") && !parts.any(is_refusal)
     })
 }
 
-/// The library writes only OpenMetrics. Samples are equal in both formats, but 0.0.4 has no type `info`, and names a
-/// family with its suffix. It reads `# UNIT` and `# EOF` as comments.
+/// Converts OpenMetrics, the only format that the library writes, to the text format 0.0.4. Samples are equal in both,
+/// but 0.0.4 has no type `info`, includes the suffix in a family's name, and treats `# UNIT` and `# EOF` as comments.
 fn to_text(openmetrics: &str) -> String {
     let mut text = String::with_capacity(openmetrics.len());
     let mut help = "";

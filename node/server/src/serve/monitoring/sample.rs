@@ -24,7 +24,7 @@ use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise,
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;
 
-/// Metrics matter most while the brokers are away, so a scrape does not wait for them.
+/// Metrics matter most while the brokers are unreachable, so a scrape waits for them only briefly.
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Fetches the end offsets of the log and the status of the shards, and updates the metrics.
@@ -33,13 +33,16 @@ pub(super) async fn sample(node: &Node) {
     if let Err(error) = refresh_log_ends(node).await {
         tracing::debug!(%error, "cannot read the end offsets of the log");
     }
+
     let state = status(node).await;
     node.metrics.sampled.set(node, &state);
     node.metrics.sinks.set(&node.sinks.statuses());
     let health = node.health.recent_report(&node.router.plan(), None, None);
     node.metrics.health.set(&health.features, node.health.sampler.dropped());
     let loaders = node.tables.statuses();
-    node.metrics.tables.set(LoaderStatus::STATES, loaders.iter().map(|it| (&*it.table, it.state().0, it.lag)));
+    node.metrics
+        .tables
+        .set(LoaderStatus::STATES, loaders.iter().map(|loader| (&*loader.table, loader.state().0, loader.lag)));
     node.metrics.tables.set_rows(&node.tables.ledgers());
     node.metrics.derived.set(&node.derived.known());
     node.metrics.erasure.pending.set(seconds(node.erasures.pending_for()));
@@ -49,6 +52,7 @@ async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
     if !node.progress.rebuild.has_begun() {
         return Ok(());
     }
+
     let log = Arc::clone(&node.log);
     let progress = Arc::clone(&node.progress);
     let partitions = node.partitions();
@@ -65,11 +69,14 @@ async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
 impl SampledMetrics {
     fn set(&self, node: &Node, state: &NodeStatus) {
         let plan = node.router.plan();
+
+        // Views and ingest.
         for view in &state.views {
             for (outcome, rows) in ROW_OUTCOMES.into_iter().zip([view.applied, view.duplicate, view.rejected]) {
                 raise(&of(&self.rows, &names::VIEW_ROWS, &[&view.name, outcome]), rows);
             }
         }
+
         let positions: PartitionPositions =
             state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
         let now = clock::wall();
@@ -80,6 +87,7 @@ impl SampledMetrics {
                 self.freshness.get_or_create(&labels).set(seconds(now - newest));
             }
         }
+
         for partition in &state.partitions {
             let topic = plan.source(partition.partition.source()).map(SourcePlan::log_name).unwrap_or_default();
             let number = partition.partition.number().to_string();
@@ -91,13 +99,17 @@ impl SampledMetrics {
             gauge.set(count as u64);
         }
         self.paused.set(u64::from(state.paused));
+
+        // State, reads and memory.
         for (gauge, bytes) in self.state.iter().zip([state.bytes, state.evicted_bytes]) {
             gauge.set(bytes);
         }
         raise(&self.reloaded, state.reloaded);
         raise(&self.scanned_evicted, state.scanned_evicted);
         let admission = node.router.admission().status();
-        self.refused_reads.iter().zip(admission.refused).for_each(|(counter, count)| raise(counter, count));
+        for (counter, count) in self.refused_reads.iter().zip(admission.refused) {
+            raise(counter, count);
+        }
         self.reads_in_flight.set(admission.in_flight as u64);
         self.reply_bytes.set(admission.reply_bytes as u64);
         raise(&self.merged_tiles, state.merged_tiles);
@@ -111,27 +123,31 @@ impl SampledMetrics {
         for (gauge, keys) in self.actors.iter().zip([state.keys - state.evicted, state.evicted]) {
             gauge.set(keys);
         }
+
+        // Members and ownership.
         let owned = node.ownership.owned().all();
         let states: Vec<&str> = match &node.cluster_members {
             Some(cluster_members) => cluster_members.all().iter().map(ClusterMember::state).collect(),
             None => vec![MEMBER_STATES[0]],
         };
         for (gauge, state) in self.members.iter().zip(MEMBER_STATES) {
-            gauge.set(states.iter().filter(|it| **it == state).count() as u64);
+            gauge.set(states.iter().filter(|member_state| **member_state == state).count() as u64);
         }
-        let fed = state.partitions.iter().filter(|it| node.progress.is_fed_remotely(it.partition)).count();
+        let fed = state.partitions.iter().filter(|status| node.progress.is_fed_remotely(status.partition)).count();
         for (gauge, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
             gauge.set(partitions as u64);
         }
-        let copies = |is: fn(ReplicaState) -> bool| node.router.replicas().view().ranges_where(is).len();
-        let held = copies(|it| it >= ReplicaState::Serving);
-        let coming = copies(|it| matches!(it, ReplicaState::Restoring | ReplicaState::CatchingUp));
-        for (gauge, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
+        let count_replicas =
+            |is_counted: fn(ReplicaState) -> bool| node.router.replicas().view().ranges_where(is_counted).len();
+        let held = count_replicas(|replica| replica >= ReplicaState::Serving);
+        let starting = count_replicas(|replica| matches!(replica, ReplicaState::Restoring | ReplicaState::CatchingUp));
+        for (gauge, ranges) in self.ranges.iter().zip([owned.len(), held, starting]) {
             gauge.set(ranges as u64);
         }
         for (counter, ranges) in self.moves.iter().zip(node.ownership.owned().moves()) {
             raise(counter, ranges);
         }
+
         let counters = node.ownership.counters();
         self.move_pause.set(seconds(Span(counters.longest_pause.load(Ordering::Relaxed))));
         raise(&self.lease_questions, counters.lease_questions.load(Ordering::Relaxed));
@@ -139,6 +155,8 @@ impl SampledMetrics {
         self.epoch.set(owned.values().map(|manifest| manifest.epoch.0).max().unwrap_or(0));
         self.lease.set(u64::from(node.is_leased()));
         self.control_index.set(state.index.0);
+
+        // The object store and snapshots.
         let used = &state.store.usage;
         for (counter, count) in self.store.iter().zip(used.outcomes) {
             raise(counter, count);
@@ -151,6 +169,7 @@ impl SampledMetrics {
         for (counter, count) in self.parts_read.iter().zip([hits, misses]) {
             raise(counter, count);
         }
+
         let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes: debt, oldest, alarm } =
             state.durability;
         self.snapshot_age.set(seconds(oldest));
@@ -160,6 +179,7 @@ impl SampledMetrics {
         raise(&self.snapshot_bytes, bytes);
         self.snapshot_debt.set(debt);
         self.snapshot_alarm.set(u64::from(alarm));
+
         let v = offsets(&positions);
         for (at, source) in plan.sources.iter().enumerate() {
             if let Some(staleness) = node.progress.staleness(SourceId(at as u16), &v) {
@@ -172,6 +192,7 @@ impl SampledMetrics {
         for (counter, billed) in self.store_billed.iter().zip([used.total.billed_writes, used.total.billed_reads]) {
             raise(counter, billed);
         }
+
         if let Some(history) = &state.history {
             raise(&self.history_events, history.events);
             raise(&self.history_bytes, history.bytes);
@@ -182,11 +203,13 @@ impl SampledMetrics {
                 self.history_lag.get_or_create(&labels(&names::HISTORY_LAG, &[&topic, &number])).set(*lag);
             }
         }
+
         self.backfill_running.set(u64::from(plan.backfill().is_some()));
         let backfill = plan.backfill().map(|_| node.backfills.progress()).unwrap_or_default();
         for (gauge, records) in self.backfill_records.iter().zip([backfill.done, backfill.left]) {
             gauge.set(records);
         }
+
         for (gauge, limit) in self.lifetime_limits.iter().zip(LifetimeLimit::ALL) {
             gauge.set(limit.usage(&plan, node.plans.format_level()).ratio());
         }

@@ -30,6 +30,7 @@ pub(super) fn new_record(
     if !event.headers.is_empty() {
         node.plans.format_level().require(FormatLevel::TWO, "a record with headers").map_err(ClassifiedError::from)?;
     }
+
     let now = clock::wall();
     let reads_record = plan.source(source).is_some_and(|source| reads(source, RecordPart::Record));
     let mut record = NewRecord {
@@ -41,17 +42,21 @@ pub(super) fn new_record(
         headers: event.headers.into_iter().map(|header| (header.name, header.value)).collect(),
         ..NewRecord::default()
     };
-    record.admit = record.headers.extract_if(.., |(name, _)| name == ADMIT_HEADER).count() > 0;
+
+    // The header that bypasses the lateness check is stored as a flag.
+    record.admit = record.headers.iter().any(|(name, _)| name == ADMIT_HEADER);
+    record.headers.retain(|(name, _)| name != ADMIT_HEADER);
     Ok(record)
 }
 
+/// Whether any field of the source is taken from this part of a record.
 fn reads(source: &SourcePlan, part: RecordPart) -> bool {
     source.slots().any(|field| field.from == part)
 }
 
 pub(super) struct CheckedEvent {
     pub(super) chunk: DecodedChunk,
-    /// Those of its oldest and its newest row.
+    /// The event times of the oldest and the newest row.
     pub(super) times: Option<(Timestamp, Timestamp)>,
     pub(super) warnings: Vec<String>,
 }
@@ -89,7 +94,8 @@ impl EventChecker {
         }
     }
 
-    /// Also gives the record its default key. The error says why it must not be appended.
+    /// Decodes a record, and assigns its default key if it has none. The error explains why the record must not be
+    /// appended.
     pub(super) fn check(
         &mut self,
         new: &mut NewRecord,
@@ -98,6 +104,7 @@ impl EventChecker {
         if let Some((name, _)) = new.headers.iter().find(|(name, _)| name.starts_with(RecordHeaders::ERASED)) {
             return Err(format!("the header `{name}` is reserved for erased records; use another name"));
         }
+
         let record = self.as_raw(new);
         let decoder = &mut self.0;
         let mut times: Option<(Timestamp, Timestamp)> = None;
@@ -108,7 +115,8 @@ impl EventChecker {
             inspect(event);
         });
         let warning = outcome.and_then(|outcome| decoder.explain(&record, outcome)).map(InputQuotation::reveal);
-        // Nothing of this event may remain for the next one.
+
+        // Drain the decoder before any early return, so that nothing of this event affects the next one.
         let rounding = decoder.take_rounding();
         let chunk = decoder.cut().ok_or("it was not decoded")?;
         if let Some(RecordOutcome::Dead(reason)) = outcome {
@@ -118,11 +126,13 @@ impl EventChecker {
         if let Some(why) = decoder.explain_implausible_time().filter(|_| times.is_some() || record.offset == 0) {
             return Err(why);
         }
+
         // A default key would become the value of the fields that read the key.
         if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
             let entity = || chunk.rows.iter().min_by_key(|row| row.key == key::KEYLESS).map(|row| row.key);
             new.key = decoder.changed_row().map(|row| &row.key[..]).or_else(entity).map(producer_key);
         }
+
         let warnings = warning.into_iter().chain(rounding.lines(decoder.source_plan())).collect();
         Ok(CheckedEvent { chunk, times, warnings })
     }

@@ -1,4 +1,7 @@
-//! Tells whether a pushed event was late, from the position of its partition before the append and after the event.
+//! Infers whether a pushed event was late, from the position of its partition before the append and after the event.
+//!
+//! An event is late if it is more than `allowed_lateness` behind the maximum event time of its partition. Ingest does
+//! not report this per event, but the two positions bound that maximum, and count the late records in between.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -14,9 +17,9 @@ use crate::node::Node;
 pub(super) enum PushLateness {
     InTime,
     Late,
-    /// The events that arrived around it are so far apart that its place among them decides.
+    /// The outcome depends on the event's place among concurrently appended events, which is not known.
     Unknown,
-    /// An import has the events before this time. From format level 4 on, the event is a dead letter.
+    /// An import covers the events before `until`. From format level 4 on, the event is stored as a dead letter.
     BeforeImport {
         until: Timestamp,
         is_stored: bool,
@@ -27,9 +30,9 @@ pub(super) struct AppendedEvent {
     pub(super) at: Position,
     pub(super) oldest: Timestamp,
     pub(super) newest: Timestamp,
-    /// The time of its record; `None` if it bypasses the lateness check.
+    /// The log timestamp of the record; `None` if the event bypasses the lateness check.
     pub(super) logged: Option<Timestamp>,
-    /// [`PushLateness::of_import`]
+    /// The result of [`PushLateness::of_import`].
     pub(super) by_import: Option<PushLateness>,
 }
 
@@ -41,7 +44,8 @@ pub(super) async fn positions(node: &Node, at_least: &OffsetVector, deadline: In
 }
 
 impl PushLateness {
-    /// `None` unless an import of `plan`, which is in force at the event, keeps it from counting.
+    /// Returns `BeforeImport` if an import keeps the event from being counted. `plan` is the plan in force at the
+    /// event.
     pub(super) fn of_import(plan: &Plan, at: Position, oldest: Timestamp, is_admitted: bool) -> Option<Self> {
         let Position { partition, offset } = at;
         let is_stored = !is_admitted && plan.arrives_after_import(partition, offset, oldest);
@@ -50,7 +54,7 @@ impl PushLateness {
             .then(|| Self::BeforeImport { until: plan.imported_until(partition.source()), is_stored })
     }
 
-    /// `oldest` is the event's time, and `logged` that of its record.
+    /// Judges a single event. `oldest` is its event time, and `logged` the log timestamp of its record.
     pub(super) fn of(
         source: &SourcePlan,
         oldest: Timestamp,
@@ -62,7 +66,8 @@ impl PushLateness {
         let is_behind = |clock: Timestamp| oldest < clock - source.allowed_lateness;
         let [before, after] = [before, after].map(|positions| positions.get(&at.partition));
         let none_was_late =
-            |after: &PartitionPosition| before.is_some_and(|it| it.counters.late == after.counters.late);
+            |after: &PartitionPosition| before.is_some_and(|before| before.counters.late == after.counters.late);
+
         match after {
             _ if oldest < source.stays_late_before(at.partition) => Self::Late,
             _ if source.lateness_clock == LatenessClock::AppendTime => {
@@ -84,8 +89,8 @@ impl PushLateness {
         }
     }
 
-    /// Each event also has those before it in the batch in its partition. An event is in doubt only if the partition
-    /// has counted more late ones than the batch explains.
+    /// Judges a batch, taking into account that each event follows the earlier events of the batch in its partition. An
+    /// event stays `Unknown` only if the partition has counted more late records than the batch explains.
     pub(super) fn of_batch(
         source: &SourcePlan,
         events: &[AppendedEvent],
@@ -100,6 +105,7 @@ impl PushLateness {
                     Self::InTime if !after.contains_key(&at.partition) => Self::Unknown,
                     verdict => verdict,
                 });
+
             let known = before.entry(at.partition).or_insert_with(|| PartitionPosition::start(0));
             let late = explained.entry(at.partition).or_insert(known.counters.late);
             match (by_import, by_time) {
@@ -109,6 +115,7 @@ impl PushLateness {
             }
             verdicts.push(by_import.unwrap_or(by_time));
         }
+
         for (verdict, AppendedEvent { at, .. }) in verdicts.iter_mut().zip(events) {
             let counted = after.get(&at.partition).map(|position| &position.counters.late);
             if *verdict == Self::Unknown && counted == explained.get(&at.partition) {
@@ -134,6 +141,7 @@ impl PushLateness {
             Self::Late => "is late, so no feature counts it: it is",
             Self::Unknown => "may be late: it is now",
         };
+
         let remedy = match source.late_policy {
             LatePolicy::Drop => "",
             LatePolicy::DeadLetter | LatePolicy::SideOutput => "; `featuregrid dlq replay --reason late` applies it",

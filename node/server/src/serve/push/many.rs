@@ -1,4 +1,4 @@
-//! The `PushMany` call: appends the valid events of a batch in their order, and tells what has become of each.
+//! The `PushMany` call: appends the valid events of a batch in order, and reports the outcome of each event.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -20,7 +20,7 @@ use super::{find_source, read_failure_status, require_running};
 use crate::node::Node;
 use crate::routing::ReadError;
 
-/// Reads share the threads, so checks yield after about a quarter of a millisecond.
+/// The number of events checked between two yields, about a quarter of a millisecond. Reads share the same threads.
 const CHECKS_PER_TURN: u32 = 64;
 
 /// What is needed of an event after its append.
@@ -28,7 +28,7 @@ struct ValidEvent {
     index: u32,
     oldest: Timestamp,
     newest: Timestamp,
-    /// `None` if it bypasses the lateness check.
+    /// The log timestamp, or `None` if the event bypasses the lateness check.
     logged: Option<Timestamp>,
 }
 
@@ -58,17 +58,23 @@ async fn push_in_stages(
     stage: &mut PushStage,
 ) -> Result<v1::PushManyResponse, Status> {
     node.clock.require_right()?;
-    // Lateness follows from the positions of the node, which a replay has yet to reach.
+    // Lateness is inferred from the positions of this node, so its initial replay must have finished.
     if tokio::time::timeout_at(deadline.into(), node.rebuilt()).await.is_err() {
         return Err(read_failure_status(ReadError::Rebuilding));
     }
+
     let plan = node.router.plan();
     let source = find_source(&plan, caller, &request.source)?;
     let CheckedBatch { records, events, mut reply } = check(node, &plan, source, request, deadline).await?;
-    super::redact(&plan, caller, reply.invalid.iter_mut().chain(&mut reply.warnings).map(|it| &mut it.message));
+    super::redact(
+        &plan,
+        caller,
+        reply.invalid.iter_mut().chain(&mut reply.warnings).map(|problem| &mut problem.message),
+    );
     if records.is_empty() {
         return Ok(reply);
     }
+
     let before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let positions = stage.append_all(Arc::clone(&node.log), records, deadline).await?;
     let mut token = OffsetVector::default();
@@ -76,8 +82,11 @@ async fn push_in_stages(
         let next = token.0.entry(at.partition).or_default();
         *next = (at.offset + 1).max(*next);
     }
+
     let is_visible = node.reaches(&token, deadline).await;
-    token.0.keys().try_for_each(|partition| require_running(node, *partition))?;
+    for partition in token.0.keys() {
+        require_running(node, *partition)?;
+    }
     if !is_visible {
         return Err(read_failure_status(ReadError::Behind));
     }
@@ -93,8 +102,11 @@ async fn push_in_stages(
     let verdicts = PushLateness::of_batch(source, &appended.collect::<Vec<_>>(), before, &after);
     for (event, verdict) in events.iter().zip(verdicts) {
         let list = if verdict == PushLateness::Unknown { &mut reply.maybe_late } else { &mut reply.late };
-        list.extend(verdict.warning(source).map(|message| v1::EventProblem { index: event.index, message }));
+        if let Some(message) = verdict.warning(source) {
+            list.push(v1::EventProblem { index: event.index, message });
+        }
     }
+
     Ok(v1::PushManyResponse { appended: events.len() as u32, token: Some(encode::token(&token)), ..reply })
 }
 
@@ -109,6 +121,7 @@ async fn check(
         let kind = if plan.has_row_key(source) { "has `row_key`" } else { "is a table" };
         return Err(Status::invalid_argument(format!("`{}` {kind}; push its rows one by one", request.source)));
     }
+
     let mut batch = CheckedBatch::default();
     batch.reply.deprecations = super::deprecations(plan, &request.source);
     let mut checker = EventChecker::new(plan, source);
@@ -132,6 +145,7 @@ async fn check(
             }
         }
     }
+
     batch.reply.missing_fields = checker.missing_fields();
     Ok(batch)
 }

@@ -1,4 +1,5 @@
-//! How far a push has come. Its errors say whether the event was appended, because only then does a retry count it twice.
+//! Tracks the stage of a push, so that an error can state whether the event was appended. Retrying an appended event
+//! would count it twice.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -36,7 +37,9 @@ impl PushStage {
         deadline: Instant,
     ) -> Result<Vec<Position>, Status> {
         *self = Self::Appending;
-        append(log, records, deadline).await.inspect(|_| *self = Self::Appended)
+        let positions = append(log, records, deadline).await?;
+        *self = Self::Appended;
+        Ok(positions)
     }
 
     /// Adds the outcome to an error of this stage.

@@ -1,4 +1,4 @@
-//! Appends a row or a tombstone to the topic of a table. Its loader takes it from there.
+//! Appends a row or a tombstone to the topic of a table, from where the table's loader reads it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,6 +28,7 @@ pub(super) async fn push(
     if source.past.is_pending {
         return Err(Status::not_found(format!("the definitions in force have no table `{name}`")));
     }
+
     let problem = if source.topic.is_empty() {
         format!("table `{name}` has the rows of {}; change those files", source.origin())
     } else if !request.views.is_empty() || !request.service.is_empty() {
@@ -40,6 +41,7 @@ pub(super) async fn push(
     if !problem.is_empty() {
         return Err(Status::invalid_argument(problem));
     }
+
     let timestamp = clock::wall();
     let mut record = NewRecord {
         source: table,
@@ -50,6 +52,7 @@ pub(super) async fn push(
         ..NewRecord::default()
     };
     let decoded = decode_event(node, plan, &mut record, deadline).await?;
+
     let producer = node.table_sources.producer(plan, table);
     let (log, source) = producer.map_err(ClassifiedError::from)?;
     let at = stage.append(log, NewRecord { source, ..record }, deadline).await?;

@@ -1,4 +1,4 @@
-//! Reads whose keys are a list of entities of one type.
+//! Answers a `GetFeatures` request whose keys are a list of entities of one type.
 
 use std::sync::Arc;
 
@@ -29,6 +29,7 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
         columns => sent(plan, &views(), keys.len(), columns)?.into(),
     };
     let logged_keys = plan.logs_reads().then(|| keys.clone());
+
     let read = RoutedRead {
         index: plan.index,
         selections: Arc::clone(selections),
@@ -44,6 +45,7 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     };
     let answers = route(&node.router, Some(&node.metrics), read, request.options.max_staleness_micros.map(Span)).await;
     let answers = &answers.map_err(|error| read_status_with_halt(node, caller, error))?;
+
     let reply = attempt.reply(AnswerColumns { selections, answers: &answers.columns().collect::<Vec<_>>() })?;
     node.sinks.log_read(plan, logged_keys.as_ref().map(|keys| ServedViews { selections, keys, answers }), &[]);
     Ok(reply)
@@ -61,6 +63,7 @@ fn keys(plan: &Plan, selections: &[ResultSelection], request: &BorrowedRequest<'
             return Err(Status::invalid_argument(message));
         }
     }
+
     let view = selections.first().map(|selection| &plan.views[selection.view]);
     let names = || view.iter().flat_map(|view| &view.keys).map(|(name, _)| name.as_str());
     let mut bytes = Vec::new();
@@ -72,10 +75,13 @@ fn keys(plan: &Plan, selections: &[ResultSelection], request: &BorrowedRequest<'
                 format!("an entity needs a value for each join key ({keys}) of at most {KEY_PART_BYTES_MAX} bytes");
             return Err(Status::invalid_argument(message));
         }
+
         let Some(view) = view else { return Ok(Arc::default()) };
         let parts = || values.iter().copied();
         let encode_for = |view| plan.encode_read_key(view, parts());
         plan.write_read_key(view, parts(), &mut bytes);
+
+        // All views are read with the key of the first, so they must all encode it to the same bytes.
         let mut others = selections[1..].iter().map(|selection| &plan.views[selection.view]);
         if let Some(other) = others.find(|other| !plan.spell_keys_alike(view, other) && encode_for(*other) != bytes) {
             return Err(Status::invalid_argument(format!(

@@ -1,4 +1,4 @@
-//! A read as a unary call of gRPC: its framing, ticket, span and metrics.
+//! Handles a read as a unary gRPC call: message framing, the admission ticket, tracing and metrics.
 
 use std::sync::Arc;
 
@@ -25,9 +25,10 @@ use crate::serve::service::{call_timeout, caller, client, deadline_margin, outco
 use crate::telemetry::metrics::ReadApi;
 use crate::telemetry::{traceparent, traces};
 
-/// A flag for compression, and the length of the message.
+/// The size of gRPC's message prefix: a compression flag and the length of the message.
 const PREFIX_BYTES: usize = 5;
-/// A read with more has dozens of entities. It gets a task of its own, so that one connection can use all cores.
+/// A read whose keys exceed this size has dozens of entities. Such a read gets its own task, so that one connection can
+/// use all cores.
 const FEW_KEYS_BYTES: usize = 192;
 
 pub(in crate::serve) fn handler(node: Arc<Node>) -> ReadHandler {
@@ -40,9 +41,11 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     let (head, body) = request.into_parts();
     let mut headers = head.headers;
     let extensions = head.extensions;
+
     let timeout = call_timeout(&headers);
     let ticket = service.node.router.admission().ticket(unsent.class(), timeout);
     let deadline = ticket.expires() - deadline_margin(timeout);
+
     service.node.metrics.record_request(client(&headers));
     let span = tracing::debug_span!(
         "read",
@@ -54,13 +57,16 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     let caller = caller(&headers);
     traceparent::record_ids(&span, caller);
     let traced = traces::span("read", caller);
-    // The reply reuses the map.
+
+    // The reply reuses the header map of the request.
     headers.clear();
     headers.insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+
     async move {
         let received = receive(body, PREFIX_BYTES + GRPC_REQUEST_BYTES_MAX, &ticket).await;
         let message = received.as_ref().ok().and_then(|request| request.get(PREFIX_BYTES..));
         let is_long = message.is_some_and(|message| BorrowedRequest::keys_exceed(message, FEW_KEYS_BYTES));
+
         let shared = Arc::clone(&service);
         let work = async move {
             let request = received?;
@@ -72,6 +78,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
         let work = work.instrument(span).boxed();
         let failed = || Err(Status::internal("the read has failed; see the log of the node"));
         let answer = if is_long { in_own_task(work).await.unwrap_or_else(failed) } else { work.await };
+
         service.node.metrics.record_read(ReadApi::Grpc, outcome(&answer), clock::monotonic() - begin);
         drop(traced);
         answer.map_or_else(Status::into_http, |body| {

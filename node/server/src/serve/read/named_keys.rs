@@ -1,4 +1,5 @@
-//! Reads whose join keys are columns by name. Their views may have different entity types, or be joined views.
+//! Answers a `GetFeatures` request whose join keys are named columns. The requested views may have different entity
+//! types, or be joined views.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let sent = sent(plan, &read.views(), rows, &request.options.request)?;
     let views = read.direct.iter().cloned().zip(sent.iter().cloned());
     let groups = group_by_join_keys(plan, views, |view, names| encode_keys(plan, view, names, &keys, rows))?;
+
     let clock = clock::wall();
     let conditions = ReadConditions {
         router: &node.router,
@@ -39,20 +41,23 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     };
     let answers =
         conditions.read(&read, &groups, &sent).await.map_err(|error| read_status_with_halt(node, caller, error))?;
+
     let (selections, columns) = answers.columns();
     let reply = attempt.reply(AnswerColumns { selections: &selections, answers: &columns })?;
     node.sinks.log_answers(plan, &answers);
     Ok(reply)
 }
 
-/// The join keys by name. The parts of `entities` are those of the first view that has some, joined views first.
+/// Returns the join keys as named columns. If the request has `entities` instead, their parts are named after the join
+/// keys of the first view that has any, trying joined views first.
 fn key_columns<'r>(
     plan: &Plan,
     request: &'r BorrowedRequest<'_>,
     read: &JoinedRead<'_>,
 ) -> Result<Cow<'r, [v1::KeyColumn]>, Status> {
     let views = read.joined.iter().map(|(selection, _)| selection).chain(&read.direct);
-    let mut names = views.filter(|_| request.options.keys.is_empty()).map(|it| plan.readable(it.view).join_keys());
+    let mut names =
+        views.filter(|_| request.options.keys.is_empty()).map(|selection| plan.readable(selection.view).join_keys());
     let Some(names) = names.find(|names| !names.is_empty()) else {
         return Ok(request.options.keys.as_slice().into());
     };
@@ -62,6 +67,7 @@ fn key_columns<'r>(
             names.join(", ")
         )));
     }
+
     let column = |(part, name): (usize, &str)| v1::KeyColumn {
         name: name.to_owned(),
         values: request.entities.iter().map(|entity| request.parts(entity)[part].to_owned()).collect(),
@@ -75,7 +81,7 @@ fn check_columns(request: &BorrowedRequest<'_>) -> Result<(), Status> {
     let problem = if !request.entities.is_empty() && !request.options.keys.is_empty() {
         "send `keys` or `entities`, not both".to_owned()
     } else if let Some(v1::KeyColumn { name, values, .. }) =
-        request.options.keys.iter().find(|it| it.values.len() != rows)
+        request.options.keys.iter().find(|column| column.values.len() != rows)
     {
         format!("keys: `{name}` has {} values and the first column {rows}; send the same number for each", values.len())
     } else {
@@ -105,6 +111,7 @@ fn encode_keys(
         if let Some(row) = column.values.iter().position(|value| value.len() > KEY_PART_BYTES_MAX) {
             return refuse(format!("of row {row} is longer than {KEY_PART_BYTES_MAX} bytes"));
         }
+
         let mut values: Vec<_> = column.values.iter().map(Some).collect();
         for row in &column.nulls {
             let Some(value) = values.get_mut(*row as usize) else {

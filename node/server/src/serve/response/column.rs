@@ -1,4 +1,5 @@
-//! Gathers one feature from the answers of all entities, into buffers that serve all features of a reply.
+//! Gathers the values of one feature from the answers of all entities. The buffers are reused for each feature of a
+//! reply.
 
 use featuregrid_actors::shard::ViewAnswer;
 use featuregrid_base::convert::encode;
@@ -9,7 +10,7 @@ use featuregrid_protocol::value::{CompactValue, EdgePrecision, PackedKind, Packe
 pub(super) enum ColumnForm {
     Absent,
     Bools,
-    /// Timestamps too.
+    /// Integers or timestamps.
     Ints,
     Decimals {
         scale: u8,
@@ -25,11 +26,12 @@ pub(super) enum ColumnForm {
 pub(super) struct GatheredColumn<'a> {
     rows: &'a [ViewAnswer<'a>],
     has_rounded_edge: bool,
+    /// The index of the current feature in the readings of each row.
     place: usize,
     pub(super) form: ColumnForm,
-    /// By row, for booleans and numbers. That of a null is 0.
+    /// The raw bits of each row's boolean or number; 0 for a null.
     pub(super) words: Vec<u64>,
-    /// As in `PackedFeatures.states`: by row, or one for all.
+    /// Statuses and flags as in `PackedFeatures.states`: one byte per row, or a single byte for all rows.
     pub(super) states: Vec<u8>,
 }
 
@@ -54,6 +56,7 @@ impl<'a> GatheredColumn<'a> {
             *word = reading.word();
             is_uniform &= reading.is_like(first);
         }
+
         self.place = place;
         self.states.clear();
         if is_uniform {
@@ -63,14 +66,16 @@ impl<'a> GatheredColumn<'a> {
         } else {
             self.gather_states(counts);
         }
+
         if self.form == ColumnForm::Mixed {
             self.narrow_form();
         }
     }
 
+    /// The slow path for rows that differ: records the state of each row, and checks whether all values have one type.
     fn gather_states(&mut self, counts: &mut [u64; ValueStatus::ALL.len()]) {
         let readings = self.rows.iter().map(|row| row.readings.packed(self.place));
-        let typed = readings.clone().find(|it| it.kind() != PackedKind::Null).unwrap_or(PackedReading::NULL);
+        let typed = readings.clone().find(|reading| reading.kind() != PackedKind::Null).unwrap_or(PackedReading::NULL);
         let mut has_one_type = true;
         self.states.extend(readings.zip(self.rows).map(|(reading, row)| {
             counts[reading.status() as usize] += 1;
@@ -112,7 +117,9 @@ impl<'a> GatheredColumn<'a> {
         for value in self.values() {
             match value {
                 CompactValue::Large(Value::Vector(numbers)) => {
-                    numbers.iter().for_each(|it| out.extend_from_slice(&it.to_le_bytes()))
+                    for number in numbers.iter() {
+                        out.extend_from_slice(&number.to_le_bytes());
+                    }
                 }
                 _ => out.resize(out.len() + dimension * size_of::<f32>(), 0),
             }
@@ -120,6 +127,7 @@ impl<'a> GatheredColumn<'a> {
     }
 }
 
+/// Packs the status into the low four bits, and the flags into the high four.
 #[inline(always)]
 fn state(reading: PackedReading) -> u8 {
     encode::status(reading.status()) as u8 | reading.flags() << 4

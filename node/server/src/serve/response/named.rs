@@ -1,4 +1,4 @@
-//! Writes a feature as a `FeatureColumn`.
+//! Writes the values of one feature as a `FeatureColumn` message, directly in Protobuf's wire format.
 
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{CompactValue, Value};
@@ -7,7 +7,7 @@ use featuregrid_protocol::wire::v1;
 use super::column::{ColumnForm, GatheredColumn};
 use super::protobuf::{ProtobufBuffer as _, zigzag};
 
-/// In `GetFeaturesResponse`.
+// A field of `GetFeaturesResponse`.
 const FEATURES: u8 = 1;
 // Fields of `FeatureColumn`.
 const INTS: u8 = 3;
@@ -19,7 +19,7 @@ const FLAGS: u8 = 8;
 const BOOLS: u8 = 9;
 const TEXTS: u8 = 10;
 const VECTORS: u8 = 12;
-// Fields of the messages in its `values`.
+// Fields of the messages in `FeatureColumn.values`.
 const ITEMS: u8 = 1;
 const SCALE: u8 = 2;
 const DIMENSION: u8 = 2;
@@ -29,7 +29,7 @@ const DECIMAL: u8 = 2;
 const TEXT: u8 = 5;
 const LIST: u8 = 6;
 
-/// `head` has its names.
+/// Writes one column. `head` holds its already encoded names.
 #[inline]
 pub(super) fn write(out: &mut Vec<u8>, head: &[u8], column: &GatheredColumn<'_>, packs_vectors: bool) {
     out.nested(FEATURES, |out| {
@@ -65,12 +65,15 @@ pub(super) fn write_values(out: &mut Vec<u8>, column: &GatheredColumn<'_>, packs
             out.number(DIMENSION, dimension as u64);
         }),
         ColumnForm::Vectors { .. } | ColumnForm::Mixed => out.nested(MIXED, |out| {
-            column.values().for_each(|value| write_mixed(out, value));
+            for value in column.values() {
+                write_mixed(out, value);
+            }
         }),
     }
 }
 
-/// An item of `Mixed`. Those that sequences have by the hundred take no detour through a message.
+/// Writes one item of `Mixed`. The types that are frequent in long sequences are written directly, without building a
+/// `Value` message first.
 fn write_mixed(out: &mut Vec<u8>, value: CompactValue<'_>) {
     out.nested(ITEMS, |out| match value {
         CompactValue::Int(int) | CompactValue::Large(&Value::Timestamp(Timestamp(int))) if int != 0 => {
@@ -80,20 +83,30 @@ fn write_mixed(out: &mut Vec<u8>, value: CompactValue<'_>) {
             out.nested(DECIMAL, |out| write_digits(out, unscaled, scale.into()))
         }
         CompactValue::Large(Value::Text(text)) => out.bytes(TEXT, text.as_bytes()),
-        CompactValue::Large(Value::List(items)) => {
-            out.nested(LIST, |out| items.iter().for_each(|item| write_mixed(out, item.compact())))
+        CompactValue::Large(Value::List(items)) => out.nested(LIST, |out| {
+            for item in items.iter() {
+                write_mixed(out, item.compact());
+            }
+        }),
+        other => {
+            if let Some(kind) = v1::Value::from(other).kind {
+                kind.encode(out);
+            }
         }
-        other => v1::Value::from(other).kind.iter().for_each(|kind| kind.encode(out)),
     });
 }
 
-/// Equal to the text of a [`Value::Decimal`].
+/// Writes the same text as formatting a [`Value::Decimal`] would.
 fn write_digits(out: &mut Vec<u8>, unscaled: i64, scale: usize) {
     let mut buffer = itoa::Buffer::new();
     let digits = buffer.format(unscaled.unsigned_abs());
     let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
-    out.extend((unscaled < 0).then_some(b'-'));
+
+    if unscaled < 0 {
+        out.push(b'-');
+    }
     out.extend_from_slice(if whole.is_empty() { b"0" } else { whole.as_bytes() });
+
     let significant = fraction.trim_end_matches('0');
     if !significant.is_empty() {
         out.push(b'.');

@@ -1,4 +1,4 @@
-//! Writes the features of a reply as `PackedFeatures`.
+//! Writes the features of a reply as `PackedFeatures`, in which all features of one type share a flat buffer.
 
 use featuregrid_protocol::wire::v1::FeatureColumn;
 use featuregrid_protocol::wire::v1::packed_features::Kind;
@@ -7,7 +7,7 @@ use super::column::{ColumnForm, GatheredColumn};
 use super::protobuf::{OpenField, ProtobufBuffer as _};
 use super::{ReplyLayout, named};
 
-/// In `GetFeaturesResponse`.
+// A field of `GetFeaturesResponse`.
 const PACKED: u8 = 6;
 // Fields of `PackedFeatures`.
 const ENTITIES: u8 = 1;
@@ -42,6 +42,7 @@ impl PackedWriter {
         if known_layout != layout.id {
             out.extend_from_slice(&layout.packed_heads);
         }
+
         let [kinds, scales, ints, floats, bools, states] =
             [1, 1, 8 * rows, 8 * rows, rows, rows].map(|bytes| Vec::with_capacity(bytes * layout.heads.len()));
         Self { message, rows, kinds, scales, ints, floats, bools, states }
@@ -71,6 +72,7 @@ impl PackedWriter {
                 Kind::Other
             }
         };
+
         self.kinds.push(kind as u8);
         self.scales.push(if let ColumnForm::Decimals { scale } = column.form { scale } else { 0 });
         match column.states[..] {
@@ -82,14 +84,18 @@ impl PackedWriter {
     pub(super) fn finish(self, out: &mut Vec<u8>) {
         let Self { message, kinds, scales, ints, floats, bools, mut states, .. } = self;
         let is_null = |state: &u8| u32::from(state >> 4) & FeatureColumn::NO_VALUE != 0;
+
+        // The bits that are set in any state and in all states. If the two are equal, all states are the same.
         let [in_any, in_all] = states.iter().fold([0, u8::MAX], |[any, all], state| [any | state, all & state]);
         if is_null(&in_any) {
+            // A bitmap with one bit per value, least significant bit first.
             let bits = |eight: &[u8]| eight.iter().rev().fold(0, |bits, state| bits << 1 | u8::from(is_null(state)));
             out.nested(NULLS, |out| out.extend(states.chunks(8).map(bits)));
         }
         if in_any == in_all {
             states.truncate(1);
         }
+
         for (field, buffer) in
             [(KINDS, kinds), (SCALES, scales), (INTS, ints), (FLOATS, floats), (BOOLS, bools), (STATES, states)]
         {

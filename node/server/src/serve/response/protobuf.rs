@@ -1,5 +1,5 @@
-//! Writes Protobuf in one pass. The length of a field is filled in after its content, which moves if that takes more than
-//! one byte. Moving costs far less than computing the lengths beforehand.
+//! Writes Protobuf in one pass. One byte is reserved for the length of a field and filled in afterwards; if the length
+//! needs more bytes, the content is moved. Moving costs far less than computing the lengths beforehand.
 
 use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 
@@ -7,10 +7,10 @@ use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 #[must_use]
 pub(super) struct OpenField(usize);
 
-/// All numbers of fields are below 16, so that a key is one byte.
+/// A buffer for Protobuf fields. Field numbers must be below 16, so that a key is one byte.
 pub(super) trait ProtobufBuffer {
     fn varint(&mut self, number: u64);
-    /// Zero is the default, and is left out.
+    /// Writes a varint field. Zero is the default, and is left out.
     fn number(&mut self, field: u8, number: u64);
     fn bytes(&mut self, field: u8, content: &[u8]);
     fn open(&mut self, field: u8) -> OpenField;
@@ -23,13 +23,17 @@ pub(super) trait ProtobufBuffer {
         self.close(field);
     }
 
-    /// A packed list.
+    /// Writes a packed list.
     #[inline(always)]
     fn varints(&mut self, field: u8, numbers: impl IntoIterator<Item = u64>) {
-        self.nested(field, |out| numbers.into_iter().for_each(|number| out.varint(number)));
+        self.nested(field, |out| {
+            for number in numbers {
+                out.varint(number);
+            }
+        });
     }
 
-    /// A packed list, with a single item if all are equal.
+    /// Writes a packed list, with a single item if all are equal.
     #[inline(always)]
     fn collapsed(&mut self, field: u8, numbers: impl Iterator<Item = u64> + Clone) {
         let mut others = numbers.clone();

@@ -1,4 +1,5 @@
-//! Writes the `ViewColumn`s of a reply and its tokens.
+//! Writes the `ViewColumn`s of a reply, with the times, epochs and staleness of each row, and the tokens that they
+//! refer to. A token lists the log offsets that a value includes.
 
 use std::sync::Arc;
 
@@ -30,14 +31,15 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
     let rows = all.rows();
     let mut tokens = DistinctTokens::default();
     let mut indexes = Vec::with_capacity(rows);
-    // By selection, then by row.
+    // The staleness in microseconds, by selection and then by row.
     let mut staleness: Vec<i64> = Vec::with_capacity(all.selections.len() * rows);
-    let mut by_token = Vec::new();
+    let mut staleness_by_token = Vec::new();
     let mut epochs = Vec::new();
     let mut previous: &[ViewAnswer<'_>] = &[];
+
     for (ResultSelection { view, .. }, answers) in all.selections.iter().zip(all.answers) {
         let contexts = || answers.iter().map(|answer| answer.context);
-        // The views of one entity mostly have the same range and token.
+        // The views of one entity mostly have the same range and token, so those of the previous view are reused.
         let is_same = |(one, other): (&ViewAnswer<'_>, &ViewAnswer<'_>)| {
             one.context.range == other.context.range && Arc::ptr_eq(one.token, other.token)
         };
@@ -47,36 +49,43 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
             indexes.extend(answers.iter().map(|answer| tokens.index_of(answer.token)));
         }
         previous = answers;
+
         match plan.readable(*view) {
+            // A joined view is as stale as its stalest join.
             ReadableView::Joined(joined) => {
-                let selection = |join: &JoinPlan| all.selections.iter().position(|it| it.view == join.read);
+                let selection = |join: &JoinPlan| all.selections.iter().position(|selected| selected.view == join.read);
                 let joins: Vec<usize> = joined.joins.iter().filter_map(selection).collect();
                 for row in 0..rows {
                     staleness.push(joins.iter().map(|join| staleness[join * rows + row]).max().unwrap_or_default());
                 }
             }
             ReadableView::Stored(stored) => {
-                by_token.clear();
-                by_token.resize(tokens.distinct.len(), None);
+                staleness_by_token.clear();
+                staleness_by_token.resize(tokens.distinct.len(), None);
                 staleness.extend(indexes.iter().zip(answers).map(|(index, answer)| {
                     // A join whose key is null has read nothing.
                     if *view >= plan.views.len() && answer.readings.iter().len() == 0 {
                         return 0;
                     }
-                    let compute = || node.progress.staleness(stored.source, answer.token).map_or(i64::MAX, |it| it.0);
-                    *by_token[*index].get_or_insert_with(compute)
+                    let compute = || node.progress.staleness(stored.source, answer.token).map_or(i64::MAX, |age| age.0);
+                    *staleness_by_token[*index].get_or_insert_with(compute)
                 }));
             }
         }
+
         out.nested(VIEWS, |out| {
             out.bytes(NAME, plan.read_name(*view).as_bytes());
-            out.varints(EVALUATION_TIMES, contexts().map(|it| zigzag(it.evaluation_time.0)));
-            out.varints(NEWEST_EVENTS, contexts().map(|it| zigzag(it.newest_event.unwrap_or(Timestamp::MIN).0)));
+            out.varints(EVALUATION_TIMES, contexts().map(|context| zigzag(context.evaluation_time.0)));
+            out.varints(
+                NEWEST_EVENTS,
+                contexts().map(|context| zigzag(context.newest_event.unwrap_or(Timestamp::MIN).0)),
+            );
             out.varints(EPOCHS, epochs.iter().copied());
             out.varints(TOKEN_INDEXES, indexes.iter().map(|index| *index as u64));
             out.collapsed(STALENESS, staleness[staleness.len() - rows..].iter().map(|micros| *micros as u64));
         });
     }
+
     tokens.write(out);
 }
 
@@ -84,7 +93,8 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
 #[derive(Default)]
 struct DistinctTokens<'a> {
     distinct: Vec<&'a OffsetVector>,
-    /// The answers of a shard point to the same token, which then needs no comparison. Sorted.
+    /// The index of each token, sorted by its address. The answers of a shard share one allocation, so most lookups
+    /// need no comparison of offsets.
     by_address: Vec<(*const OffsetVector, usize)>,
 }
 
@@ -95,10 +105,14 @@ impl<'a> DistinctTokens<'a> {
             Ok(at) => return self.by_address[at].1,
             Err(at) => at,
         };
-        let index = self.distinct.iter().rposition(|known| *known == &**token).unwrap_or_else(|| {
-            self.distinct.push(token);
-            self.distinct.len() - 1
-        });
+
+        let index = match self.distinct.iter().rposition(|known| *known == &**token) {
+            Some(index) => index,
+            None => {
+                self.distinct.push(token);
+                self.distinct.len() - 1
+            }
+        };
         self.by_address.insert(at, (Arc::as_ptr(token), index));
         index
     }

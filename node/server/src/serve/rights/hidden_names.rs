@@ -1,8 +1,8 @@
-//! Removes the names and topics that a caller must not learn from messages, where they stand in backticks.
+//! Redacts the names and topics that a caller may not see from messages, in which they appear in backticks.
 
 use std::collections::BTreeSet;
 
-/// Stands for a name or a phrase that a caller may not see.
+/// Replaces a name or a phrase that a caller may not see.
 pub(in crate::serve) const HIDDEN: &str = "(hidden)";
 const LIST_START: &str = "; available: ";
 
@@ -12,7 +12,7 @@ pub(in crate::serve) struct HiddenNames<'p> {
 }
 
 impl<'p> HiddenNames<'p> {
-    /// Objects of two kinds may have one name, which is then visible.
+    /// A name in both sets is visible. This happens when objects of two kinds share a name.
     pub(super) fn new(hidden: &BTreeSet<&'p str>, visible: BTreeSet<&'p str>) -> Self {
         Self { hidden: hidden - &visible, visible }
     }
@@ -30,7 +30,7 @@ impl<'p> HiddenNames<'p> {
         self.occur_in(message) && !message.split('`').any(|part| names_any(part, &self.visible))
     }
 
-    /// A list of names without backticks is left out.
+    /// Replaces the hidden names in a message. A trailing list of names without backticks is removed entirely.
     pub(in crate::serve) fn redact(&self, message: &str) -> String {
         let bare_list =
             message.split_once(LIST_START).filter(|(_, list)| !self.hidden.is_empty() && !list.starts_with('`'));
@@ -39,11 +39,13 @@ impl<'p> HiddenNames<'p> {
     }
 }
 
-/// `quoted` may be a name, the start of a long one, `VIEW:FEATURE`, or a command.
+/// Whether `quoted` refers to one of `names`. The text may be a name, the start of a long one, `VIEW:FEATURE`, or a
+/// command.
 fn names_any(quoted: &str, names: &BTreeSet<&str>) -> bool {
     if let Some(arguments) = quoted.strip_prefix("featuregrid ").or(quoted.strip_prefix("--")) {
         return arguments.split_whitespace().skip(1).any(|word| names.contains(word));
     }
+
     let name = quoted.split(':').next().unwrap_or_default();
     match name.strip_suffix('…') {
         Some(start) => names.iter().any(|name| name.starts_with(start)),

@@ -6,7 +6,8 @@ use featuregrid_protocol::wire::v1;
 use super::{CallerRights, HIDDEN, WITHHELD};
 
 impl CallerRights<'_> {
-    /// `sources` are the rights for those, which include the role `push`.
+    /// Restricts the reply of `Describe`. `sources` holds the caller's rights to sources, which include the role
+    /// `push`.
     pub(in crate::serve) fn restrict_description(&self, sources: &Self, description: &mut v1::Description) {
         let v1::Description { project: _, sources: described, views, services, joined_views, entities, sinks } =
             description;
@@ -15,17 +16,16 @@ impl CallerRights<'_> {
         services.retain(|service| self.covers(ObjectKind::Service, &service.name));
         entities.retain(|entity| self.covers(ObjectKind::Entity, &entity.name));
         sinks.retain(|sink| self.covers(ObjectKind::Sink, &sink.name));
-        described.retain_mut(|source| {
-            if sources.covers(ObjectKind::Source, &source.name) {
-                return true;
-            }
+
+        // A source that is only visible through a view is reduced to its id, name and kind.
+        described.retain(|source| sources.covers(ObjectKind::Source, &source.name) || self.sees_source(&source.name));
+        for source in described.iter_mut().filter(|source| !sources.covers(ObjectKind::Source, &source.name)) {
             let v1::SourceDescription { id, name, is_table, .. } = std::mem::take(source);
             *source = v1::SourceDescription { id, name, is_table, ..Default::default() };
-            self.sees_source(&source.name)
-        });
+        }
     }
 
-    /// Returns whether anything of the view is left.
+    /// Removes the hidden features of a view, and returns whether anything of the view is left.
     fn restrict_view(
         &self,
         name: &str,
@@ -44,15 +44,19 @@ impl CallerRights<'_> {
         if !self.is_limited() {
             return;
         }
+
         status.partitions.retain(|partition| self.sees_source(&partition.source));
-        for partition in status.partitions.iter_mut().filter(|it| !self.covers(ObjectKind::Source, &it.source)) {
+        for partition in
+            status.partitions.iter_mut().filter(|partition| !self.covers(ObjectKind::Source, &partition.source))
+        {
             withhold(&mut partition.halted);
         }
         status.views.retain(|view| self.covers(ObjectKind::View, &view.name));
-        status.partial_features.retain(|it| self.sees_feature(&it.view, &it.feature));
+        status.partial_features.retain(|partial| self.sees_feature(&partial.view, &partial.feature));
         status.truncated_sources.retain(|source| self.sees_source(source));
         status.imports.retain(|import| self.sees_source(&import.source));
         status.derived_sources.retain(|source, _| self.covers(ObjectKind::Source, source));
+
         let hidden = self.hidden_names();
         status.input_problems.retain(|problem| !hidden.occur_in(problem));
         status.schema_conflicts.clear();
@@ -62,34 +66,42 @@ impl CallerRights<'_> {
         }
     }
 
-    /// All may know that a backfill runs, because their own changes wait for it.
+    /// Hides the details of another owner's backfill. Every caller may see that one is running, because their own
+    /// changes wait for it.
     pub(in crate::serve) fn restrict_backfill(&self, status: &mut v1::BackfillStatus, is_own: bool) {
         status.at.retain(|at| self.sees_source(&at.source));
         if !self.sees_source(&status.imported_source) {
             status.imported_source.clear();
         }
+
         let hidden = self.hidden_names();
         for reason in status.nodes.iter_mut().map(|node| &mut node.waiting_for).chain([&mut status.failure]) {
             *reason = if is_own || reason.is_empty() { hidden.redact(reason) } else { HIDDEN.to_owned() };
         }
     }
 
-    /// The rights must be those under the definitions before the change.
+    /// Restricts the reply of `Apply`. The rights must be those under the definitions before the change.
     pub(in crate::serve) fn restrict_change(&self, reply: &mut v1::ApplyResponse) {
         let hidden = self.hidden_names();
         reply.at.retain(|at| !hidden.contains(&at.source));
-        let all = reply.changes.len();
+
+        let change_count = reply.changes.len();
         reply.changes.retain(|change| !change.subject.rsplit(' ').next().is_some_and(|name| hidden.contains(name)));
-        if reply.changes.len() < all {
+        if reply.changes.len() < change_count {
             reply
                 .warnings
                 .push("this also changes views, services or sinks of others, which are not listed".to_owned());
         }
-        reply
-            .partial_features
-            .retain(|it| self.plan.view(&it.view).is_none() || self.sees_feature(&it.view, &it.feature));
-        reply.warnings =
-            reply.warnings.iter().filter(|it| !hidden.are_all_in(it)).map(|it| hidden.redact(it)).collect();
+
+        reply.partial_features.retain(|partial| {
+            self.plan.view(&partial.view).is_none() || self.sees_feature(&partial.view, &partial.feature)
+        });
+        reply.warnings = reply
+            .warnings
+            .iter()
+            .filter(|warning| !hidden.are_all_in(warning))
+            .map(|warning| hidden.redact(warning))
+            .collect();
     }
 }
 

@@ -39,11 +39,11 @@ use crate::services::NodeServices;
 pub struct SinkSettings {
     /// False for a command that only rebuilds state, and must not send the whole topic.
     pub is_enabled: bool,
-    /// `sinks.buffer`
+    /// The setting `sinks.buffer`.
     pub buffer_bytes: usize,
-    /// `sinks.keep_files`
+    /// The setting `sinks.keep_files`.
     pub file_retention: Option<Span>,
-    /// `sinks.keep_dead_letters`
+    /// The setting `sinks.keep_dead_letters`.
     pub dead_letter_retention: Option<Span>,
     pub connections: BTreeMap<String, ConnectionSettings>,
 }
@@ -64,7 +64,8 @@ impl Default for SinkSettings {
 pub struct SinkContext {
     pub services: Arc<NodeServices>,
     pub settings: SinkSettings,
-    /// Keeps the guards in Redis and the positions in Kafka apart from those of an earlier cluster.
+    /// The id of the cluster, which separates its guards in Redis and its positions in Kafka from those of an earlier
+    /// cluster.
     pub cluster: Nonce,
     pub gate: SinkGate,
     pub health: Arc<HealthMonitor>,
@@ -75,12 +76,14 @@ pub struct SinkContext {
 }
 
 impl SinkContext {
-    /// The check at the point of effect.
+    /// Checks that the node still holds its lease and owns the ranges of the batch. Must be called right before
+    /// sending.
     fn check_rights(&self, batch: &SinkBatch) -> Result<(), SinkError> {
         let is_allowed = batch.is_allowed(&self.services.router.replicas().view().rights, clock::monotonic());
-        is_allowed
-            .then_some(())
-            .ok_or_else(|| SinkError::Unavailable("the lease has lapsed, or a range has moved".to_owned()))
+        if !is_allowed {
+            return Err(SinkError::Unavailable("the lease has lapsed, or a range has moved".to_owned()));
+        }
+        Ok(())
     }
 }
 
@@ -91,6 +94,7 @@ pub struct NodeSinks {
     engine: Mutex<SinkEngine>,
     reads: reads::ReadLog,
     resends: resend::KnownResends,
+    /// The callers that wait for the delivery of records which they have submitted.
     receipts: Mutex<BTreeMap<SinkTicket, oneshot::Sender<()>>>,
 }
 
@@ -113,6 +117,7 @@ impl NodeSinks {
         let mut statuses = self.engine.lock().statuses(&self.context.gate.feed.lock());
         let plan = plans.latest();
         self.context.loading.lock().retain(|name, _| plan.sink(name).is_some_and(|sink| sink.tokens.is_some()));
+
         for status in statuses.iter_mut().filter(|status| status.ranges > 0) {
             let lag = plan.sink(&status.name).and_then(|sink| progress.staleness(sink.source, &status.offsets));
             let oldest_sample = || Some(clock::monotonic() - progress.log_end_samples().first()?.at);
@@ -123,11 +128,13 @@ impl NodeSinks {
 
     pub(crate) fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
         self.resends.queried.notify_one();
-        query.resend.iter().for_each(|sink| self.engine.lock().resend(sink));
+        if let Some(sink) = &query.resend {
+            self.engine.lock().resend(sink);
+        }
         self.statuses()
     }
 
-    /// `None` if the definitions in force have no such sink.
+    /// Creates an evaluator for a sink. Returns `None` if the definitions in force have no such sink.
     #[must_use]
     pub fn evaluator(&self, name: &str) -> Option<SinkEvaluator> {
         let plan = self.context.services.plans.latest();
@@ -139,7 +146,7 @@ fn unavailable(error: impl std::fmt::Display) -> SinkError {
     SinkError::Unavailable(excerpt(&format!("{error:#}")))
 }
 
-/// Bounds a text from another system, which is repeated in each dead letter.
+/// Shortens a message from another system, because it is repeated in each dead letter.
 fn excerpt(text: &str) -> String {
     text.chars().take(300).map(|character| if character.is_control() { ' ' } else { character }).collect()
 }

@@ -1,5 +1,5 @@
-//! The object store as a whole: what a start requires of it (`restorable`), the check of all its objects (`verify`), and
-//! copies (`copy`). `table_logs` has the checks of table logs.
+//! The object store as a whole: what a start requires of it (`restorable`), the check of all its objects (`verify`),
+//! and copies (`copy`). `table_logs` has the checks of table logs.
 
 mod copy;
 mod restorable;

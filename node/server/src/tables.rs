@@ -1,8 +1,10 @@
 //! Runs the loaders of tables (PROTOCOLS T). `featuregrid_actors::tables` has the decisions.
 //!
-//! The owner of the range of a table's name runs its `loader`, which works through `ports` and `logged_rows`.
-//! `commands` answers `featuregrid tables` for the whole cluster.
-//! An erasure `holds` loaders.
+//! A `loader` copies the source of a table to its table log, and does its I/O through `ports` and `logged_rows`. It
+//! runs on the node that owns the range to which the table's name hashes. During a backfill, a table is *staged*: its
+//! loader reads the source under the new definitions, and these rows are served only after the switch.
+//!
+//! `commands` answers `featuregrid tables` for the whole cluster, and `holds` pauses loaders for an erasure.
 
 mod commands;
 mod holds;
@@ -31,7 +33,7 @@ use crate::services::NodeServices;
 
 /// Bounds the time in which a table has no loader after a move or a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The caller asks again, so that no request outlives a replica that has moved.
+/// The timeout of a `Reach` request. The caller retries, so that no request keeps waiting for a replica that has moved.
 const REACH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The tables of a node.
@@ -41,7 +43,8 @@ pub struct NodeTables {
     loaders: Mutex<BTreeMap<SourceId, RunningLoader>>,
     /// The name of the node whose loader has last answered a sink of this node.
     loader_nodes: Mutex<BTreeMap<SourceId, String>>,
-    /// What the loaders and the repairs of derived sources tell other nodes, by the name of their source and task.
+    /// The statuses of the loaders and repairs of derived sources, by source name and task, for reporting to other
+    /// nodes.
     pub(crate) derived_statuses: Mutex<BTreeMap<(String, &'static str), LoaderStatus>>,
 }
 
@@ -66,12 +69,12 @@ impl NodeTables {
         })
     }
 
-    /// Those of the loaders that this node runs.
+    /// The statuses of the loaders that this node runs.
     pub fn statuses(&self) -> Vec<LoaderStatus> {
         self.loaders.lock().values().map(RunningLoader::status).collect()
     }
 
-    /// Those of the tables whose loaders this node runs, by name.
+    /// The records of past loads for the tables whose loaders this node runs, by table name.
     pub fn ledgers(&self) -> BTreeMap<String, TableLedger> {
         let ledger = |source: SourceId| self.services.table_logs.of(source).last().cursor.ledger;
         self.loaders.lock().iter().map(|(source, loader)| (loader.status().table, ledger(*source))).collect()
@@ -92,14 +95,17 @@ impl NodeTables {
                 self.warn_of_unshared_topics(&plan, &mut warnings);
                 checked = Some(plan.index);
             }
-            if let Some((backfill, why)) = plan.backfill().zip(self.run_loaders(&plan)) {
+
+            let refusal = self.run_loaders(&plan);
+            if let Some((backfill, why)) = plan.backfill().zip(refusal) {
                 self.backfills.fail(backfill, why).await;
             }
             clock::next_tick(CHECK_INTERVAL).await;
         }
     }
 
-    /// `apply` warns too, but a first push to a table between its check and the activation can still separate a topic.
+    /// Logs new warnings about topics of the embedded log that sources do not share. `apply` warns too, but a first
+    /// push to a table between its check and the activation can still separate a topic.
     fn warn_of_unshared_topics(&self, plan: &Plan, logged: &mut BTreeSet<String>) {
         if self.services.log.local().is_none() {
             return;
@@ -116,6 +122,7 @@ impl NodeTables {
     fn run_loaders(&self, served: &Plan) -> Option<QuotingMessage> {
         let mut loaders = self.loaders.lock();
         loaders.retain(|_, loader| loader.continues(&self.services));
+
         let mut refusal = None;
         for (_, table) in served.loaded_tables() {
             let staging = self.staging(served, table);
@@ -125,8 +132,11 @@ impl NodeTables {
                 let table = plan.view(&table.name).unwrap_or(table);
                 let log = || self.services.table_logs.of(table.source);
                 let started = RunningLoader::start(&self.services, log, served.index, plan, table, staging);
-                loaders.extend(started.map(|loader| (table.source, loader)));
+                if let Some(loader) = started {
+                    loaders.insert(table.source, loader);
+                }
             }
+
             let outcome = staging.and(loaders.get(&table.source)).and_then(|loader| loader.status().outcome);
             if let Some(Err(LoadError::Refused(why))) = outcome {
                 let source = served.source_of(table);
@@ -136,13 +146,14 @@ impl NodeTables {
         refusal
     }
 
-    /// A table that is served no longer follows its source once it is staged, so that is the last step of a backfill.
+    /// Returns the staged load of a table, if it is due. A served table stops following its source once it is staged,
+    /// so staging is normally the last step of a backfill.
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
             let has_begun = || self.services.table_logs.of(table.source).stage(staging.index).is_some();
             // The past of a derived source is read after its fill, which needs the new rows.
-            let is_looked_up = |it: &BackfillPlan| {
-                it.fills.keys().any(|source| it.target.looked_up(*source).any(|view| view.id == table.id))
+            let is_looked_up = |backfill: &BackfillPlan| {
+                backfill.fills.keys().any(|source| backfill.target.looked_up(*source).any(|view| view.id == table.id))
             };
             !staging.is_served
                 || served.backfill().is_some_and(is_looked_up)
@@ -176,17 +187,22 @@ impl NodeTables {
                 held.await.map_or(TableReply::Unable, TableReply::Held)
             }
             TableRequest::Release(holder) => {
-                self.loaders.lock().values().for_each(|loader| loader.release(&holder));
+                for loader in self.loaders.lock().values() {
+                    loader.release(&holder);
+                }
                 TableReply::Released
             }
         }
     }
 
+    /// Waits until the replicas of this node have applied the table log up to `end`. Returns false if the log is
+    /// shorter, or the replicas are not restored yet.
     async fn reach(&self, table: SourceId, end: Offset) -> bool {
         let log = self.services.table_logs.of(table);
         if log.end() < end && !log.refresh().await.is_ok_and(|last| last.end >= end) {
             return false;
         }
+
         let router = &self.services.router;
         let view = router.replicas().view();
         router.positions(&view.fed(), &OffsetVector([(PartitionId::of_table(table), end)].into())).await;

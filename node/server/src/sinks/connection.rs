@@ -1,4 +1,4 @@
-//! The address and the credentials behind the name of a connection. Messages contain only the name.
+//! The address and the credentials of a named connection. Error messages contain only the name.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -36,11 +36,13 @@ impl fmt::Debug for ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    /// `headers`, and `authorization` for the token or the user. Their files may change between two requests.
+    /// The configured headers, plus `authorization` for the token or the user. Call this for each request, because the
+    /// files with these values may change.
     pub(super) fn http_headers(&self) -> anyhow::Result<HeaderMap> {
         let password = self.password.as_ref().map(ReloadedValue::get).unwrap_or_default();
         let basic = |user| BASE64_STANDARD.encode(format!("{user}:{password}"));
         let bearer = self.token.as_ref().map(|token| format!("Bearer {}", token.get()));
+
         let lines = self.headers.as_ref().map(ReloadedValue::get).unwrap_or_default();
         let mut headers: HeaderMap = lines.iter().map(|(name, value)| (name.clone(), (*value.get()).clone())).collect();
         if let Some(value) = bearer.or_else(|| Some(format!("Basic {}", basic(self.user.as_ref()?)))) {

@@ -18,13 +18,13 @@ use tokio::sync::oneshot;
 
 use super::{NodeSinks, duration};
 
-/// Each has up to 2 MiB.
+/// The number of dead-letter objects processed concurrently. Each has up to 2 MiB.
 const OBJECTS_AT_A_TIME: usize = 4;
-/// In addition to `retry_for` of a model.
+/// How long a replay waits for delivery, in addition to the `retry_for` of a model.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl NodeSinks {
-    /// Also those of a sink that was removed.
+    /// Streams the matching dead letters, one object at a time. This also works for a sink that was removed.
     pub async fn dead_letters(
         &self,
         filter: &v1::SinkDeadLetterFilter,
@@ -51,7 +51,8 @@ impl NodeSinks {
         Ok(v1::ReplaySinkDeadLettersResponse { matched, replayed })
     }
 
-    /// The object is deleted last, so an interruption repeats records and loses none.
+    /// Replays the matching dead letters of one object, and returns how many matched and how many were replayed. The
+    /// object is deleted last, so an interruption repeats records and loses none.
     async fn replay_object(
         &self,
         evaluator: &SinkEvaluator,
@@ -59,23 +60,28 @@ impl NodeSinks {
         key: ObjectKey,
     ) -> Result<(u64, u64), ClassifiedError> {
         let sink = &evaluator.sink;
-        let mut remaining = self.load(&key).await?;
+        let stored = self.load(&key).await?;
         let mut matched = 0;
         let mut records = Vec::new();
-        remaining.retain(|dead| {
-            let is_match = matches(filter, &self.describe(&sink.name, dead));
+        let mut remaining = Vec::new();
+        for dead in stored {
+            let is_match = matches(filter, &self.describe(&sink.name, &dead));
             matched += u64::from(is_match);
-            let record = self.with_current_slots(evaluator, dead).filter(|_| is_match);
-            record.map(|record| records.push(TriggerOutcome::Record(record))).is_none()
-        });
+            match self.with_current_slots(evaluator, &dead) {
+                Some(record) if is_match => records.push(TriggerOutcome::Record(record)),
+                _ => remaining.push(dead),
+            }
+        }
         let replayed = records.len() as u64;
         if replayed == 0 {
             return Ok((matched, 0));
         }
+
         let (done, delivered) = oneshot::channel();
         {
             let mut engine = self.engine.lock();
-            if !engine.submit(clock::monotonic(), sink, records) {
+            let is_accepted = engine.submit(clock::monotonic(), sink, records);
+            if !is_accepted {
                 return Err(ClassifiedError::unavailable("the buffer of the sink is full; try again when it runs"));
             }
             self.receipts.lock().insert(engine.request_receipt(&sink.name), done);
@@ -86,6 +92,8 @@ impl NodeSinks {
                 "the records were not delivered in time; see `featuregrid sinks`",
             ));
         }
+
+        // The dead letters that were not replayed move to a new object.
         let remaining = self.without_erased(&key, remaining);
         if let ObjectKey::SinkDeadLetters(_, name) = &key
             && !remaining.is_empty()
@@ -100,7 +108,8 @@ impl NodeSinks {
         Ok((matched, replayed))
     }
 
-    /// `None` without values, or if the sink has gained a slot since.
+    /// Rearranges the values of a dead letter for the sink's current slots. Returns `None` if the dead letter has no
+    /// values, or if the sink has gained a slot since.
     fn with_current_slots(&self, evaluator: &SinkEvaluator, dead: &SinkDeadLetter) -> Option<SinkRecord> {
         let DeadLetterContent::Record(record) = &dead.content else { return None };
         let history = self.context.services.plans.history();
@@ -122,7 +131,7 @@ impl NodeSinks {
         Ok(self.without_erased(key, codec::decode::<SinkDeadLetters>(&object.bytes).map_err(damaged)?.0))
     }
 
-    /// An erasure is in force before it has rewritten the object.
+    /// Removes erased dead letters, because an erasure takes effect before it has rewritten the object.
     fn without_erased(&self, key: &ObjectKey, mut all: Vec<SinkDeadLetter>) -> Vec<SinkDeadLetter> {
         let history = self.context.services.plans.history();
         if let ObjectKey::SinkDeadLetters(sink, _) = key {
@@ -154,6 +163,7 @@ impl NodeSinks {
                 record.event.map(|event| (event.partition, event.offset..event.offset + 1))
             }
         };
+
         let Some((partition, offsets)) = events else { return described };
         v1::UndeliveredRecord {
             partition: Some(partition.number()),

@@ -14,7 +14,7 @@ use featuregrid_protocol::sinks::SinkFailure;
 
 use super::SinkContext;
 
-/// Only the client of the sink's destination ever connects.
+/// The clients of one sink for all kinds of destination. Only the one that the sink uses ever connects.
 #[derive(Default)]
 pub(super) struct DestinationClient {
     pub(super) kafka: Arc<kafka::KafkaSink>,
@@ -23,7 +23,7 @@ pub(super) struct DestinationClient {
 }
 
 impl DestinationClient {
-    /// One outcome per record. After an error, all are sent again.
+    /// Sends a batch, and returns one outcome per record. After an error, the whole batch is sent again.
     pub(super) async fn send(
         &self,
         context: &Arc<SinkContext>,

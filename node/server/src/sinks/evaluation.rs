@@ -1,4 +1,7 @@
-//! Runs the tasks of a sink in their shards, and reads the views of other entities, tables and joined views.
+//! Computes the feature values of a sink's records.
+//!
+//! The views of the triggering entity are evaluated in its shard. Views of other entities, tables and joined views may
+//! be on other nodes, so they are read afterwards through the read router.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,7 +26,7 @@ use crate::joins::{ReadConditions, group_by_join_keys};
 use crate::routing::{ReadError, ReadRouter};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// Keeps the reply of another node small.
+/// The number of records per read, which keeps the reply of another node small.
 const JOINED_ENTITIES: usize = 512;
 
 /// One view of one record.
@@ -31,10 +34,11 @@ struct JoinedReading {
     reading: ViewReading,
     /// The read index, the evaluation time and the offsets of the view and of each of its joins.
     reads: Vec<(usize, Timestamp, Arc<OffsetVector>)>,
-    /// The read index of the first of them that cannot be read at that time.
+    /// The read index of the first of `reads` whose evaluation time is out of range.
     out_of_range: Option<usize>,
 }
 
+/// Evaluates the tasks of a sink. Returns no evaluations if a read fails, and the tasks are then repeated.
 pub(super) async fn evaluate(
     context: &SinkContext,
     evaluator: &Arc<SinkEvaluator>,
@@ -44,26 +48,30 @@ pub(super) async fn evaluate(
     let loading = &context.loading;
     let shards = router.by_shard(&tasks.iter().map(|task| task.grant.range).collect());
     let requests = shards.into_iter().map(|(shard, ranges)| {
-        let mut own: Vec<_> = tasks.extract_if(.., |task| ranges.contains(&task.grant.range)).collect();
+        let mut shard_tasks: Vec<_> = tasks.extract_if(.., |task| ranges.contains(&task.grant.range)).collect();
         async move {
             let mut evaluations = Vec::new();
             // One slice at a time, so that reads and frames come between them.
-            while let Some(first) = own.first() {
-                let turn = own.drain(..if first.is_scan() { 1 } else { own.len() }).collect();
+            while let Some(first) = shard_tasks.first() {
+                let turn = shard_tasks.drain(..if first.is_scan() { 1 } else { shard_tasks.len() }).collect();
                 evaluations.extend(shard.evaluate(Arc::clone(evaluator), turn).await.unwrap_or_default());
             }
             evaluations
         }
     });
     let mut evaluations: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+
     let sink = &evaluator.sink;
-    let mut outcomes: Vec<_> = evaluations.iter_mut().flat_map(|it| &mut it.outcomes).collect();
+    let mut outcomes: Vec<_> = evaluations.iter_mut().flat_map(|evaluation| &mut evaluation.outcomes).collect();
     for outcome in outcomes.iter_mut().filter(|_| sink.tokens.is_some()) {
         if let TriggerOutcome::Record(record) = outcome {
             let offsets = record.offsets.clone();
-            sink.own_views().for_each(|view| evaluator.add_token(record, view.view, record.at, &offsets));
+            for view in sink.own_views() {
+                evaluator.add_token(record, view.view, record.at, &offsets);
+            }
         }
     }
+
     for view in sink.views.iter().filter(|view| view.is_joined) {
         let Err(error) = look_up(context, evaluator, view, &mut outcomes).await else { continue };
         tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
@@ -75,13 +83,17 @@ pub(super) async fn evaluate(
         }
         return Vec::new();
     }
+
     if sink.tokens.is_some() && !outcomes.is_empty() {
-        loading.lock().remove(&sink.name).inspect(ObstacleReporter::clear);
+        let mut loading = loading.lock();
+        if let Some(obstacle) = loading.remove(&sink.name) {
+            obstacle.clear();
+        }
     }
     evaluations
 }
 
-/// Fills one view of the records, when its tables have what came before their events.
+/// Adds the values of one view to the records, after its tables have loaded the rows that arrived before the events.
 async fn look_up(
     SinkContext { services, table_waits, .. }: &SinkContext,
     evaluator: &SinkEvaluator,
@@ -112,6 +124,7 @@ async fn look_up(
     Ok(())
 }
 
+/// The record of an outcome, if there is one and it has the keys of `view`.
 fn with_keys<'o>(view: &SinkView, outcome: &'o TriggerOutcome) -> Option<&'o SinkRecord> {
     if let TriggerOutcome::Record(record) = outcome { has_keys(view, record).then_some(record) } else { None }
 }
@@ -144,6 +157,7 @@ async fn join_singly(
     Ok(())
 }
 
+/// Reads one view for the records, each at its lookup time, and stores the values in them.
 async fn join(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
@@ -152,21 +166,28 @@ async fn join(
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
     let records = outcomes.iter().enumerate().filter_map(|(at, outcome)| Some((at, with_keys(view, outcome)?)));
-    let mut open: Vec<_> = records.map(|(at, record)| (at, AsOf::At(evaluator.lookup_time(view, record)))).collect();
+    let mut pending: Vec<_> = records.map(|(at, record)| (at, AsOf::At(evaluator.lookup_time(view, record)))).collect();
     // A second round repeats the reads that were rounded down.
-    while !open.is_empty() {
-        let (places, times): (Vec<_>, Vec<_>) = std::mem::take(&mut open).into_iter().unzip();
+    while !pending.is_empty() {
+        let (places, times): (Vec<_>, Vec<_>) = std::mem::take(&mut pending).into_iter().unzip();
         let records = places
             .iter()
-            .filter_map(|at| if let TriggerOutcome::Record(it) = &*outcomes[*at] { Some(it) } else { None });
+            .filter_map(|at| if let TriggerOutcome::Record(record) = &*outcomes[*at] { Some(record) } else { None });
         let readings = read(router, evaluator, view, tables, &records.collect::<Vec<_>>(), &times).await?;
+
         for (at, JoinedReading { reading, reads, out_of_range }) in places.into_iter().zip(readings) {
             let TriggerOutcome::Record(record) = &mut *outcomes[at] else { continue };
             let wanted = evaluator.lookup_time(view, record);
             if reads.iter().any(|(_, time, _)| *time < wanted) {
-                open.push((at, AsOf::At(including_time(wanted))));
-            } else if evaluator.fill(record, &view.current, reading).is_some() {
-                reads.iter().for_each(|(read, time, token)| evaluator.add_token(record, *read, *time, token));
+                pending.push((at, AsOf::At(including_time(wanted))));
+                continue;
+            }
+
+            let is_filled = evaluator.fill(record, &view.current, reading).is_some();
+            if is_filled {
+                for (read, time, token) in &reads {
+                    evaluator.add_token(record, *read, *time, token);
+                }
             } else {
                 *outcomes[at] = evaluator.beyond_reach(record, out_of_range);
             }
@@ -179,7 +200,7 @@ fn has_keys(view: &SinkView, record: &SinkRecord) -> bool {
     view.keys.iter().all(|slot| matches!(record.values[*slot], Value::Text(_)))
 }
 
-/// Each record must have the keys of the view. `tables` are the offsets that its tables must have reached.
+/// Reads a view for records that all have its keys. `tables` are the offsets that its tables must have reached.
 async fn read(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
@@ -199,6 +220,7 @@ async fn read(
             records.iter().map(|record| evaluator.key_in(view, record).unwrap_or_default().into()).collect(),
         )
     });
+
     let (mut at_least, accepts_backlog) = needed_offsets(router, evaluator, view, records);
     at_least.raise(tables);
     let conditions = ReadConditions {
@@ -212,22 +234,25 @@ async fn read(
         ticket: None,
     };
     let answers = conditions.read(&read, &groups, &sent).await?;
+
     let (selections, columns) = answers.columns();
     let of_row = |row: usize| {
         let reads = selections.iter().zip(&columns).map(|(selection, column)| (selection.view, column[row]));
         // A joined view comes after its joins.
-        let (_, own) = reads.clone().next_back()?;
+        let (_, view_answer) = reads.clone().next_back()?;
         let out_of_range = reads.clone().find_map(|(read, answer)| {
-            answer.readings.iter().any(|it| it.status == ValueStatus::OutOfRange).then_some(read)
+            answer.readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange).then_some(read)
         });
         let reads = reads.map(|(read, answer)| (read, answer.context.evaluation_time, Arc::clone(answer.token)));
-        Some(JoinedReading { reading: own.to_reading(), reads: reads.collect(), out_of_range })
+        Some(JoinedReading { reading: view_answer.to_reading(), reads: reads.collect(), out_of_range })
     };
     Ok((0..records.len()).filter_map(of_row).collect())
 }
 
-/// Also returns whether a replica in its first backlog may answer. It does not serve yet, and may be waiting for this
-/// sink. It has all that these events need when it has them, and what other sources had at the start (trace J6).
+/// Returns the offsets that the read must have reached, and whether a replica in its initial replay may answer.
+///
+/// Such a replica does not serve yet, and may itself be waiting for this sink. Its state suffices when it includes
+/// these events and everything that the other sources had at the node's start (trace J6).
 fn needed_offsets(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
@@ -237,6 +262,7 @@ fn needed_offsets(
     let plan = &evaluator.plan;
     let reads = |source| plan.stored_views(view.view).any(|view| view.source == source);
     let mut at_least = evaluator.offsets_of_events(view.view, &ends_of_events(records.iter().copied()));
+
     let has_table = plan.stored_views(view.view).any(|view| plan.is_table(view.source));
     let accepts_backlog = (has_table || !at_least.0.is_empty()) && !router.replicas().view().recovering.is_empty();
     if accepts_backlog {
@@ -256,11 +282,11 @@ impl NodeSinks {
         for view in &evaluator.sink.views {
             if has_keys(view, record) {
                 let now = [AsOf::Now { clock: record.at }];
-                for it in
+                for joined in
                     read(&self.context.services.router, evaluator, view, &OffsetVector::default(), &[record], &now)
                         .await?
                 {
-                    evaluator.fill(record, &view.current, it.reading);
+                    evaluator.fill(record, &view.current, joined.reading);
                 }
             }
         }

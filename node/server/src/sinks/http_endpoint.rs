@@ -1,4 +1,5 @@
-//! POST requests with JSON, to a destination or a model. `later` decides when an endpoint is asked again.
+//! Sends JSON POST requests to a sink's destination or model, and classifies the failures. `later` handles responses
+//! that ask for a later retry.
 
 mod later;
 
@@ -33,7 +34,7 @@ pub(super) struct HttpEndpoint {
     connection: String,
     uri: Uri,
     settings: ConnectionSettings,
-    /// Those of the definitions.
+    /// The headers from the definitions.
     headers: HeaderMap,
     timeout: Span,
     patience: Mutex<EndpointPatience>,
@@ -74,7 +75,8 @@ impl HttpEndpoint {
         Ok(self)
     }
 
-    /// The first header is the idempotency key. The answer is `None` if it is too large to be read.
+    /// Posts a request, and returns the response body, or `None` if that is too large to read. The first of `headers`
+    /// must be the idempotency key.
     pub(super) async fn post(
         &self,
         headers: Vec<(&'static str, String)>,
@@ -85,6 +87,7 @@ impl HttpEndpoint {
                 self.explain(format_args!("it asks for a pause with Retry-After; {}s are left", left.as_secs() + 1)),
             ));
         }
+
         let key = &headers[0].1;
         let request =
             headers.iter().fold(Request::post(&self.uri), |request, (name, value)| request.header(*name, value));
@@ -92,6 +95,7 @@ impl HttpEndpoint {
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         request.headers_mut().extend(self.headers.clone());
         request.headers_mut().extend(self.settings.http_headers().map_err(|error| unavailable(self.explain(error)))?);
+
         let response = match self.client.send(request, duration(self.timeout), SINK_RECORD_BYTES_MAX).await {
             Ok(response) => response.map(Some),
             Err(HttpError::TooLarge { head, .. }) => head.map(|()| None),
@@ -102,6 +106,7 @@ impl HttpEndpoint {
                 return Err(unavailable(self.explain(error)));
             }
         };
+
         if !response.status().is_success() {
             return Err(self.judge(key, &response));
         }
@@ -109,7 +114,8 @@ impl HttpEndpoint {
         Ok(response.into_body())
     }
 
-    /// Only the body of a refusal is quoted: other pages often repeat the URL.
+    /// Classifies an error response as transient or permanent. Only the body of a refusal is quoted, because other
+    /// error pages often repeat the URL.
     fn judge(&self, key: &str, response: &Response<Option<Bytes>>) -> SinkError {
         let status = response.status();
         let why = |advice: &str| self.explain(format_args!("HTTP {status}{advice}"));
@@ -127,7 +133,10 @@ impl HttpEndpoint {
                 ": {}",
                 String::from_utf8_lossy(response.body().as_deref().unwrap_or_default())
             ))),
-            StatusCode::CONFLICT if self.patience.lock().on_conflict(Instant::now(), key) => unavailable(why("")),
+            StatusCode::CONFLICT => {
+                let is_retried = self.patience.lock().on_conflict(Instant::now(), key);
+                if is_retried { unavailable(why("")) } else { SinkError::refused(why("")) }
+            }
             StatusCode::NOT_FOUND if is_model => unavailable(why("; check `path`, and that the model is loaded")),
             StatusCode::INTERNAL_SERVER_ERROR if is_model => SinkError::Internal(why("")),
             _ if status.is_redirection() => unavailable(why("; set the final URL, as redirects are not followed")),
@@ -141,7 +150,7 @@ impl HttpEndpoint {
     }
 }
 
-/// The id of a single record with its revision, or a hash of those of several.
+/// The idempotency header: the id and revision of a single record, or a hash of these for several records.
 pub(super) fn idempotency_key<'r>(sink: &str, records: impl Iterator<Item = &'r SinkRecord>) -> (&'static str, String) {
     let id = |record: &SinkRecord| {
         [Some(sink.to_owned()), Some(record.id.clone()), revision(record)]
@@ -150,9 +159,10 @@ pub(super) fn idempotency_key<'r>(sink: &str, records: impl Iterator<Item = &'r 
             .collect::<Vec<_>>()
             .join("/")
     };
-    let ids = <[String; 1]>::try_from(records.map(id).collect::<Vec<_>>());
-    (
-        "idempotency-key",
-        ids.map_or_else(|ids| format!("{sink}/{:032x}", xxh3_128(ids.join(" ").as_bytes())), |[only]| only),
-    )
+
+    let key = match <[String; 1]>::try_from(records.map(id).collect::<Vec<_>>()) {
+        Ok([only]) => only,
+        Err(ids) => format!("{sink}/{:032x}", xxh3_128(ids.join(" ").as_bytes())),
+    };
+    ("idempotency-key", key)
 }

@@ -1,5 +1,5 @@
-//! Asks a model for one number per record: with JSON `instances`, or with the `tensors` of the Open Inference Protocol
-//! over HTTP or `grpc`.
+//! Runs model inference for a sink, with one predicted number per record. The request has JSON `instances`, or the
+//! `tensors` of the Open Inference Protocol over HTTP or `grpc`.
 
 mod grpc;
 mod instances;
@@ -24,6 +24,7 @@ impl ModelClient {
         let Some(model) = &batch.sink.model else { unreachable!("only a sink with a model asks for predictions") };
         let mut headers = vec![idempotency_key(&model.sink, batch.records.iter().map(|record| &**record))];
         headers.extend(batch.records.iter().find_map(|record| Some(("traceparent", record.traceparent.clone()?))));
+
         context.check_rights(batch)?;
         let numbers = match model.protocol {
             ModelProtocol::Instances => {
@@ -40,6 +41,7 @@ impl ModelClient {
                 channel.await.map_err(unavailable)?.infer(model, headers, tensors::inputs(model, batch)).await?
             }
         };
+
         let numbers = numbers.ok_or_else(|| {
             unavailable("the answer of the model has no output of numbers; check `protocol` and `output`")
         })?;
@@ -60,13 +62,15 @@ impl ModelClient {
         });
         let answer = endpoint.await.map_err(unavailable)?.post(headers, body.into()).await?;
         let answer = answer.ok_or_else(|| SinkError::refused("the answer of the model is larger than 1 MiB"))?;
-        // Python writes `NaN` for a single record, so this counts against the records and not against the model.
+        // Python writes `NaN`, which is not JSON, if a single record is bad. So the error is attributed to the records
+        // rather than to the model.
         serde_json::from_slice(&answer)
             .map_err(|error| SinkError::refused(format!("the answer of the model is not JSON: {error}")))
     }
 }
 
-/// `numbers` has the same number of elements for each record.
+/// Selects one prediction per record. `numbers` must have equally many elements for each record, of which `index`
+/// chooses one.
 fn select(numbers: &[f64], records: usize, index: Option<usize>) -> Result<Vec<f64>, SinkError> {
     let width = numbers.len() / records;
     if width * records != numbers.len() || index.map_or(width != 1, |index| index >= width) {
@@ -76,16 +80,21 @@ fn select(numbers: &[f64], records: usize, index: Option<usize>) -> Result<Vec<f
             numbers.len()
         )));
     }
+
     let selected = numbers.iter().skip(index.unwrap_or(0)).step_by(width);
     // Adding zero turns -0 into 0, as expressions expect.
     let finite = selected.map(|number| number.is_finite().then_some(number + 0.0)).collect::<Option<_>>();
     finite.ok_or_else(|| SinkError::refused("the prediction is not a finite number"))
 }
 
-/// The numbers in nested arrays, in order.
+/// Appends the numbers in nested arrays, in order. Returns `None` if there is a string or an object.
 fn flatten(json: &Json, numbers: &mut Vec<f64>) -> Option<()> {
     match json {
-        Json::Array(items) => items.iter().try_for_each(|item| flatten(item, numbers))?,
+        Json::Array(items) => {
+            for item in items {
+                flatten(item, numbers)?;
+            }
+        }
         Json::Bool(truth) => numbers.push((*truth).into()),
         Json::Null => numbers.push(f64::NAN),
         other => numbers.push(other.as_f64()?),
@@ -96,7 +105,9 @@ fn flatten(json: &Json, numbers: &mut Vec<f64>) -> Option<()> {
 /// The output of the configured name, or else the only one.
 fn choose_output<'n, T>(model: &ModelPlan, outputs: impl Iterator<Item = (&'n str, T)>) -> Option<T> {
     let mut named = outputs.filter(|(name, _)| model.output.as_ref().is_none_or(|wanted| wanted == name));
-    named.next().filter(|_| named.next().is_none()).map(|(_, output)| output)
+    let (_, output) = named.next()?;
+    let is_unique = named.next().is_none();
+    is_unique.then_some(output)
 }
 
 #[cfg(test)]

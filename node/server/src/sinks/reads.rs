@@ -1,4 +1,4 @@
-//! `trigger: read`: turns the values of a reply into records.
+//! Feature logging for sinks with `trigger: read`: turns the values of a reply into sink records.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ pub struct ServedViews<'a> {
 #[derive(Default)]
 pub(super) struct ReadLog {
     evaluators: Mutex<Vec<Arc<SinkEvaluator>>>,
-    /// Emptied at every tick, whether the buffer has room or not.
+    /// The records that wait for the sink engine. The list is emptied at every tick; what does not fit into the buffer
+    /// is dropped.
     unsubmitted: Mutex<Vec<(Arc<SinkPlan>, Vec<TriggerOutcome>)>>,
 }
 
@@ -35,12 +36,14 @@ impl ReadLog {
         let reads = std::mem::take(&mut *self.unsubmitted.lock());
         for (sink, outcomes) in reads {
             let count = outcomes.len() as u64;
-            if !engine.submit(clock::monotonic(), &sink, outcomes) {
+            let is_accepted = engine.submit(clock::monotonic(), &sink, outcomes);
+            if !is_accepted {
                 engine.count_dropped(&sink.name, count);
             }
         }
     }
 
+    /// The evaluators of the sinks that log reads, which are cached until the plan changes.
     fn evaluators(&self, plan: &Plan) -> Vec<Arc<SinkEvaluator>> {
         let mut known = self.evaluators.lock();
         if known.first().is_none_or(|evaluator| evaluator.plan.index != plan.index) {
@@ -60,7 +63,7 @@ impl NodeSinks {
         self.log_read(plan, served, &answers.computed);
     }
 
-    /// Never waits for a sink. `joined` has the results of joined views, by row.
+    /// Queues the records for a read, without waiting for any sink. `joined` has the results of joined views, by row.
     pub fn log_read<'a>(
         &self,
         plan: &Plan,
@@ -70,6 +73,7 @@ impl NodeSinks {
         if !plan.logs_reads() {
             return;
         }
+
         let served: Vec<_> = served.into_iter().collect();
         let read = entropy::number();
         for evaluator in self.reads.evaluators(plan) {
@@ -77,7 +81,7 @@ impl NodeSinks {
             let outcomes = rows.filter_map(|row| record(&evaluator, &served, joined, read, row)).map(|record| {
                 let passes = [ConditionStage::Event, ConditionStage::Features]
                     .into_iter()
-                    .all(|it| evaluator.passes(&record, it));
+                    .all(|stage| evaluator.passes(&record, stage));
                 if passes { TriggerOutcome::Record(record) } else { TriggerOutcome::Filtered }
             });
             let outcomes = outcomes.collect();
@@ -86,7 +90,8 @@ impl NodeSinks {
     }
 }
 
-/// `None` if the read has none of the sink's features. Those that it lacks, or whose key is null, are null.
+/// Builds the record for one row of the read with the random id `read`. Returns `None` if the read has none of the
+/// sink's features. Features that the read lacks, or whose key is null, are null in the record.
 fn record(
     evaluator: &SinkEvaluator,
     served: &[ServedViews<'_>],
@@ -105,9 +110,10 @@ fn record(
     let key_part = |name: &String| {
         direct.iter().find_map(|(selection, _, key)| {
             let mut keys = evaluator.plan.views[selection.view].keys.iter().zip(key::parts(key));
-            keys.find_map(|((own, _), part)| (own == name).then_some(part))
+            keys.find_map(|((key_name, _), part)| (key_name == name).then_some(part))
         })
     };
+
     let mut record = None;
     for view in &evaluator.sink.views {
         let of_joined_view = || {
@@ -121,20 +127,22 @@ fn record(
         let found = direct.iter().find(|(selection, ..)| selection.view == view.view);
         let found = found.map(|(selection, answer, key)| (*selection, *answer, key.to_vec()));
         let Some((selection, answer, key)) = found.or_else(of_joined_view) else { continue };
+
         let wanted = view.current.results.iter().zip(&view.current.slots);
         let values: Vec<_> = wanted.filter_map(|(result, slot)| Some((*slot, selection.index_of(*result)?))).collect();
         if values.is_empty() {
             continue;
         }
+
         let record = record.get_or_insert_with(|| SinkRecord {
             key: key.clone(),
             offsets: (**answer.token).clone(),
             ..evaluator.new_record(format!("{read:016x}/{row}"), Vec::new(), answer.context.evaluation_time)
         });
         SinkEvaluator::fill_keys(&mut record.values, view, &key);
-        values
-            .into_iter()
-            .for_each(|(slot, at)| evaluator.fill_slot(record, slot, answer.readings.at(at).to_reading()));
+        for (slot, at) in values {
+            evaluator.fill_slot(record, slot, answer.readings.at(at).to_reading());
+        }
     }
     record
 }

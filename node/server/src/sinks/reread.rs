@@ -19,21 +19,21 @@ const RECORDS_MAX: u64 = 4096;
 /// A poll ends with the first record, so this only bounds how late its loop sees a deadline or a stop.
 const POLL_WAIT: Duration = Duration::from_millis(20);
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// An unused consumer holds what it has prefetched.
+/// Idle consumers are closed after this time, because they hold prefetched records.
 const IDLE_MAX: Duration = Duration::from_secs(3);
 const IDLE_CONSUMERS_MAX: usize = 8;
 
 type LogPlace = (PartitionId, Offset);
 
-/// The consumers between two reads, each with the place at which it continues.
+/// A pool of idle consumers, each with the place at which it continues and the time of its last use.
 #[derive(Default)]
 pub(super) struct LogRereader(Mutex<Vec<(LogPlace, Instant, RetryingConsumer)>>);
 
 impl LogRereader {
-    /// Blocks for at most a second, and may return nothing.
+    /// Decodes records from `from` towards `until`. Blocks for at most a second, and may return nothing.
     ///
     /// # Errors
-    /// The first offset that can still be read.
+    /// The records are gone. The error is the first offset that can still be read.
     pub(super) fn read(
         &self,
         services: &NodeServices,
@@ -46,6 +46,7 @@ impl LogRereader {
         consumer.assign(vec![(partition, from.next)]);
         let start = PartitionPosition { max: from.max, ..PartitionPosition::start(from.next) };
         let mut decoder = PartitionDecoder::new(services.plans.history(), partition, start);
+
         let began = Instant::now();
         while decoder.next() < until.min(from.next + RECORDS_MAX) && began.elapsed() < READ_TIMEOUT {
             let polled =
@@ -55,12 +56,13 @@ impl LogRereader {
                 _ => until,
             })?;
         }
+
         self.0.lock().push(((partition, decoder.next()), Instant::now(), consumer));
         decoder.cut();
         Ok(decoder.take())
     }
 
-    /// The consumer that continues there, or else the one that was unused for the longest time.
+    /// Takes the consumer that continues at `place` or, if the pool is full, the one that has been idle longest.
     fn take(&self, place: LogPlace) -> Option<RetryingConsumer> {
         let mut idle = self.0.lock();
         let at =

@@ -1,5 +1,6 @@
-//! `sinks resend` at format level 3. The request is stored with the ranges that are left, and an owner removes a range
-//! only when its records are delivered. So the owner of a range after a crash or a move finds the request.
+//! Durable requests of `sinks resend`, from format level 3 on. A request is stored with the ranges that are left, and
+//! an owner removes a range only when its records are delivered. After a crash or a move, the next owner of a range
+//! therefore still finds the request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,19 +21,21 @@ use tokio::sync::Notify;
 
 use super::NodeSinks;
 
-/// The requests are read at these intervals: while ranges are left or someone asks for the sinks, and otherwise.
+/// The polling interval of the requests while ranges are left, or while the status of the sinks is being queried.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+/// The additional wait between two polls at other times.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
-/// A summary does not wait longer for the object store.
+/// How long a summary of the sinks waits for the object store.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ResendRequest {
     /// The entry that added the sink. A later sink of the same name ignores the request.
     since: ControlIndex,
-    /// Random, and new with each request.
+    /// A random id that is new with each request.
     number: u64,
+    /// The ranges that have yet to be resent.
     left: RangeSet,
 }
 
@@ -55,14 +58,15 @@ impl NodeSinks {
         self.context.services.plans.format_level() >= FormatLevel::THREE
     }
 
-    /// Replaces an earlier request.
+    /// Stores a request to resend all ranges, replacing any earlier request.
     pub async fn store_resend(&self, sink: &SinkPlan) -> Result<(), ClassifiedError> {
         let left = RangeId::split_evenly(self.context.services.router.ranges()).into_iter().collect();
         let request = ResendRequest { since: sink.since, number: entropy::number(), left };
         self.update_resend(sink, |_| Some(request.clone())).await
     }
 
-    /// Reads the stored requests. Returns the ranges that are left, by sink; without the store, the last known numbers.
+    /// Reads the stored requests, and returns the number of remaining ranges by sink. If the store does not answer, the
+    /// last known numbers are returned.
     pub async fn ranges_left_to_resend(&self) -> BTreeMap<String, usize> {
         let plan = self.context.services.router.plan();
         let sinks = plan.sinks.iter().filter(|sink| sink.follows_log() && self.stores_resends());
@@ -76,6 +80,7 @@ impl NodeSinks {
         loop {
             let plan = self.context.services.router.plan();
             self.resends.left.lock().retain(|name, _| plan.sink(name).is_some());
+
             let is_active = self.context.settings.is_enabled && self.stores_resends();
             for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && is_active) {
                 let without_done = |request: Option<&ResendRequest>| {
@@ -88,6 +93,7 @@ impl NodeSinks {
                     tracing::debug!(sink = sink.name, error = format!("{error:#}"), "a resend is checked later");
                 }
             }
+
             tokio::time::sleep(BUSY_INTERVAL).await;
             if self.resends.left.lock().values().all(|left| *left == 0) {
                 let _ = tokio::time::timeout(IDLE_INTERVAL, self.resends.queried.notified()).await;
@@ -95,7 +101,7 @@ impl NodeSinks {
         }
     }
 
-    /// Reads the request of a sink, and writes what `change` makes of it, if anything.
+    /// Reads the stored request of a sink, and replaces it if `change` returns a new one.
     async fn update_resend(
         &self,
         sink: &SinkPlan,
@@ -112,6 +118,7 @@ impl NodeSinks {
             }
             stored => stored?.filter(is_current),
         };
+
         self.resends.left.lock().insert(sink.name.clone(), stored.map_or(0, |request| request.left.len()));
         Ok(())
     }

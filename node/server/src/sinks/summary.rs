@@ -1,4 +1,4 @@
-//! The state of the sinks over all nodes.
+//! Collects the status of the sinks from all nodes, and combines it into one summary per sink.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -23,7 +23,7 @@ impl NodeSinks {
         if !plan.sinks.is_empty() {
             let deadline = Instant::now() + REPLY_TIMEOUT;
             for MemberReply { name, reply } in
-                self.context.services.ask_members(own, deadline, |it| it.sinks(query)).await
+                self.context.services.ask_members(own, deadline, |peer| peer.sinks(query)).await
             {
                 match reply {
                     Ok(theirs) => statuses.extend(theirs),
@@ -31,6 +31,7 @@ impl NodeSinks {
                 }
             }
         }
+
         let sinks = plan
             .sinks
             .iter()
@@ -44,10 +45,16 @@ impl NodeSinks {
         let plan = self.context.services.router.plan();
         for summary in self.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await.sinks {
             let Some(sink) = plan.sink(&summary.name).filter(|sink| sink.follows_log()) else { continue };
-            durable.0.retain(|partition, next| {
-                partition.source() != sink.source
-                    || summary.offsets.get(&partition.number()).inspect(|it| *next = (*next).min(**it)).is_some()
+            durable.0.retain(|partition, _| {
+                partition.source() != sink.source || summary.offsets.contains_key(&partition.number())
             });
+            for (partition, next) in &mut durable.0 {
+                if partition.source() == sink.source
+                    && let Some(delivered) = summary.offsets.get(&partition.number())
+                {
+                    *next = (*next).min(*delivered);
+                }
+            }
         }
     }
 }
@@ -63,10 +70,13 @@ fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32, policy: Quotat
         None if nodes().any(|status| status.holds_ingest) => "holding_ingest",
         None => "running",
     };
+
+    // The lowest delivered offset of each partition, which is known only if all ranges have reported.
     let mut offsets = HashMap::new();
     for (partition, next) in nodes().flat_map(|status| &status.offsets.0).filter(|_| is_complete) {
         offsets.entry(partition.number()).and_modify(|least| *least = *next.min(least)).or_insert(*next);
     }
+
     v1::SinkSummary {
         name: sink.name.clone(),
         destination: sink.destination.to_string(),
@@ -81,7 +91,7 @@ fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32, policy: Quotat
         resending_ranges: nodes().map(|status| status.resending_ranges).sum(),
         last_error: obstacle
             .or_else(|| nodes().find_map(|status| status.last_error.clone()))
-            .and_then(|it| it.text_for(policy))
+            .and_then(|message| message.text_for(policy))
             .unwrap_or_default(),
         offsets,
     }

@@ -14,9 +14,9 @@ use crate::routing::ReadError;
 use crate::state::progress::IngestProgress;
 use crate::tables::NodeTables;
 
-/// Several times what a takeover of the loader needs.
+/// The longest wait for a load: several times what a takeover of the loader needs.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// After a failure, so that the sink does not fall further behind with each batch.
+/// The shorter wait after a failure, so that the sink does not fall further behind with each batch.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub struct TableWaits {
@@ -24,12 +24,12 @@ pub struct TableWaits {
     barriers: Mutex<BTreeMap<SourceId, LoadBarrier>>,
 }
 
-/// One load of a table. A backlog needs no other.
+/// The last awaited load of a table. One load serves all events that had arrived before it, such as a whole backlog.
 #[derive(Clone, Default)]
 struct LoadBarrier {
-    /// The events before these offsets had arrived when it began.
+    /// The events before these offsets had arrived when the load began.
     events: OffsetVector,
-    /// The end of the table log after it.
+    /// The end of the table log after the load.
     end: Offset,
     /// Whether the last wait for a later load has failed.
     has_failed: bool,
@@ -75,15 +75,20 @@ impl TableWaits {
         if known.events.covers(events) {
             return Ok(known.end);
         }
+
         // A first load may take hours, and the sink waits for all of it (trace J6).
         if !progress.first_loads.read().contains_key(&table.source) {
             let records = progress.log_end(PartitionId::of_table(table.source));
             return Err(LookupError::Read(ReadError::Loading { table: table.name.clone(), records }));
         }
+
         let mut arrived = events.clone();
-        progress.last_log_end_sample().inspect(|sample| arrived.raise(&sample.ends));
+        if let Some(sample) = progress.last_log_end_sample() {
+            arrived.raise(&sample.ends);
+        }
         let patience = if known.has_failed { RETRY_WAIT_MAX } else { WAIT_MAX };
         let loaded = self.tables.catch_up(table.source, Instant::now() + patience).await;
+
         let mut barriers = self.barriers.lock();
         let barrier = barriers.entry(table.source).or_default();
         barrier.has_failed = loaded.is_err();

@@ -1,4 +1,5 @@
-//! Ticks the engine, and runs each of its commands as a task.
+//! Drives the sink engine, which makes the decisions but does no I/O: ticks it, runs each of its commands as a task,
+//! and passes the results back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,8 @@ use crate::services::NodeServices;
 
 const TICK: Duration = Duration::from_millis(10);
 const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// What is not delivered by then is sent again from the position, except logged reads.
+/// The time limit of the flush at shutdown. Undelivered records are sent again from the stored position, except logged
+/// reads.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl NodeSinks {
@@ -52,7 +54,7 @@ impl NodeSinks {
     }
 }
 
-/// They connect at their first use.
+/// The clients of one sink, which connect on first use.
 struct SinkClients {
     sink: Arc<SinkPlan>,
     destination: DestinationClient,
@@ -63,7 +65,7 @@ struct SinkClients {
 struct Driver {
     sinks: Arc<NodeSinks>,
     clients: BTreeMap<String, Arc<SinkClients>>,
-    /// As of the last report.
+    /// The number of skipped records of each sink at the last report.
     skipped: BTreeMap<String, u64>,
     rereader: Arc<LogRereader>,
     running: JoinSet<SinkReply>,
@@ -73,11 +75,15 @@ impl Driver {
     async fn run(mut self) -> Result<(), JoinError> {
         let context = Arc::clone(&self.sinks.context);
         context.services.router.replicas().wait_until(|view| view.has_started && context.settings.is_enabled).await;
+
         let mut reported = Instant::now();
         loop {
             let plan = context.services.plans.latest();
-            self.tick().into_iter().for_each(|command| self.perform(command));
+            for command in self.tick() {
+                self.perform(command);
+            }
             context.gate.wake_readers();
+
             self.clients.retain(|name, _| plan.sink(name).is_some());
             if plan.sinks.is_empty() {
                 self.rereader = Arc::default();
@@ -86,6 +92,7 @@ impl Driver {
                 reported = Instant::now();
                 self.report();
             }
+
             let first = tokio::select! {
                 Some(reply) = self.running.join_next() => Some(reply),
                 () = context.gate.backlog.notified() => None,
@@ -103,8 +110,11 @@ impl Driver {
         let mut engine = engine.lock();
         reads.submit(&mut engine);
         for receipt in engine.take_receipts() {
-            receipts.lock().remove(&receipt).map(|waiting| waiting.send(()));
+            if let Some(waiting) = receipts.lock().remove(&receipt) {
+                let _ = waiting.send(());
+            }
         }
+
         let mut feed = context.gate.feed.lock();
         feed.partitions = partitions;
         // Read under the lock, so that the feed has no rows of later definitions.
@@ -125,7 +135,8 @@ impl Driver {
         let plan = self.sinks.context.services.router.plan();
         for status in self.sinks.statuses() {
             let Some(clients) = plan.sink(&status.name).map(|sink| self.clients_of(sink)) else { continue };
-            if status.counts.skipped > self.skipped.insert(status.name.clone(), status.counts.skipped).unwrap_or(0) {
+            let previously_skipped = self.skipped.insert(status.name.clone(), status.counts.skipped).unwrap_or(0);
+            if status.counts.skipped > previously_skipped {
                 let advice = "`featuregrid dlq ls --sink NAME` lists the events; logged reads are only counted";
                 tracing::error!(
                     sink = status.name,
@@ -134,6 +145,7 @@ impl Driver {
                     "a sink has skipped records"
                 );
             }
+
             match status.obstacle {
                 Some(why) => clients.obstacle.report(
                     QuotingMessage::new(&format!("sink `{}`", status.name), &why.after(": ")),
@@ -144,14 +156,18 @@ impl Driver {
         }
     }
 
-    /// They outlive a change of other definitions.
+    /// Returns the clients of a sink. Existing clients are reused unless its destination, model or columns have
+    /// changed.
     fn clients_of(&mut self, sink: &Arc<SinkPlan>) -> Arc<SinkClients> {
         let fits = |known: &SinkPlan| {
             (&known.destination, &known.model, known.columns()) == (&sink.destination, &sink.model, sink.columns())
         };
-        if let Some(known) = self.clients.get(&sink.name).filter(|it| Arc::ptr_eq(&it.sink, sink) || fits(&it.sink)) {
+        if let Some(known) =
+            self.clients.get(&sink.name).filter(|clients| Arc::ptr_eq(&clients.sink, sink) || fits(&clients.sink))
+        {
             return Arc::clone(known);
         }
+
         let clients = Arc::new(SinkClients {
             sink: Arc::clone(sink),
             destination: DestinationClient::default(),
@@ -180,15 +196,9 @@ impl Driver {
             }),
             SinkCommand::Predict(ticket, batch) => {
                 // The predictor may have earlier definitions, with another destination.
-                let clients = self.clients_of(
-                    context
-                        .services
-                        .router
-                        .plan()
-                        .sink(&batch.sink.name)
-                        .filter(|it| it.model == batch.sink.model)
-                        .unwrap_or(&batch.sink),
-                );
+                let plan = context.services.router.plan();
+                let current = plan.sink(&batch.sink.name).filter(|sink| sink.model == batch.sink.model);
+                let clients = self.clients_of(current.unwrap_or(&batch.sink));
                 self.running.spawn(async move {
                     let predictions = clients.model.predict(&context, &batch).await;
                     context.services.metrics.sinks.record_model(&batch.sink.name, clock::monotonic() - began);
@@ -198,14 +208,8 @@ impl Driver {
             SinkCommand::Open { ticket, sink, fence } => {
                 let clients = self.clients_of(&sink);
                 self.running.spawn_blocking(move || {
-                    SinkReply::Opened(
-                        ticket,
-                        clients
-                            .destination
-                            .kafka
-                            .open(&context, &sink, ticket, &fence)
-                            .map_err(|error| format!("{error:#}")),
-                    )
+                    let opened = clients.destination.kafka.open(&context, &sink, ticket, &fence);
+                    SinkReply::Opened(ticket, opened.map_err(|error| format!("{error:#}")))
                 })
             }
             SinkCommand::Send(ticket, batch) => {
@@ -223,15 +227,17 @@ impl Driver {
 fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTreeMap<PartitionId, SourcePartition> {
     let sample = progress.last_log_end_sample();
     let sampled_at = sample.as_ref().map_or(Timestamp::MIN, |sample| clock::wall() - (clock::monotonic() - sample.at));
+
     let plan = plans.latest();
     // A derived log grows only when the node answers lookups, so its replay must not wait for more than it has.
-    let is_standing = |it: PartitionId| plan.derived(it.source()).is_some() && !progress.rebuild.has_ended();
+    let cannot_grow =
+        |partition: PartitionId| plan.derived(partition.source()).is_some() && !progress.rebuild.has_ended();
     let describe = |partition| SourcePartition {
         // An event has the same id in a derived source as in its parent.
         topic: log.topic(plan.root_partition(partition)),
         start: progress.start_offset(partition),
         end: match &sample {
-            Some(_) if is_standing(partition) => progress.log_end(partition),
+            Some(_) if cannot_grow(partition) => progress.log_end(partition),
             Some(sample) => sample.ends.get(partition),
             None => 0,
         },

@@ -7,9 +7,11 @@
 //! list -> each manifest with its parts -> other replaced objects -> ends of the history -> list -> same control log?
 //!      -> write-once objects -> history files up to those ends, and sink files
 //! ```
-//! A round that a change overtakes is repeated, and skips what is there. `target` has the rules for the copy, `transfer`
-//! moves objects, and `finished` shows the copy as it will be after the cleanup. `erasures` has the rules for
-//! the objects that these rewrite, `dated` copies day by day, and `verified` knows what an earlier run has checked.
+//! If the cluster changes during a round, the round is repeated and skips the objects that are already copied.
+//!
+//! `target` checks and marks the receiving store, `transfer` moves objects, and `finished` shows the copy as it will be
+//! after the cleanup. `erasures` handles the objects that erasures rewrite, and `verified` finds what an earlier run
+//! has checked. `dated` copies history files and sink files day by day; all other objects are called *undated*.
 
 mod dated;
 mod erasures;
@@ -50,21 +52,21 @@ use self::transfer::{OBJECTS_MAX, ObjectTransfer};
 use super::{require_restorable, verify_store};
 use crate::cluster::snapshots::inventory::{self, InventoryError};
 
-/// Rounds that a change may overtake. All but the first copy little, and an import or a split overtakes two or three.
+/// The maximum number of rounds. All but the first copy little, and an import or a split invalidates two or three.
 const ROUNDS_MAX: usize = 30;
 /// Lets a running cluster finish the writes that the last round has caught halfway.
 const ROUND_DELAY: Duration = Duration::from_millis(500);
-/// Damage that a race has caused is gone after another round. What is found again is damage of the stores.
+/// Apparent damage from a race is gone after another round, so damage that is found again is real.
 const VERIFICATIONS_MAX: usize = 2;
-/// Manifests of one range whose parts a compaction may replace before they are copied.
+/// How many manifests of one range are tried, because a compaction may replace their parts before they are copied.
 const MANIFESTS_MAX: usize = 5;
 
 type ObjectBodies = BTreeMap<ObjectKey, Arc<[u8]>>;
 
-/// A copy that is complete. It is whole if `damage` is empty.
+/// The report of a completed copy, which is intact if `damage` is empty.
 #[derive(Debug)]
 pub struct CopyReport {
-    /// The objects of the copy.
+    /// The number of objects in the copy.
     pub objects: u64,
     /// Objects of an earlier copy that the source no longer has.
     pub deleted: u64,
@@ -80,8 +82,8 @@ struct CopiedRound {
     coverage: Option<Arc<[u8]>>,
 }
 
-/// Makes a copy, continues an interrupted one, or refreshes an earlier one. Nothing is deleted unless the copy is whole
-/// without it.
+/// Makes a copy, continues an interrupted one, or refreshes an earlier one. No object is deleted unless the copy is
+/// intact without it.
 ///
 /// # Errors
 /// A store is unsuitable or does not answer. The copy is then as it was, or is marked as incomplete.
@@ -99,6 +101,7 @@ pub async fn copy_store(
     );
     // Opening a folder creates it.
     ensure!(!matches!(&from.location, StoreLocation::Folder(path) if !path.is_dir()), no_cluster());
+
     let source = open(from).await?;
     let log = require_restorable(&source).await?.with_context(no_cluster)?.log;
     let cluster = log.cluster;
@@ -109,6 +112,7 @@ pub async fn copy_store(
     let (mut target, present) = CopyTarget::open(open(to).await?, &*source, cluster).await?;
     let mut verified = verified::read(&*target.store, &present, listing_began.elapsed()).await?;
     let transfer = ObjectTransfer::new(source, Arc::clone(&target.store), &present, progress);
+
     let mut verifications = 0;
     for _ in 0..ROUNDS_MAX {
         if let Some(CopiedRound { objects, dated, coverage }) =
@@ -117,12 +121,14 @@ pub async fn copy_store(
             let mut unused = dated.unused;
             unused.extend(&transfer.present() - &objects);
             let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
+
             let mut damage = transfer.unrefreshed();
             progress.set_verifying(true);
             let cleaned = FinishedCopy::preview(Arc::clone(&target.store), hidden, coverage.clone());
             verify_store(&cleaned, &verified, &mut |line| damage.push(line)).await?;
             progress.set_verifying(false);
             verifications += 1;
+
             if damage.is_empty() || verifications == VERIFICATIONS_MAX {
                 if !damage.is_empty() {
                     unused.clear();
@@ -143,8 +149,8 @@ pub async fn copy_store(
     )
 }
 
-/// Returns `None` if the cluster has changed too much meanwhile. Brings `plan` up to date, and removes from `verified`
-/// what the source has lost.
+/// Runs one round. Returns `None` if the cluster has changed too much meanwhile. Brings `plan` up to date, and removes
+/// from `verified` what the source has lost.
 async fn copy_round(
     transfer: &ObjectTransfer<'_>,
     target: &mut CopyTarget,
@@ -169,6 +175,7 @@ async fn copy_round(
         objects.extend(manifest.parts.iter().map(|part| ObjectKey::of_part(manifest, part)));
         replaced.insert(ObjectKey::Manifest(manifest.range), codec::encode(manifest)?.into());
     }
+
     // Bookmarks and the coverage are read before the files that they count are listed.
     let others = before.iter().map(|listed| listed.key.clone()).filter(is_small_and_replaced);
     let others = others.filter(|key| !replaced.contains_key(key)).collect();
@@ -180,21 +187,23 @@ async fn copy_round(
     if outline(before.iter()) != outline(after.iter().chain(&control)) {
         return Ok(None);
     }
+
     let leases = after.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
     let leases = get_all(source, leases.collect()).await?;
     target.mark_incomplete(leases.keys()).await?;
     replaced.extend(leases.into_iter().map(|(key, lease)| (key, released(lease))));
 
-    let is_left = |listed: &ListedObject| match listed.key {
+    let is_pending = |listed: &ListedObject| match listed.key {
         ObjectKey::Part(..) => false,
         ref key => key.is_write_once() || key.is_data(),
     };
-    let mut left: Vec<ListedObject> = after.into_iter().filter(is_left).collect();
-    // Segments are deleted an hour after they were passed, and all others much later.
-    left.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
-    let copies = left.iter().map(|listed| transfer.update(listed, transfer.copied_bytes(&listed.key), &rewrites));
+    let mut pending: Vec<ListedObject> = after.into_iter().filter(is_pending).collect();
+    // Segments are copied first: they are deleted an hour after they were consumed, and all other objects much later.
+    pending.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
+    let copies = pending.iter().map(|listed| transfer.update(listed, transfer.copied_bytes(&listed.key), &rewrites));
     let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
-    objects.extend(left.into_iter().zip(found).filter(|(_, was_found)| *was_found).map(|(listed, _)| listed.key));
+    objects.extend(pending.into_iter().zip(found).filter(|(_, was_found)| *was_found).map(|(listed, _)| listed.key));
+
     if erasures::have_overtaken(source, &manifests, &objects).await? {
         return Ok(None);
     }
@@ -212,14 +221,16 @@ async fn copy_round(
     replaced.extend(erasure_progress.map(|body| (ObjectKey::ErasureProgress, body)));
     objects.extend(before.into_iter().map(|listed| listed.key).filter(|key| *key == ObjectKey::ErasureProgress));
     objects.extend(replaced.keys().cloned());
+
     let coverage = replaced.remove(&ObjectKey::HistoryCoverage);
     let writes = replaced.iter().map(|(key, body)| transfer.write(key, Arc::clone(body)));
     stream::iter(writes).buffer_unordered(OBJECTS_MAX).try_collect::<()>().await?;
     Ok(Some(CopiedRound { objects, dated, coverage }))
 }
 
-/// A listing passes the blocks of a fill before its index, so the blocks come from a second one. Table logs already
-/// follow the derived segments that have looked them up.
+/// Lists the undated objects, including all that they refer to. A listing reaches the blocks of a fill before its
+/// index, so the blocks are listed a second time. Table logs are already listed after the derived segments that looked
+/// them up.
 async fn list_with_referents(source: &dyn ObjectStore) -> anyhow::Result<Vec<ListedObject>> {
     let mut listed = list_undated(source).await?;
     if listed.iter().any(|listed| matches!(listed.key, ObjectKey::FillIndex(..))) {
@@ -230,7 +241,8 @@ async fn list_with_referents(source: &dyn ObjectStore) -> anyhow::Result<Vec<Lis
     Ok(listed)
 }
 
-/// Returns the manifest whose parts were copied. If one stays missing, the verification names it.
+/// Transfers the snapshot parts of a range, and returns their manifest. If a part stays missing, the verification
+/// reports it.
 async fn copy_parts(transfer: &ObjectTransfer<'_>, range: RangeId) -> anyhow::Result<Manifest> {
     let source = &*transfer.source;
     let mut attempts = 0;
@@ -241,13 +253,16 @@ async fn copy_parts(transfer: &ObjectTransfer<'_>, range: RangeId) -> anyhow::Re
         }
         let gone = || format!("{}/{} was deleted during the copy", source.location(), ObjectKey::Manifest(range));
         let manifest = stored.readable.remove(&range).with_context(gone)?;
+
         let mut has_all = true;
         for part in &manifest.parts {
             let key = ObjectKey::of_part(&manifest, part);
             if transfer.copied_bytes(&key).is_none() {
-                has_all &= transfer.copy(&key, part.bytes).await?;
+                let was_found = transfer.copy(&key, part.bytes).await?;
+                has_all &= was_found;
             }
         }
+
         attempts += 1;
         if has_all || attempts == MANIFESTS_MAX {
             return Ok(manifest);
@@ -255,8 +270,9 @@ async fn copy_parts(transfer: &ObjectTransfer<'_>, range: RangeId) -> anyhow::Re
     }
 }
 
-/// Leases and the starts of the history are read later, and the progress of erasures earlier. The source may be a copy
-/// with a record of its own.
+/// Whether an object is a small mutable record that is read along with the manifests. Leases and the starts of the
+/// history are read later, and the progress of erasures earlier. If the source is itself a copy, its copy record is
+/// skipped.
 fn is_small_and_replaced(key: &ObjectKey) -> bool {
     !key.is_write_once()
         && !key.is_data()
@@ -266,7 +282,7 @@ fn is_small_and_replaced(key: &ObjectKey) -> bool {
         )
 }
 
-/// The objects of which a round must not miss a new one.
+/// The keys that must stay the same during a round; otherwise the round is repeated.
 fn outline<'l>(listed: impl Iterator<Item = &'l ListedObject>) -> BTreeSet<&'l ObjectKey> {
     let is_counted = |key: &&ObjectKey| {
         matches!(key, ObjectKey::Control(_) | ObjectKey::Decision(_) | ObjectKey::Manifest(_) | ObjectKey::Bookmark(_))
@@ -274,7 +290,8 @@ fn outline<'l>(listed: impl Iterator<Item = &'l ListedObject>) -> BTreeSet<&'l O
     listed.map(|listed| &listed.key).filter(is_counted).collect()
 }
 
-/// No node holds a lease of the copy, and the copied manifests have its positions. A damaged one stays as it is.
+/// Marks a lease as released, since no node holds a lease in the copy. Its positions are dropped, because the copied
+/// manifests have them. A damaged lease is left as it is.
 fn released(stored: Arc<[u8]>) -> Arc<[u8]> {
     let release = |lease| codec::encode(&Lease { state: LeaseState::Released, record: NodeRecord::default(), ..lease });
     codec::decode(&stored).and_then(release).map_or(stored, Into::into)

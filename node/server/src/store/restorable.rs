@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use super::table_logs::{NeededRecords, lost_end};
 
-/// Reads of a store whose cluster keeps changing, after which the last one counts.
+/// The maximum number of reads of a store that keeps changing. The last read is accepted as it is.
 const READS_MAX: usize = 4;
 
 /// Why no node can serve from a store. Nothing was written.
@@ -19,15 +19,16 @@ const READS_MAX: usize = 4;
 pub enum RestorableError {
     #[error(transparent)]
     ControlLog(#[from] ControlLogError),
-    /// With the location of the object, and the remedy.
+    /// An object is lost. The message has its location and the remedy.
     #[error("{0}")]
     Lost(String),
 }
 
-/// Returns `None` if the store has no cluster. Parts and segments are checked only when they are read.
+/// Reads and checks the stored cluster, or returns `None` if there is none. Parts and segments are checked only when
+/// they are read.
 ///
 /// # Errors
-/// An object is lost that no node can do without.
+/// An object that every node needs is lost.
 pub async fn require_restorable(store: &Arc<dyn ObjectStore>) -> Result<Option<StoredCluster>, RestorableError> {
     let Some((cluster, losses)) = read_with_losses(&**store, SnapshotLoss::prevents_start).await? else {
         return Ok(None);
@@ -35,6 +36,7 @@ pub async fn require_restorable(store: &Arc<dyn ObjectStore>) -> Result<Option<S
     if let Some(loss) = losses.first() {
         return Err(RestorableError::Lost(format!("{}/{loss}", store.location())));
     }
+
     let logs = NeededRecords::all(store, &cluster).await.map_err(ControlLogError::from)?;
     if let Some(loss) = join_all(logs.iter().map(lost_end)).await.into_iter().flatten().next() {
         return Err(RestorableError::Lost(loss));
@@ -42,17 +44,17 @@ pub async fn require_restorable(store: &Arc<dyn ObjectStore>) -> Result<Option<S
     Ok(Some(cluster))
 }
 
-/// The cluster, and those of its lost snapshots that `counts` selects. A backfill that ends between the reads of the
-/// manifests and of the log looks like a loss, so two reads must agree.
+/// Reads the cluster, and those of its lost snapshots that `is_relevant` selects. A backfill that ends between the
+/// reads of the manifests and of the log looks like a loss, so two reads must agree.
 pub(super) async fn read_with_losses(
     store: &dyn ObjectStore,
-    counts: fn(&SnapshotLoss) -> bool,
+    is_relevant: fn(&SnapshotLoss) -> bool,
 ) -> Result<Option<(StoredCluster, Vec<SnapshotLoss>)>, ControlLogError> {
     let mut earlier = Vec::new();
     let mut reads = 0;
     loop {
         let Some(cluster) = read_control_log(store).await? else { return Ok(None) };
-        let losses: Vec<_> = cluster.log.lost_snapshots(&cluster.manifests).into_iter().filter(counts).collect();
+        let losses: Vec<_> = cluster.log.lost_snapshots(&cluster.manifests).into_iter().filter(is_relevant).collect();
         reads += 1;
         if losses.is_empty() || losses == earlier || reads == READS_MAX {
             return Ok(Some((cluster, losses)));

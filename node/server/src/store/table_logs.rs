@@ -22,9 +22,9 @@ use tokio::runtime::Handle;
 pub(super) struct NeededRecords {
     log: TableLog,
     log_name: String,
-    /// One of them continues at this offset, and none before it.
+    /// The lowest offset at which a snapshot or the history continues.
     from: Offset,
-    /// The log has reached this offset.
+    /// The highest such offset, which the log must have reached.
     until: Offset,
 }
 
@@ -35,7 +35,9 @@ impl NeededRecords {
     ) -> Result<Vec<Self>, StoreTimeoutError> {
         let plan = cluster.log.served();
         let read = cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
-        let roots: BTreeSet<_> = read.filter(|it| !it.is_import()).map(|it| plan.root_partition(*it)).collect();
+        let roots: BTreeSet<_> =
+            read.filter(|partition| !partition.is_import()).map(|partition| plan.root_partition(*partition)).collect();
+
         let mut logs = Vec::new();
         for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
             let mut add = |log| logs.push(Self::of(&**store, cluster, log, source.log_name()));
@@ -57,8 +59,9 @@ impl NeededRecords {
         log_name: String,
     ) -> Result<Self, StoreTimeoutError> {
         let bookmark = get(store, &ObjectKey::Bookmark(log.partition), None).await?;
-        let end_of = |bytes: &[u8]| codec::decode::<HistoryBookmark>(bytes).ok().map(|it| it.link.next);
+        let end_of = |bytes: &[u8]| codec::decode::<HistoryBookmark>(bytes).ok().map(|stored| stored.link.next);
         let history = bookmark.map_or(Some(0), |object| end_of(&object.bytes));
+
         let snapshots = cluster.log.current(&cluster.manifests);
         let snapshots = snapshots.map(|manifest| manifest.positions.get(&log.partition).map_or(0, |at| at.next));
         let offsets: Vec<Offset> = snapshots.chain(history).collect();
@@ -71,8 +74,8 @@ impl NeededRecords {
     }
 }
 
-/// Names the last segment if it is lost. The loader would write other records at its offsets, and nodes would skip them.
-/// A damaged segment and an outage are left to the readers of the log, which report them as obstacles.
+/// Returns a message if the last segment is lost. The loader would write other records at its offsets, and nodes would
+/// skip them. A damaged segment and an outage are left to the readers of the log, which report them as obstacles.
 pub(super) async fn lost_end(needed: &NeededRecords) -> Option<String> {
     let log = &needed.log;
     let end = log.refresh().await.ok()?.end;
@@ -86,7 +89,7 @@ pub(super) async fn verify_segments(
     on_damage: &mut dyn FnMut(String),
 ) -> Result<u64, StoreTimeoutError> {
     let log = &needed.log;
-    // `None` after a damaged segment, whose end is not known.
+    // The offset at which the next segment must start; `None` after a damaged segment, whose end is not known.
     let mut next = Some(needed.from);
     let mut segments = 0;
     let mut stored = ReadAhead::new(store, &Handle::current(), list(&**store, log.prefix()).await?.into_iter());
@@ -98,6 +101,7 @@ pub(super) async fn verify_segments(
         {
             on_damage(log.lost_segment(&needed.log_name, gap, first).to_string());
         }
+
         let Some(object) = found? else { continue };
         segments += 1;
         let decoded = TableSegment::decode(&object.bytes);
@@ -106,6 +110,7 @@ pub(super) async fn verify_segments(
             on_damage(log.damaged(&listed.key, &error).to_string());
         }
     }
+
     if let Some(loss) = lost_end(needed).await {
         on_damage(loss);
     }

@@ -30,12 +30,12 @@ pub struct StoreVerification {
     pub snapshots: SnapshotVerification,
     /// Segments of table logs and derived logs.
     pub segments: u64,
-    /// The number of damages, those of the snapshots included.
+    /// The number of problems found, including those in snapshots.
     pub damaged: u64,
 }
 
-/// Passes a line for each damage to `on_damage`. Without the plans of the control log, the table logs, the history and
-/// the imports cannot be checked.
+/// Verifies the store, and passes a line for each problem to `on_damage`. If the control log is damaged, the table
+/// logs, the history and the imports cannot be checked, because they need its plans.
 ///
 /// # Errors
 /// The store does not answer, or has no cluster.
@@ -50,10 +50,13 @@ pub async fn verify_store(
         damaged += 1;
         on_damage(damage);
     };
+
     let cluster = match read_with_losses(&**store, |_| true).await {
         Ok(None) => return Err(InventoryError::Empty(store.location()).into()),
         Ok(Some((cluster, losses))) => {
-            losses.iter().for_each(|loss| report(format!("{}/{loss}", store.location())));
+            for loss in &losses {
+                report(format!("{}/{loss}", store.location()));
+            }
             Some(cluster)
         }
         Err(ControlLogError::Unavailable(error)) => return Err(error.into()),
@@ -62,22 +65,26 @@ pub async fn verify_store(
             None
         }
     };
+
     verified.snapshots = match snapshots::verify(store, &mut |damage| report(damage.to_string())).await {
         // The missing manifests are reported already.
         Err(InventoryError::Empty(_)) => SnapshotVerification::default(),
         result => result?,
     };
+
     verify_records(&**store, &mut report).await?;
     if let Some(cluster) = cluster {
         for needed in NeededRecords::all(store, &cluster).await? {
             verified.segments += verify_segments(store, &needed, &mut report).await?;
         }
-        verify_past(store, cluster.log.served(), skipped).await?.iter().for_each(|damaged| report(damaged.to_string()));
+        for damage in verify_past(store, cluster.log.served(), skipped).await? {
+            report(damage.to_string());
+        }
     }
     Ok(StoreVerification { damaged, ..verified })
 }
 
-/// Checks the small objects that no other check reads, and that each schema is stored which a source has used.
+/// Checks the small objects that no other check reads, and that every schema which a source has used is stored.
 async fn verify_records(store: &dyn ObjectStore, report: &mut dyn FnMut(String)) -> Result<(), StoreTimeoutError> {
     let keys: Vec<ObjectKey> = list_undated(store).await?.into_iter().map(|listed| listed.key).collect();
     let records = keys.iter().filter(|key| decoder(key).is_some()).cloned().collect();
@@ -86,6 +93,7 @@ async fn verify_records(store: &dyn ObjectStore, report: &mut dyn FnMut(String))
             report(format!("{}/{key}: {error}; {RESTORE}", store.location()));
         }
     }
+
     for used in &keys {
         let ObjectKey::SchemaUse(_, id) = used else { continue };
         let schema = ObjectKey::Schema(*id);

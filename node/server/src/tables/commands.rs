@@ -1,4 +1,5 @@
-//! Lists the tables of the cluster, and waits until the table log or all nodes have what the source of one has.
+//! Cluster-wide commands for tables: lists them, and loads one on request. `catch_up` waits until the table log has the
+//! current rows of the source, and `sync` until all nodes serve them.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -28,7 +29,7 @@ impl NodeTables {
         self.ask(None, request, deadline)
     }
 
-    /// Like [`Self::ask_all`], or else only of the node with this name.
+    /// Like [`Self::ask_all`], but asks only the node named `only`, if that is set.
     fn ask(
         &self,
         only: Option<String>,
@@ -50,7 +51,7 @@ impl NodeTables {
         members.into_iter().map(ask).collect::<FuturesUnordered<_>>()
     }
 
-    /// Those of all nodes, each with the name of its node.
+    /// The loader statuses of all nodes, each with the name of its node.
     pub(crate) async fn all_statuses(&self) -> Vec<(String, LoaderStatus)> {
         let replies: Vec<_> = self.ask_all(TableRequest::Statuses, Instant::now() + REPLY_TIMEOUT).collect().await;
         let statuses = replies.into_iter().flat_map(|(node, reply)| {
@@ -66,6 +67,7 @@ impl NodeTables {
         if plan.loaded_tables().next().is_none() {
             return Vec::new();
         }
+
         let statuses = self.all_statuses().await;
         let summaries = plan.loaded_tables().map(|(plan, table)| {
             let source = plan.source_of(table);
@@ -73,13 +75,14 @@ impl NodeTables {
             let last = log.last();
             let loader = statuses.iter().find(|(_, status)| status.table == source.name);
             let halted = self.halted(table.source);
-            let obstacle = log.obstacle().map(|it| it.to_string());
+            let obstacle = log.obstacle().map(|error| error.to_string());
             let (state, reason) = match (&halted, &obstacle, loader) {
                 (Some(why), ..) => ("halted", why.into()),
                 (None, Some(why), _) => ("waiting", why.into()),
                 (None, None, Some((_, status))) => status.state(),
                 (None, None, None) => ("waiting", "no node runs its loader now".into()),
             };
+
             v1::TableSummary {
                 name: source.name.clone(),
                 state: state.to_owned(),
@@ -98,6 +101,8 @@ impl NodeTables {
         summaries.collect()
     }
 
+    /// Loads a table, and waits until all nodes serve the result.
+    ///
     /// # Errors
     /// The table is unknown, halted or damaged, or its source is refused. After a timeout, the load continues.
     pub async fn sync(
@@ -129,13 +134,15 @@ impl NodeTables {
         if mode == LoadMode::Prune {
             self.services.plans.format_level().require(FormatLevel::FOUR, "pruning a table")?;
         }
+
         let synced = async {
             let loaded = self.load(table, mode, deadline).await;
-            // A refused file holds up no other, so that load may have appended rows too.
+            // A refused file does not block other files, so a refused load may have appended rows too.
             let end = match &loaded {
                 Ok(end) => *end,
                 Err(_) => self.services.table_logs.of(table).refresh().await.map_or(0, |last| last.end),
             };
+
             let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
             while !self.ask_all(TableRequest::Reach(table, end), Instant::now() + REPLY_TIMEOUT).all(is_reached).await {
                 if let Some(why) = self.halted(table) {
@@ -148,11 +155,13 @@ impl NodeTables {
                     .context("the source is refused, and the last good rows stay")
             })
         };
-        // Leaves time to ask for the state.
+
+        // The margin leaves time to fetch the summary.
         let margin = REPLY_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 4);
         let synced = tokio::time::timeout_at((deadline - margin).into(), synced).await;
         let summaries = tokio::time::timeout_at(deadline.into(), self.summarize(policy)).await.unwrap_or_default();
         let summary = summaries.into_iter().find(|summary| summary.name == name).unwrap_or_default();
+
         let state = match synced {
             Ok(synced) => return synced.map(|()| summary),
             Err(_) if summary.reason.is_empty() => {
@@ -161,13 +170,13 @@ impl NodeTables {
             Err(_) => format!("{}: {}", summary.state, summary.reason),
         };
         let why = format!("not all nodes serve what the source has yet; the table is {state}");
-        // Only now, because the table continues as soon as the segment is restored.
+        // Damage is reported only after the timeout, because the table continues as soon as the segment is restored.
         let is_damaged =
-            self.services.table_logs.of(table).obstacle().is_some_and(|it| it.kind() == ErrorKind::Damaged);
+            self.services.table_logs.of(table).obstacle().is_some_and(|error| error.kind() == ErrorKind::Damaged);
         Err(if is_damaged { ClassifiedError::damaged(why) } else { ClassifiedError::timed_out(why) })
     }
 
-    /// For lookups: the end of the table log after a load that began after this call.
+    /// Requests a load for a lookup, and returns the end of the table log after a load that began after this call.
     ///
     /// # Errors
     /// The state of the table and its reason, if there is no such load by the deadline.
@@ -175,6 +184,7 @@ impl NodeTables {
         if let Some(why) = self.halted(table) {
             return Err(format!("halted: {why}"));
         }
+
         let mut only = self.loader_nodes.lock().get(&table).cloned();
         // Earlier requests stay open, because a load may take longer than a round.
         let mut replies = SelectAll::new();
@@ -196,6 +206,7 @@ impl NodeTables {
                 _ => {}
             }
         }
+
         let name = self.services.plans.latest().source(table).map(|source| source.name.clone());
         let summary = self
             .summarize(QuotationPolicy::Hide)
@@ -203,7 +214,10 @@ impl NodeTables {
             .into_iter()
             .find(|summary| Some(&summary.name) == name.as_ref());
         let summary = summary.filter(|summary| !summary.reason.is_empty());
-        Err(summary.map_or_else(|| "still being loaded".to_owned(), |it| format!("{}: {}", it.state, it.reason)))
+        Err(summary.map_or_else(
+            || "still being loaded".to_owned(),
+            |summary| format!("{}: {}", summary.state, summary.reason),
+        ))
     }
 
     pub(super) fn halted(&self, table: SourceId) -> Option<String> {
@@ -232,6 +246,7 @@ fn find(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
             format!("it follows `{}` by itself, and `featuregrid tables` shows how far it is", derived.parent_name);
         return Err(ClassifiedError::refused(format!("`{name}` is a derived source, and no table; {advice}")));
     }
+
     let found = plan.loaded_tables().find(|(plan, table)| plan.source_of(table).name == name);
     found.map(|(_, table)| table.source).ok_or_else(|| {
         let names: Vec<&str> = plan.loaded_tables().map(|(plan, table)| plan.source_of(table).name.as_str()).collect();
@@ -250,10 +265,12 @@ fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
         let advice = if source.row_key().is_some() { "; write a snapshot of all rows to it" } else { "" };
         format!("retention has deleted records of the topic, so older rows may be absent{retained}{advice}")
     });
+
     let delay = source.table.as_ref().and_then(|table| table.dated).map(|dated| dated.delay);
     let late = cursor.arrival_delay.zip(delay).filter(|(arrival, delay)| arrival > delay).map(|(arrival, delay)| {
         let arrival = Span::seconds(arrival.0 / 1_000_000);
         format!("the last files came {arrival} after their timestamp, but training counts them after `delay`, {delay}")
     });
+
     cursor.ledger.warnings.iter().cloned().chain(cursor.ledger.erasure_warning()).chain(lost).chain(late).collect()
 }

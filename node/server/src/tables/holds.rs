@@ -1,4 +1,5 @@
-//! Holds the loaders of the tables that an erasure concerns, on whichever nodes they run (PROTOCOLS X R7).
+//! Pauses (*holds*) the loaders of the tables that an erasure affects, on whichever nodes they run, so that the erasure
+//! is activated at the end of their logs (PROTOCOLS X R7).
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -16,8 +17,9 @@ use crate::routing::{LoaderHold, LoaderHolder, TableReply, TableRequest};
 use crate::services::REPLY_TIMEOUT;
 
 impl NodeTables {
-    /// Returns when this node has applied each table log to its end. The holds last until the plan changes,
-    /// [`Self::release_holds`], or shortly after the deadline. A node has one hold of a loader, however often it asks.
+    /// Holds the loaders, and returns when this node has applied each table log to its end. The holds last until the
+    /// plan changes, [`Self::release_holds`], or shortly after the deadline. A node has one hold of a loader, however
+    /// often it asks.
     ///
     /// # Errors
     /// Aborted if `plan` is no longer the latest. Otherwise a table is halted, or not held by the deadline.
@@ -42,15 +44,15 @@ impl NodeTables {
         try_join_all(holds).await.map(BTreeMap::from_iter)
     }
 
-    /// Only for an erasure that cannot be activated any more.
+    /// Releases this node's holds. Must only be called when the erasure can no longer be activated.
     pub async fn release_holds(&self, plan: &Plan) {
-        // Otherwise each loader must wait until its own node has the new plan.
+        // If the plan has changed, each loader must stay held until its own node has the new plan.
         if self.services.plans.latest().index == plan.index && plan.tables().next().is_some() {
             self.ask_all(TableRequest::Release(self.holder(plan)), Instant::now() + REPLY_TIMEOUT).count().await;
         }
     }
 
-    /// About the tables whose newer files have erased keys.
+    /// Warnings about the tables whose newer files contain erased keys.
     pub async fn erasure_warnings(&self) -> Vec<String> {
         let plan = self.services.plans.latest();
         let warnings = plan.tables().filter_map(|table| {
@@ -72,11 +74,13 @@ impl NodeTables {
             if let Some(why) = self.halted(table) {
                 return Err(ClassifiedError::damaged(format!("it is halted: {why}")));
             }
+
             if held.is_none() {
                 let timeout = deadline.saturating_duration_since(Instant::now());
                 let hold = LoaderHold { holder: self.holder(plan), erasure: request.clone(), timeout };
                 held = self.ask_for_hold(table, hold, deadline).await;
             }
+
             if let Some(held) = &held
                 && self.answer(TableRequest::Reach(table, held.log_end)).await == TableReply::Reached
             {

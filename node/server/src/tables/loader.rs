@@ -1,4 +1,7 @@
-//! The thread of one loader, which loads at an interval and on request.
+//! The thread of one table loader, which copies the table's source to the table log at an interval and on request.
+//!
+//! An erasure can *hold* the loader. The thread then prepares the erasure, reports the end of its log, and loads
+//! nothing until the hold ends (PROTOCOLS X R7).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,16 +28,16 @@ use crate::services::NodeServices;
 const TOPIC_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two attempts while something is missing, unless `check` is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The least pause before a load that a sink asks for, after one that has written a segment and after one that has not.
-/// They bound the writes to the object store and the requests to the brokers.
+/// The minimum pause before a load that a sink requests, if the last load wrote a segment. Limits writes to the store.
 const PAUSE_AFTER_SEGMENT: Duration = Duration::from_millis(250);
+/// The same pause if the last load wrote nothing. Limits requests to the brokers.
 const PAUSE_AFTER_CHECK: Duration = Duration::from_millis(25);
 /// An erasure that is proposed at the deadline of its call is activated or aborted well within this time.
 const HOLD_MARGIN: Duration = Duration::from_secs(30);
 
 type LoadRequest = (LoadMode, oneshot::Sender<Result<Offset, LoadError>>);
 
-/// Stops on drop.
+/// A handle to the loader thread, which stops when the handle is dropped.
 pub(super) struct RunningLoader {
     shared: Arc<SharedLoader>,
     thread: ThreadHandle,
@@ -42,7 +45,7 @@ pub(super) struct RunningLoader {
 
 struct SharedLoader {
     table: String,
-    /// Zero for a topic.
+    /// The interval at which files are checked for changes; zero for a topic.
     check: Duration,
     grant: LoaderGrant,
     staging: Option<TableStaging>,
@@ -54,13 +57,13 @@ struct LoaderState {
     requests: Vec<LoadRequest>,
     holds: BTreeMap<LoaderHolder, ActiveHold>,
     outcome: Option<Result<(), LoadError>>,
-    /// When the last load began that reached the end of the source, or else the loader itself.
+    /// The start time of the last load that reached the end of the source, or else the start time of the loader.
     at_end: Instant,
 }
 
 struct ActiveHold {
     until: Instant,
-    /// Until the thread takes it.
+    /// The work to do for the erasure; `None` after the loader thread has taken it.
     preparation: Option<HoldPreparation>,
 }
 
@@ -70,7 +73,8 @@ struct HoldPreparation {
 }
 
 impl RunningLoader {
-    /// `None` if it is not this node's turn. `index` is that of the served plan. With `staging`, `plan` is its successor.
+    /// Starts the thread. Returns `None` if this node may not run the loader. `index` is the index of the served plan.
+    /// With `staging`, `plan` is the plan that a backfill is preparing.
     pub(super) fn start(
         services: &Arc<NodeServices>,
         log: impl FnOnce() -> Arc<TableLog>,
@@ -95,16 +99,22 @@ impl RunningLoader {
             }),
             woken: Condvar::new(),
         });
-        let own = Arc::clone(&shared);
+
+        let loader = Arc::clone(&shared);
         let services = Arc::clone(services);
         let log = log();
         let plan = Arc::new(plan.clone());
         let table = table.clone();
         let thread = tasks::spawn_thread(TaskKind::TableLoader, move |_| {
-            own.run(&NodePorts::new(&services, &own.grant, &log, &plan, table.source, rows), &table);
+            loader.run(&NodePorts::new(&services, &loader.grant, &log, &plan, table.source, rows), &table);
         });
-        let thread = thread.inspect_err(|error| tracing::warn!(%error, "cannot start the loader of a table")).ok()?;
-        Some(Self { shared, thread })
+        match thread {
+            Ok(thread) => Some(Self { shared, thread }),
+            Err(error) => {
+                tracing::warn!(%error, "cannot start the loader of a table");
+                None
+            }
+        }
     }
 
     pub(super) fn continues(&self, services: &NodeServices) -> bool {
@@ -124,7 +134,7 @@ impl RunningLoader {
         LoaderStatus { table: table.clone(), outcome: paused.or_else(|| state.outcome.clone()), lag }
     }
 
-    /// The answer is that of a load which begins after this call.
+    /// Requests a load. The receiver gets the outcome of a load that begins after this call.
     pub(super) fn request(&self, mode: LoadMode) -> oneshot::Receiver<Result<Offset, LoadError>> {
         let (sender, receiver) = oneshot::channel();
         self.shared.state.lock().requests.push((mode, sender));
@@ -132,7 +142,8 @@ impl RunningLoader {
         receiver
     }
 
-    /// `None` if it has another plan than the holder. There is no answer if the preparation fails.
+    /// Holds the loader. Returns `None` if the loader and the holder have different plans. The receiver gets no answer
+    /// if the preparation fails.
     pub(super) fn hold(
         &self,
         LoaderHold { holder, erasure, timeout }: LoaderHold,
@@ -140,6 +151,7 @@ impl RunningLoader {
         if holder.index != self.shared.grant.index {
             return None;
         }
+
         let (answer, receiver) = oneshot::channel();
         let until = Instant::now() + timeout + HOLD_MARGIN;
         let hold = ActiveHold { until, preparation: Some(HoldPreparation { erasure, answer }) };
@@ -164,25 +176,29 @@ impl Drop for RunningLoader {
 }
 
 impl SharedLoader {
+    /// Records the outcome of a load, and logs it if it differs from the previous one.
     fn note(&self, began: Instant, outcome: Result<(), LoadError>) {
         let mut state = self.state.lock();
         if outcome.is_ok() {
             state.at_end = began;
         }
-        if state.outcome.replace(outcome.clone()).as_ref() != Some(&outcome) {
+        let previous = state.outcome.replace(outcome.clone());
+        if previous.as_ref() != Some(&outcome) {
             log_change(&self.table, &outcome);
         }
     }
 
-    /// Waits for one of at least this mode, or for a hold.
+    /// Waits for a request of at least this mode, a hold, or the timeout.
     fn wait_for_request(&self, mode: LoadMode, timeout: Duration) {
         let is_idle = |state: &mut LoaderState| {
-            state.requests.iter().all(|(own, _)| *own < mode) && state.holds.is_empty() && !self.grant.has_ended()
+            state.requests.iter().all(|(requested, _)| *requested < mode)
+                && state.holds.is_empty()
+                && !self.grant.has_ended()
         };
         self.woken.wait_while_for(&mut self.state.lock(), is_idle, timeout);
     }
 
-    /// Waits while the loader is held, except for the erasures that it must prepare.
+    /// Blocks while the loader is held. Returns the next erasure to prepare, or `None` when no hold is left.
     fn next_preparation(&self) -> Option<HoldPreparation> {
         let mut state = self.state.lock();
         loop {
@@ -198,8 +214,10 @@ impl SharedLoader {
     fn serve_holds(&self, loader: &mut Option<TableLoader>, ports: &NodePorts<'_>, table: &ViewPlan) {
         while let Some(HoldPreparation { erasure, answer }) = self.next_preparation() {
             // A predecessor may have written a last segment, which a loader notices only when it writes.
-            loader.take_if(|loader| loader.head().end < ports.log.end());
-            match with_loader(loader, ports, table, self.staging, |it| it.prepare_erasure(ports, &erasure)) {
+            if loader.as_ref().is_some_and(|loader| loader.head().end < ports.log.end()) {
+                *loader = None;
+            }
+            match with_loader(loader, ports, table, self.staging, |current| current.prepare_erasure(ports, &erasure)) {
                 Ok(held) => _ = answer.send(held),
                 Err(error) => self.note(Instant::now(), Err(error)),
             }
@@ -214,23 +232,27 @@ impl SharedLoader {
             requests.retain(|(_, sender)| !sender.is_closed());
             requests.append(&mut self.state.lock().requests);
             let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
+
             let began = Instant::now();
             let end = ports.log.end();
             let load = |loader: &mut TableLoader| loader.load(ports, mode).map(|()| loader.head().end);
             let loaded = with_loader(&mut loader, ports, table, self.staging, load);
-            // Before the answers, whose receivers ask for the state.
+
+            // The outcome is recorded before the requests are answered, because their senders then ask for the status.
             self.note(began, loaded.clone().map(drop));
             if let Ok(_) | Err(LoadError::Refused(_)) = loaded {
-                requests
-                    .extract_if(.., |(own, _)| mode.includes(*own))
-                    .for_each(|(_, sender)| _ = sender.send(loaded.clone()));
+                for (_, sender) in requests.extract_if(.., |(requested, _)| mode.includes(*requested)) {
+                    let _ = sender.send(loaded.clone());
+                }
             }
+
             let pause = match &loaded {
                 _ if self.check.is_zero() || !requests.is_empty() => TOPIC_INTERVAL,
                 Ok(_) | Err(LoadError::Refused(_)) => self.check,
                 Err(_) => self.check.min(RETRY_INTERVAL),
             };
             let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
+            // An explicit request ends the pause immediately; that of a sink only after the minimum.
             self.wait_for_request(LoadMode::Requested, least);
             self.wait_for_request(LoadMode::Periodic, pause - least);
             self.serve_holds(&mut loader, ports, table);
@@ -238,7 +260,8 @@ impl SharedLoader {
     }
 }
 
-/// Starts at the end of the table log if there is no loader, and drops one that is interrupted.
+/// Runs `work` with the loader. Creates one at the end of the table log if there is none, and drops it if it is
+/// interrupted.
 fn with_loader<T>(
     loader: &mut Option<TableLoader>,
     ports: &NodePorts<'_>,
@@ -262,6 +285,7 @@ fn with_loader<T>(
             ))
         }
     };
+
     let outcome = work(current);
     if matches!(outcome, Err(LoadError::Interrupted)) {
         *loader = None;
@@ -269,11 +293,13 @@ fn with_loader<T>(
     outcome
 }
 
-/// Without Kafka, a stored position does not tell whose partitions its offsets belong to.
+/// Whether the stored position may refer to other records. In the embedded log, a position does not tell which source's
+/// partitions its offsets belong to.
 fn may_have_read_other_records(ports: &NodePorts<'_>, table: &ViewPlan) -> Result<bool, LoadError> {
     if ports.services.log.local().is_none() || ports.plan.source_of(table).files().is_some() {
         return Ok(false);
     }
+
     let topics = ports.services.table_sources.local_topics(ports.plan).map_err(waiting)?;
     let holder = topics.holder(ports.plan, table.source);
     let history = ports.services.plans.history();

@@ -26,14 +26,14 @@ pub(super) struct LoggedRows<'a> {
     pub(super) partition: PartitionId,
     pub(super) is_cancelled: &'a AtomicBool,
     pub(super) take: &'a mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
-    /// With the plan of the loader, which has all erasures.
+    /// A decoder that recognizes erased records. It uses the loader's plan, which has all erasures.
     pub(super) erasures: RecordDecoder,
     /// Describes the first records that are lost.
     pub(super) gap: Option<String>,
 }
 
 impl LoggedRows<'_> {
-    /// The bounds are those of segments.
+    /// Passes the records at these offsets to `take`. The bounds must be segment boundaries.
     pub(super) fn read(&mut self, Range { mut start, end }: Range<Offset>) -> Result<(), LoadError> {
         while start < end {
             let segments = background::handle().block_on(self.log.segments_from(start)).map_err(waiting)?;
@@ -49,19 +49,25 @@ impl LoggedRows<'_> {
         Ok(())
     }
 
-    /// Like the history and backfills, it skips records without a usable time under the plan in force at their offset.
-    /// Returns the end of the segment.
+    /// Passes on the records of a segment, and returns its end. Like the history and backfills, this skips records
+    /// without a usable time under the plan in force at their offset.
     fn read_segment(&mut self, TableSegment { head, records, .. }: TableSegment) -> Result<Offset, LoadError> {
         let history = self.services.plans.history();
         let mut decoder: Option<RecordDecoder> = None;
         for (offset, record) in (head.first..).zip(records) {
-            let then = history.plan_at(self.partition, offset);
-            decoder.take_if(|decoder| decoder.plan().index != then.index);
-            let new = || RecordDecoder::without_views(Arc::clone(then), self.partition, PartitionPosition::start(0));
+            let plan = history.plan_at(self.partition, offset);
+            if decoder.as_ref().is_some_and(|decoder| decoder.plan().index != plan.index) {
+                decoder = None;
+            }
+
+            let new = || RecordDecoder::without_views(Arc::clone(plan), self.partition, PartitionPosition::start(0));
             let raw = RawRecord { offset, log_timestamp: head.load_time, ..(&record).into() };
-            if !is_erased(&mut self.erasures, &raw)
-                && decoder.get_or_insert_with(new).record(&raw).is_some_and(RecordOutcome::is_accepted)
-            {
+            if is_erased(&mut self.erasures, &raw) {
+                continue;
+            }
+
+            let outcome = decoder.get_or_insert_with(new).record(&raw);
+            if outcome.is_some_and(RecordOutcome::is_accepted) {
                 (self.take)(record)?;
             }
         }
@@ -74,6 +80,7 @@ impl LoggedRows<'_> {
         let history = self.services.runtime.block_on(self.services.history_of(self.plan, name))?;
         let history = history.partition(self.partition.number());
         let reader = PastReader::new(self.plan, self.services, self.is_cancelled);
+
         for piece in reader.scan(&history, offsets.clone(), ScanLength::Whole)? {
             let file = match piece? {
                 HistoryPiece::File(file) => *file,
@@ -85,6 +92,7 @@ impl LoggedRows<'_> {
             if file.footer.is_missing {
                 self.note_gap(file.footer.from.next.max(offsets.start));
             }
+
             let _ = reader.read_history(source, file, &mut |record| {
                 if let Some(raw) = record.raw().filter(|raw| offsets.contains(&raw.offset))
                     && !is_erased(&mut self.erasures, raw)
@@ -103,7 +111,7 @@ impl LoggedRows<'_> {
     }
 }
 
-/// Equally before and after the rewriting of its file.
+/// Whether a record is erased. The answer is the same before and after its file has been rewritten.
 fn is_erased(erasures: &mut RecordDecoder, record: &RawRecord<'_>) -> bool {
     record.is_erased() || erasures.remains(record).is_some()
 }

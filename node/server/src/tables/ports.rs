@@ -1,4 +1,5 @@
-//! The I/O of a loader.
+//! The blocking I/O of a table loader (`LoaderPorts`): reads the table's topic or files, appends segments to the table
+//! log, and fetches the stored rows from replicas.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -36,17 +37,18 @@ use crate::services::NodeServices;
 
 /// Bounds the time in which a waiting loader misses the end of its grant.
 const PAUSE: Duration = Duration::from_millis(50);
-/// A wait becomes the state of the table after this time.
+/// After this time, a wait is shown in the status of the table.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The right of a loader to write: the range of its table's name, at one epoch and under one plan.
+/// The right of a loader to write. The grant is valid while this node owns the range to which the table's name hashes,
+/// at the same epoch and under the same plan.
 pub(super) struct LoaderGrant {
     range: RangeId,
     epoch: Epoch,
     pub(super) index: ControlIndex,
     has_ended: AtomicBool,
-    /// Set while a load is held up.
+    /// What the current load is waiting for, if anything.
     pub(super) waiting_for: Mutex<Option<String>>,
 }
 
@@ -83,6 +85,7 @@ pub(super) struct NodePorts<'a> {
     pub(super) log: &'a TableLog,
     pub(super) plan: &'a Arc<Plan>,
     source: SourceId,
+    /// The view that stores the rows of the table.
     rows: ViewId,
     topic: RefCell<Option<TopicSource>>,
     files: RefCell<Option<FileSource>>,
@@ -104,7 +107,7 @@ impl<'a> NodePorts<'a> {
         &self.plan.sources[usize::from(self.source.0)]
     }
 
-    /// Repeats an attempt, whose error says what it waits for, while the loader may write.
+    /// Repeats `attempt` until it succeeds or the grant ends. The error of an attempt describes what it is waiting for.
     fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, LoadError> {
         let began = Instant::now();
         let result = loop {
@@ -119,7 +122,7 @@ impl<'a> NodePorts<'a> {
         result
     }
 
-    /// Connections to other nodes belong to the runtime of the node.
+    /// Runs a request on the node's runtime, which owns the connections to other nodes, and blocks for the result.
     fn ask<T: Send + 'static, F>(&self, request: impl FnOnce(Arc<ReadRouter>) -> F) -> Option<T>
     where
         F: Future<Output = Option<T>> + Send + 'static,
@@ -129,10 +132,13 @@ impl<'a> NodePorts<'a> {
         background::handle().block_on(task).ok().flatten()
     }
 
+    /// Calls `call` with the open topic. After an error, the topic is closed and the next call reopens it.
     fn with_topic<T>(&self, call: impl FnOnce(&mut TopicSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
         let open = || TopicSource::open(&self.services.table_sources, self.plan, self.source);
         let mut topic = self.topic.take().map_or_else(open, Ok)?;
-        call(&mut topic).inspect(|_| *self.topic.borrow_mut() = Some(topic))
+        let result = call(&mut topic)?;
+        *self.topic.borrow_mut() = Some(topic);
+        Ok(result)
     }
 
     fn with_files<T>(&self, call: impl FnOnce(&FileSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
@@ -171,6 +177,7 @@ impl LoaderPorts for NodePorts<'_> {
         if !segment.records.is_empty() {
             crash::at(CrashPoint::BeforeSegment);
         }
+
         // A write with an unknown outcome is repeated with the same bytes, and so recognizes its own segment.
         let verdict = self.retry(|| {
             if is_large && self.services.is_short_of_memory() {
@@ -179,6 +186,7 @@ impl LoaderPorts for NodePorts<'_> {
             let verdict = background::handle().block_on(create(store, &key, Arc::clone(&body), WRITE_TIMEOUT));
             verdict.map_err(|_| format!("{} does not answer", store.location()))
         })?;
+
         match verdict {
             WriteVerdict::Lost { found: Some(other) } if other.bytes != body => {
                 SegmentHead::decode(&other.bytes).map(|head| Some(head.end)).map_err(waiting)

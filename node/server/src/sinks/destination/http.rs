@@ -13,6 +13,7 @@ use super::check_size;
 use crate::sinks::SinkContext;
 use crate::sinks::http_endpoint::{EndpointRole, HttpEndpoint, idempotency_key};
 
+/// The endpoint and the encoder of the optional body template, both created on first use.
 #[derive(Default)]
 pub(super) struct HttpSink(OnceCell<(HttpEndpoint, Option<BodyEncoder>)>);
 
@@ -29,22 +30,25 @@ impl HttpSink {
             anyhow::Ok((endpoint.with_headers(&to.headers)?, to.body.as_ref().map(BodyEncoder::new)))
         };
         let (endpoint, template) = self.0.get_or_try_init(prepare).await?;
+
         let bodies = batch.records.iter().map(|record| match template {
             Some(template) => template.encode(&batch.sink, record),
             None => encode(&batch.sink, record, to.batch > 1),
         });
         let bodies: Vec<_> = bodies.collect();
         let mut outcomes: Vec<_> = bodies.iter().map(|body| check_size(body.len())).collect();
-        // The rate limit counts full requests.
+
+        // Records are assigned to parallel queues by key. The rate limit assumes full requests, so a batching sink with
+        // such a limit uses a single queue.
         let parallel = if to.spacing.is_some() && to.batch > 1 { 1 } else { to.in_flight };
         let mut queues = vec![Vec::new(); parallel];
         for (at, record) in batch.records.iter().enumerate().filter(|(at, _)| outcomes[*at].is_ok()) {
             queues[KeyHash::of(&record.key).0 as usize % parallel].push(at);
         }
+
         let requests = Requests { context, endpoint, to, batch, bodies };
-        for (at, outcome) in
-            join_all(queues.into_iter().map(|queue| requests.post_in_order(queue))).await.into_iter().flatten()
-        {
+        let posted = join_all(queues.into_iter().map(|queue| requests.post_in_order(queue))).await;
+        for (at, outcome) in posted.into_iter().flatten() {
             outcomes[at] = outcome;
         }
         Ok(outcomes)
@@ -60,7 +64,8 @@ struct Requests<'a> {
 }
 
 impl Requests<'_> {
-    /// After a failure that will be retried, the later requests are not made.
+    /// Posts the records with these indexes in order. After a failure that will be retried, the later requests are
+    /// skipped.
     async fn post_in_order(&self, queue: Vec<usize>) -> Vec<(usize, DeliveryOutcome)> {
         let mut outcomes = Vec::new();
         let mut last = Ok(());
@@ -82,12 +87,14 @@ impl Requests<'_> {
         } else {
             all_headers.extend(headers(&self.context.services.router.plan(), sink, &records[indexes[0]]));
         }
+
         self.context.check_rights(self.batch)?;
         self.endpoint.post(all_headers, body).await.map(drop)
     }
 }
 
-/// An element of an array has no headers, so it contains its id and revision.
+/// Encodes a record as JSON. An element of an array has no headers of its own, so its id and revision are added as
+/// fields.
 fn encode(sink: &SinkPlan, record: &SinkRecord, is_element: bool) -> Vec<u8> {
     let mut body = Vec::new();
     json::write_record(sink.columns(), &record.values, &mut body);

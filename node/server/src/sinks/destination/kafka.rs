@@ -1,4 +1,5 @@
-//! Sends records to a topic. With `exactly_once`, each batch is a transaction that also holds the positions.
+//! Sends the records of a sink to a Kafka topic. With `exactly_once`, each batch is a transaction that also writes the
+//! sink's positions, which record how far it has delivered, to a separate topic (PROTOCOLS S R5).
 
 mod format;
 mod groups;
@@ -30,20 +31,21 @@ const POSITIONS_CONFIG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("se
 pub(in crate::sinks) struct KafkaSink {
     format: OnceCell<Arc<MessageFormat>>,
     producer: Mutex<Option<OpenProducer>>,
-    /// `None` until the topic has been asked for its limit.
+    /// The size limit of a group of messages; `None` until the topic has been asked for its limit.
     limit: Mutex<Option<GroupLimit>>,
 }
 
 struct OpenProducer {
     producer: SinkProducer,
-    /// `None` without transactions.
+    /// The transactional session that the producer belongs to; `None` without transactions.
     session: Option<SinkTicket>,
     /// Whether its last batch was delivered.
     is_healthy: bool,
 }
 
 impl KafkaSink {
-    /// Blocks. See [`featuregrid_actors::sinks::SinkCommand::Open`].
+    /// Starts a transactional session, and returns the committed positions. This function blocks. See
+    /// [`featuregrid_actors::sinks::SinkCommand::Open`].
     pub(in crate::sinks) fn open(
         &self,
         context: &SinkContext,
@@ -55,32 +57,40 @@ impl KafkaSink {
         let topic = positions_topic(context);
         let mut current = self.producer.lock();
         *current = None;
+
+        // Initializing a producer with another node's transactional id fences that node's producer.
         let initialize =
             |node: &NodeId| SinkProducer::new(&cluster, Some(&format!("{}{node}", id_prefix(context, sink))));
         let producer = std::thread::scope(|scope| {
             let others: Vec<_> = fence.iter().map(|node| scope.spawn(move || initialize(node).map(drop))).collect();
             let own = initialize(&context.services.me.node);
-            others
-                .into_iter()
-                .try_for_each(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-                .and(own)
+            for thread in others {
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            }
+            own
         })?;
+
         if let SinkDestination::Kafka(to) = &sink.destination {
             producer.check_topic(&to.topic)?;
         }
         if producer.check_topic(&topic).is_err() {
             create_if_missing(&cluster, &topic, 1, &POSITIONS_CONFIG)?;
         }
+
         let prefix = id_prefix(context, sink);
         let mut latest = BTreeMap::new();
         read_topic(&cluster, &topic, |_, record| {
-            let own = record.key.filter(|key| key.starts_with(prefix.as_bytes()));
-            latest.extend(own.zip(record.payload).map(|(key, payload)| (key.to_vec(), payload.to_vec())));
+            if let (Some(key), Some(payload)) = (record.key, record.payload)
+                && key.starts_with(prefix.as_bytes())
+            {
+                latest.insert(key.to_vec(), payload.to_vec());
+            }
         })?;
         let mut positions = SinkPositions::default();
         for payload in latest.values() {
             positions.merge(codec::decode(payload).with_context(|| format!("topic `{topic}`"))?);
         }
+
         *current = Some(OpenProducer { producer, session: Some(session), is_healthy: true });
         Ok(positions)
     }
@@ -95,6 +105,7 @@ impl KafkaSink {
             Ok(format) => Arc::clone(format),
             Err(error) => return Ok(vec![Err(error); batch.records.len()]),
         };
+
         let this = Arc::clone(self);
         let context = Arc::clone(context);
         let to = to.clone();
@@ -110,6 +121,7 @@ impl KafkaSink {
     ) -> anyhow::Result<Vec<DeliveryOutcome>> {
         let plan = context.services.router.plan();
         let messages: Vec<_> = batch.records.iter().map(|record| format.encode(&plan, &batch.sink, record)).collect();
+
         let mut current = self.producer.lock();
         let session = batch.transaction.as_ref().map(|transaction| transaction.session);
         if session.is_none() && current.as_ref().is_none_or(|open| open.producer.is_broken()) {
@@ -121,6 +133,7 @@ impl KafkaSink {
         if !*is_healthy {
             producer.check_topic(&to.topic)?;
         }
+
         let mut limit = self.limit.lock();
         let limit = match &mut *limit {
             Some(limit) => limit,
@@ -128,6 +141,7 @@ impl KafkaSink {
                 unknown.insert(GroupLimit::new(batch_limit(&cluster(context, to.connection.as_deref())?, &to.topic)))
             }
         };
+
         if let Err(error) = context.check_rights(batch) {
             return Ok(vec![Err(error); messages.len()]);
         }
@@ -139,9 +153,17 @@ impl KafkaSink {
         let encoded: Vec<_> = messages.iter().flatten().collect();
         let mut sent =
             limit.send(&encoded, to.is_exactly_once, |group| producer.send(&to.topic, group, &is_allowed)).into_iter();
-        let outcomes: Vec<_> =
-            messages.into_iter().filter_map(|it| it.err().map(Err).or_else(|| sent.next())).collect();
+
+        // `sent` has outcomes only for the messages that could be encoded.
+        let mut outcomes = Vec::with_capacity(messages.len());
+        for message in messages {
+            match message {
+                Ok(_) => outcomes.extend(sent.next()),
+                Err(error) => outcomes.push(Err(error)),
+            }
+        }
         *is_healthy = outcomes.iter().all(Result::is_ok);
+
         if let Some(SinkTransaction { positions, .. }) = &batch.transaction {
             if *is_healthy {
                 let key = format!("{}{}", id_prefix(context, &batch.sink), context.services.me.node);
@@ -174,7 +196,7 @@ fn positions_topic(context: &SinkContext) -> String {
     format!("featuregrid-{}-positions", context.services.router.plan().project)
 }
 
-/// With a node's id it is its transactional id, and its key in the topic of positions.
+/// The prefix that, followed by a node's id, forms that node's transactional id and its key in the positions topic.
 fn id_prefix(context: &SinkContext, sink: &SinkPlan) -> String {
     format!("featuregrid-{}-{}-{:016x}-", context.services.router.plan().project, sink.name, context.cluster.0)
 }

@@ -28,8 +28,9 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
     let now = clock::wall();
     let sink = Arc::clone(&batch.sink);
     let outcomes: Vec<_> = batch.records.iter().map(|record| check(&sink, record)).collect();
-    let records: Vec<_> =
-        batch.records.iter().zip(&outcomes).filter(|(_, it)| it.is_ok()).map(|(it, _)| Arc::clone(it)).collect();
+    let valid = batch.records.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    let records: Vec<_> = valid.map(|(record, _)| Arc::clone(record)).collect();
+
     let path = format!("day={:.10}/{}-{:016x}.parquet", now.to_string(), now.0, entropy::number());
     let key = ObjectKey::SinkFile(sink.name.clone(), path);
     let mut version = None;
@@ -40,6 +41,7 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
         let mut records = records.clone();
         records.retain(|record| !plan.erases_sink_record(&sink, record));
         let file = background::run(move || encode(&plan, &sink, &records, now)).await??;
+
         if version.is_none()
             && let Err(error) = context.check_rights(&batch)
         {
@@ -47,13 +49,15 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
         }
         let written = overwrite(&*context.services.objects, &key, file.into(), version, duration(key.deadline())).await;
         version = Some(written.ok().context("the object store does not answer")?);
-        // An erasure during the write may have listed the files without this one.
+
+        // An erasure during the write may have listed the files without this one, which must then be written again.
         if context.services.plans.latest().erasures.last_index() == last_erasure {
             return Ok(outcomes);
         }
     }
 }
 
+/// Fails if the record has an integer that does not fit its column.
 fn check(sink: &SinkPlan, record: &SinkRecord) -> DeliveryOutcome {
     sink.columns()
         .iter()
@@ -72,7 +76,9 @@ fn encode(plan: &Plan, sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timest
             true,
         ));
     }
-    // Feast takes the row that was created last, so a correction must be later than its interval in the same file.
+
+    // Feast takes the row that was created last. Creation times therefore increase within the file, so that a
+    // correction wins over the record that it corrects.
     let created: Vec<_> = (0..records.len() as i128).rev().map(|later| Value::Int(i128::from(now.0) - later)).collect();
     let evaluated: Vec<_> = records.iter().map(|record| Value::Int(record.at.0.into())).collect();
     for (name, times) in [(SinkPlan::CREATED_TIMESTAMP, created), (SinkPlan::AS_OF, evaluated)] {
@@ -80,6 +86,7 @@ fn encode(plan: &Plan, sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timest
     }
     let ids = records.iter().map(|record| format!("{}/{}", sink.name, record.id));
     columns.push(("featuregrid-id", Arc::new(StringArray::from_iter_values(ids)), true));
+
     let table = RecordBatch::try_from_iter_with_nullable(columns)?;
     let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
     let mut writer = ArrowWriter::try_new(Vec::new(), table.schema(), Some(properties))?;

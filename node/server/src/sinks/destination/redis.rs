@@ -1,4 +1,7 @@
 //! Writes the newest values of each entity to Redis, in Feast's layout (`feast_layout`) or one key per feature.
+//!
+//! Each write runs a Lua script that compares the record's epoch and sequence with a *guard* stored with the entity, so
+//! that a former owner of a range cannot overwrite newer values (PROTOCOLS S R3).
 
 mod feast_layout;
 
@@ -49,8 +52,10 @@ impl RedisSink {
             Some(connection) => connection,
             None => tokio::time::timeout(TIMEOUT, connect(context, to)).await.with_context(timed_out)??,
         };
+
         // The last record of an entity replaces the others.
-        let last: BTreeMap<&[u8], usize> = batch.records.iter().enumerate().map(|(at, it)| (&it.key[..], at)).collect();
+        let last: BTreeMap<&[u8], usize> =
+            batch.records.iter().enumerate().map(|(at, record)| (&record.key[..], at)).collect();
         let indexes: Vec<usize> = last.values().copied().collect();
         let writes =
             stream::iter(indexes).map(|at| write(connection.clone(), context, to, batch, at)).buffered(IN_FLIGHT);
@@ -58,6 +63,7 @@ impl RedisSink {
         if !written.iter().any(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))) {
             *current = Some(connection);
         }
+
         let by_key: BTreeMap<_, _> = last.into_keys().zip(written).collect();
         Ok(batch.records.iter().map(|record| by_key[&record.key[..]].clone()).collect())
     }
@@ -72,16 +78,26 @@ async fn connect(context: &SinkContext, to: &RedisDestination) -> anyhow::Result
     );
     let certificates =
         settings.read_authorities()?.map(|pem| TlsCertificates { client_tls: None, root_cert: Some(pem) });
+
     let connect = async {
         let address = settings.url.as_str().into_connection_info()?;
-        let login = settings.user.iter().fold(address.redis_settings().clone(), |login, user| login.set_username(user));
-        let address = address
-            .set_redis_settings(settings.password.iter().fold(login, |login, it| login.set_password(&*it.get())));
+        let mut login = address.redis_settings().clone();
+        if let Some(user) = &settings.user {
+            login = login.set_username(user);
+        }
+        if let Some(password) = &settings.password {
+            login = login.set_password(&*password.get());
+        }
+        let address = address.set_redis_settings(login);
+
         if settings.is_cluster {
-            let client =
-                certificates.into_iter().fold(ClusterClient::builder([address]), |client, it| client.certs(it));
+            let mut client = ClusterClient::builder([address]);
+            if let Some(certificates) = certificates {
+                client = client.certs(certificates);
+            }
             return client.response_timeout(TIMEOUT).build()?.get_async_connection().await.map(Connection::Cluster);
         }
+
         let client = match certificates {
             Some(certificates) => Client::build_with_tls(address, certificates)?,
             None => Client::open(address)?,
@@ -112,6 +128,8 @@ async fn write(
     })
 }
 
+/// Builds the call of the write script for one record. The first arguments are the guard's value and the TTL in
+/// milliseconds; the rest depends on the layout.
 fn script_call(
     context: &SinkContext,
     to: &RedisDestination,
@@ -121,12 +139,14 @@ fn script_call(
     let mut call = WRITE.prepare_invoke();
     call.arg(format!("{:016x}:{}:{}", context.cluster.0, record.epoch.0, record.sequence))
         .arg(to.ttl.map_or(0, |ttl| ttl.0 / 1000));
+
     let guard = format!("_fg:{}", sink.name);
     let parts = key::parts(&record.key);
     let features = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |slot| (view, *slot)));
     let features =
         features.filter(|(_, slot)| *slot < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));
     let flag = sink.inexact_input.map(|at| (&sink.views[0], &sink.slots[at], &record.values[at]));
+
     if to.layout == RedisLayout::Plain {
         let entity = parts.join(":");
         call.key(format!("{entity}:{guard}"));
@@ -138,11 +158,12 @@ fn script_call(
             });
         }
         if let Some((_, slot, value)) = flag {
-            // Several sinks may write one entity.
+            // The key of the flag includes the sink's name, because several sinks may write one entity.
             call.key(format!("{entity}:{}:{}", slot.name, sink.name)).arg(format!("={value}"));
         }
         return Ok(call);
     }
+
     let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
     let keyless = parts.is_empty().then_some((key::FEAST_KEYLESS_COLUMN, ""));
     let entity = feast_layout::entity_key(

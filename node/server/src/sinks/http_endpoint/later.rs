@@ -1,4 +1,5 @@
-//! Answers that mean "later": `Retry-After`, and 409 for the repetition of a request that is still running.
+//! Handles HTTP responses that ask for a later retry: `Retry-After`, and 409 Conflict, which an endpoint returns while
+//! an earlier attempt with the same idempotency key is still running.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -6,8 +7,8 @@ use std::time::{Duration, Instant, SystemTime};
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long a request is repeated after a 409.
 const CONFLICT_PATIENCE: Duration = Duration::from_secs(30);
-/// An endpoint whose conflict has not ended may mean "duplicate" by 409. So that the sink does not wait for each of
-/// them, further ones are final for this long.
+/// If a conflict never resolves, the endpoint may be using 409 to mean "duplicate". Further conflicts are then final
+/// for this long, so that the sink does not wait for each of them.
 const CONFLICT_MEMORY: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
@@ -18,12 +19,12 @@ pub(super) struct EndpointPatience {
 }
 
 impl EndpointPatience {
-    /// The rest of the time in which no request may start.
+    /// The remaining time in which no request may start, if any.
     pub(super) fn pause(&self, now: Instant) -> Option<Duration> {
         self.paused_until?.checked_duration_since(now).filter(|left| !left.is_zero())
     }
 
-    /// The header has seconds or a date. Any other is ignored.
+    /// Applies a `Retry-After` header, which holds seconds or a date. Any other value is ignored.
     pub(super) fn on_retry_after(&mut self, now: Instant, wall: SystemTime, header: &str) {
         let header = header.trim();
         let pause = match httpdate::parse_http_date(header) {
@@ -34,18 +35,23 @@ impl EndpointPatience {
         self.paused_until = self.paused_until.max(Some(now + pause.min(PAUSE_MAX)));
     }
 
-    /// Returns whether the request is repeated.
+    /// Records a 409, and returns whether the request should be retried.
     pub(super) fn on_conflict(&mut self, now: Instant, key: &str) -> bool {
-        self.conflict.take_if(|(_, since)| now - *since >= CONFLICT_MEMORY);
+        if self.conflict.as_ref().is_some_and(|(_, since)| now - *since >= CONFLICT_MEMORY) {
+            self.conflict = None;
+        }
+
         let (_, since) = self.conflict.get_or_insert_with(|| (key.to_owned(), now));
         now - *since < CONFLICT_PATIENCE
     }
 
     pub(super) fn on_success(&mut self, key: &str) {
-        self.conflict.take_if(|(conflicting, _)| conflicting == key);
+        if self.conflict.as_ref().is_some_and(|(conflicting, _)| conflicting == key) {
+            self.conflict = None;
+        }
     }
 
-    /// The request may still be running, so the next conflict gets the whole time.
+    /// Records a timeout. The request may still be running, so the next conflict is retried for the full time.
     pub(super) fn on_timeout(&mut self) {
         self.conflict = None;
     }

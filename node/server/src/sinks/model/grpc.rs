@@ -22,8 +22,8 @@ use crate::sinks::connection::ConnectionSettings;
 use crate::sinks::{SinkSettings, duration, excerpt, unavailable};
 
 const METHOD: &str = "/inference.GRPCInferenceService/ModelInfer";
-/// After this many calls in a row without an answer, the connection is taken for dead. Pings would find that too, but
-/// servers close connections that send them often.
+/// After this many consecutive timeouts, the connection is assumed dead. Pings would detect that too, but servers close
+/// connections that send them often.
 const TIMEOUTS_MAX: u32 = 3;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,7 +48,7 @@ struct InferResponse {
 pub(super) struct InferenceChannel {
     endpoint: Endpoint,
     connection: ConnectionSettings,
-    /// With the number of its latest calls that got no answer.
+    /// The current channel, with its number of consecutive timeouts.
     channel: Mutex<Option<(Channel, u32)>>,
 }
 
@@ -64,6 +64,7 @@ impl InferenceChannel {
                 None => ClientTlsConfig::new().with_enabled_roots(),
             })?;
         }
+
         Ok(Self {
             endpoint: endpoint.user_agent(AGENT)?.connect_timeout(std::time::Duration::from_secs(2)),
             connection: connection.clone(),
@@ -78,12 +79,16 @@ impl InferenceChannel {
             }
             None => self.endpoint.connect_lazy(),
         };
+
         let mut current = self.channel.lock();
-        current.take_if(|(_, timeouts)| *timeouts >= TIMEOUTS_MAX);
+        if current.as_ref().is_some_and(|(_, timeouts)| *timeouts >= TIMEOUTS_MAX) {
+            *current = None;
+        }
         current.get_or_insert_with(|| (connect(), 0)).0.clone()
     }
 
-    /// The first header is also the id of the request. `None` if the output is missing.
+    /// Calls the model, and returns the numbers of the chosen output, or `None` if that output is missing. The first
+    /// header is also used as the id of the request.
     pub(super) async fn infer(
         &self,
         model: &ModelPlan,
@@ -96,6 +101,7 @@ impl InferenceChannel {
         for (name, value) in headers {
             request.metadata_mut().insert(name, value.parse().map_err(unavailable)?);
         }
+
         let call = async {
             let mut client = Grpc::new(self.channel()).max_decoding_message_size(SINK_RECORD_BYTES_MAX);
             client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -105,9 +111,11 @@ impl InferenceChannel {
         if let Some((_, timeouts)) = &mut *self.channel.lock() {
             *timeouts = if answer.is_ok() { 0 } else { *timeouts + 1 };
         }
+
         let answer =
             answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(format!("no answer within {}", model.timeout))));
         let InferResponse { outputs, raw_outputs } = answer.map_err(|status| explain(model, &status))?.into_inner();
+
         let chosen = choose_output(model, outputs.iter().enumerate().map(|(at, output)| (output.name.as_str(), at)));
         let Some(at) = chosen else { return Ok(None) };
         let ModelTensor { name, datatype, .. } = &outputs[at];
@@ -124,7 +132,7 @@ fn explain(model: &ModelPlan, status: &Status) -> SinkError {
     let why = excerpt(&format!("connection `{}`: {:?}: {}", model.connection, status.code(), status.message()));
     match status.code() {
         Code::InvalidArgument => SinkError::refused(why),
-        // An error with a source is one of the connection, and not an answer.
+        // A status with a source is a connection error rather than an answer from the model.
         Code::Internal | Code::Unknown if status.source().is_none() => SinkError::Internal(why),
         _ => SinkError::Unavailable(why),
     }

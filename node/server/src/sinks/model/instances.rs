@@ -1,4 +1,5 @@
-//! The JSON of TensorFlow Serving, MLflow and version 1 of KServe's protocol.
+//! The JSON requests (`instances`) and responses (`predictions`) of TensorFlow Serving, MLflow and version 1 of
+//! KServe's protocol.
 
 use std::fmt::Write;
 
@@ -10,7 +11,8 @@ use serde_json::Value as Json;
 
 use super::{choose_output, flatten};
 
-/// Decimals are numbers here, since that is what a model takes.
+/// Encodes each record as an object of named inputs, or as a flat array if the model takes a matrix. Decimals are
+/// written as JSON numbers, which is what a model expects.
 pub(super) fn request(model: &ModelPlan, batch: &SinkBatch) -> String {
     let is_named = model.matrix.is_none();
     let instances = batch.records.iter().map(|record| {
@@ -24,17 +26,21 @@ pub(super) fn request(model: &ModelPlan, batch: &SinkBatch) -> String {
                 _ => write!(text, ",{value}"),
             };
         }
+
         let members = text.trim_start_matches(',');
         if is_named { format!("{{{members}}}") } else { format!("[{members}]") }
     });
     format!("{{\"instances\":[{}]}}", instances.collect::<Vec<_>>().join(","))
 }
 
+/// Extracts the numbers of the chosen output from a response. Returns `None` if there is no such output.
 pub(super) fn numbers(model: &ModelPlan, answer: &Json) -> Option<Vec<f64>> {
     fn output<'j>(model: &ModelPlan, json: &'j Json) -> Option<&'j Json> {
-        json.as_object()
-            .map_or(Some(json), |outputs| choose_output(model, outputs.iter().map(|(name, it)| (name.as_str(), it))))
+        json.as_object().map_or(Some(json), |outputs| {
+            choose_output(model, outputs.iter().map(|(name, value)| (name.as_str(), value)))
+        })
     }
+
     let mut numbers = Vec::new();
     // Outputs are named for the whole batch, or in each prediction.
     for prediction in output(model, answer.get("predictions")?)?.as_array()? {

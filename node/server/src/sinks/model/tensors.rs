@@ -23,7 +23,7 @@ pub(super) struct ModelTensor {
     contents: TensorContents,
 }
 
-/// One of the lists is filled.
+/// The values of a tensor. Only the list for its data type is filled.
 #[derive(Clone, PartialEq, prost::Message)]
 struct TensorContents {
     #[prost(bool, repeated, tag = "1")]
@@ -49,15 +49,22 @@ impl ModelTensor {
         let TensorContents { bools, int32, int64, uint32, uint64, fp32, fp64, .. } = &self.contents;
         let narrow = bools
             .iter()
-            .map(|it| i128::from(*it))
-            .chain(int32.iter().map(|it| i128::from(*it)))
-            .chain(uint32.iter().map(|it| i128::from(*it)));
-        let whole = narrow.chain(int64.iter().map(|it| i128::from(*it))).chain(uint64.iter().map(|it| i128::from(*it)));
-        whole.map(|int| int as f64).chain(fp32.iter().map(|it| f64::from(*it))).chain(fp64.iter().copied()).collect()
+            .map(|number| i128::from(*number))
+            .chain(int32.iter().map(|number| i128::from(*number)))
+            .chain(uint32.iter().map(|number| i128::from(*number)));
+        let whole = narrow
+            .chain(int64.iter().map(|number| i128::from(*number)))
+            .chain(uint64.iter().map(|number| i128::from(*number)));
+        whole
+            .map(|int| int as f64)
+            .chain(fp32.iter().map(|number| f64::from(*number)))
+            .chain(fp64.iter().copied())
+            .collect()
     }
 }
 
-/// One row per record. Null is NaN or the empty text, and a vector takes a place for each number.
+/// Builds the input tensors, with one row per record. Null becomes NaN or the empty text, and a vector takes one column
+/// for each of its numbers.
 pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
     let tensor = |name: &str, slots: &[usize]| {
         let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
@@ -70,12 +77,15 @@ pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
             })
         });
         let text = |value: &Value| if let Value::Text(text) = value { text.as_bytes().to_vec() } else { Vec::new() };
+
         let empty = TensorContents::default();
         let (datatype, contents) = match (batch.sink.slots[slots[0]].of, model.datatype) {
             (ResultType::Scalar(ValueType::Text), _) => {
                 ("BYTES", TensorContents { texts: values.map(text).collect(), ..empty })
             }
-            (_, TensorType::Fp32) => ("FP32", TensorContents { fp32: numbers.map(|it| it as f32).collect(), ..empty }),
+            (_, TensorType::Fp32) => {
+                ("FP32", TensorContents { fp32: numbers.map(|number| number as f32).collect(), ..empty })
+            }
             (_, TensorType::Fp64) => ("FP64", TensorContents { fp64: numbers.collect(), ..empty }),
         };
         ModelTensor {
@@ -85,13 +95,14 @@ pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
             contents,
         }
     };
+
     match &model.matrix {
         Some(name) => vec![tensor(name, &model.inputs)],
         None => model.inputs.iter().map(|slot| tensor(&batch.sink.slots[*slot].name, &[*slot])).collect(),
     }
 }
 
-/// JSON has no NaN, so that becomes null again.
+/// Encodes tensors as a JSON request. JSON has no NaN, so NaN becomes null again.
 pub(super) fn json_request(id: &str, inputs: &[ModelTensor]) -> String {
     let inputs = inputs.iter().map(|tensor| {
         let texts = tensor.contents.texts.iter().map(|text| json!(String::from_utf8_lossy(text)));

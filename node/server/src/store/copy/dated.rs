@@ -1,4 +1,5 @@
-//! History files and sink files are copied a few days at a time, because their names may not fit into memory.
+//! Transfers the *dated* files: history files and sink files, which are stored in one folder per day. They are copied a
+//! few days at a time, because all their names may not fit into memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +16,10 @@ use super::transfer::{OBJECTS_MAX, ObjectTransfer};
 
 /// The dated files of one round.
 pub(super) struct DatedFiles {
-    /// By source. These catalogs end where the history ended when the round had read its other objects.
+    /// The history catalog of each source, which ends where the history ended when the round had read its other
+    /// objects.
     histories: BTreeMap<String, SourceHistory>,
-    /// The oldest history file that the source has, by source and partition.
+    /// The oldest history file in the original store, by source and partition.
     oldest: BTreeMap<(String, u32), HistoryFileStart>,
     /// The number of files that belong to the copy.
     pub(super) count: u64,
@@ -36,7 +38,8 @@ impl DatedFiles {
         Ok(Self { histories, oldest: BTreeMap::new(), count: 0, unused: Vec::new() })
     }
 
-    /// Returns `false` if a history file was deleted meanwhile. The copy would have a gap after its predecessors.
+    /// Transfers the files. Returns `false` if a history file was deleted meanwhile, which would leave a gap in the
+    /// copy.
     pub(super) async fn copy(
         &mut self,
         transfer: &ObjectTransfer<'_>,
@@ -58,7 +61,7 @@ impl DatedFiles {
                 copies.into_iter().map(|listed| (listed.key, listed.bytes)).collect();
 
             let update = async |listed: &ListedObject| match (&listed.key, copies.get(&listed.key)) {
-                // The verification skips this file, so it is checked on its way.
+                // The verification will skip this file, so it is checked while it is copied.
                 (ObjectKey::History(name), None) if is_verified(name, verified) => {
                     transfer.refresh(&listed.key, listed.bytes).await
                 }
@@ -72,7 +75,7 @@ impl DatedFiles {
                     ObjectKey::History(_) if !was_found => return Ok(false),
                     _ if !was_found => continue,
                     ObjectKey::History(name) => {
-                        _ = self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start())
+                        self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start());
                     }
                     _ => {}
                 }
@@ -89,8 +92,8 @@ impl DatedFiles {
         self.histories.get(&name.source).is_some_and(|history| history.partition(name.partition).includes(name.start()))
     }
 
-    /// Has a partition verified again if the source lacks one of its files for another reason than `history.keep`. The
-    /// verification then reports the loss, and the file stays in the copy.
+    /// Marks a partition as unverified if the original store lacks one of its files for a reason other than
+    /// `history.keep`. The verification then reports the loss, and the file stays in the copy.
     pub(super) fn distrust_losses(&self, plan: &Plan, starts: &HistoryStarts, verified: &mut HistoryCoverage) {
         for key in &self.unused {
             let ObjectKey::History(name) = key else { continue };

@@ -1,7 +1,7 @@
-//! Keeps a copy right although erasures rewrite objects under their names (PROTOCOLS X R5).
+//! Keeps a copy of the store consistent although erasures rewrite objects in place (PROTOCOLS X R5).
 //!
-//! Invariant: the progress of erasures in a copy is not newer than any other of its objects. A restored cluster then
-//! repeats what the copy lacks.
+//! Invariant: the record of erasure progress in a copy is not newer than any other of its objects. A restored cluster
+//! then repeats the rewrites that the copy lacks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const AGE_MARGIN: Span = Span::seconds(300);
 
 /// Tells from a listing of the source which objects an erasure may have rewritten since the target got them.
 pub(super) struct RewriteWindow {
-    /// The progress of the source, unless the target has the same.
+    /// The source's record of erasure progress, unless the target has the same.
     pub(super) new_progress: Option<Arc<[u8]>>,
     /// The age of the first erasure that the target may lack, by the source's clock. A rewritten object is younger.
     erasure_age: Option<Span>,
@@ -53,6 +53,7 @@ impl RewriteWindow {
         Ok(Self { new_progress, erasure_age, listing_began })
     }
 
+    /// Whether an erasure may have rewritten this object since it was copied.
     pub(super) fn includes(&self, object: &ListedObject) -> bool {
         // A copy writes segments before the control log, so their age tells nothing in a restored store.
         let is_segment = matches!(object.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..));
@@ -71,13 +72,16 @@ pub(super) async fn have_overtaken(
     if !objects.iter().any(|key| matches!(key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..))) {
         return Ok(false);
     }
+
     let Some(now) = read_control_log(source).await? else { return Ok(false) };
     // An empty partition has no position, whatever its offset in an erasure is.
     let read = BTreeSet::from_iter(now.log.current(&now.manifests).flat_map(|manifest| manifest.positions.keys()));
+    // The index of the last erasure that a snapshot has passed in all partitions.
     let passed = |manifest: &Manifest| {
         let reached = offsets(&manifest.positions);
         let mut erasures = now.log.served().erasures.all().iter();
-        erasures.rposition(|erasure| read.iter().all(|it| reached.get(**it) >= erasure.at.get(**it)))
+        erasures
+            .rposition(|erasure| read.iter().all(|partition| reached.get(**partition) >= erasure.at.get(**partition)))
     };
     Ok(now.log.current(&now.manifests).map(passed).min() > copied.iter().map(passed).min())
 }

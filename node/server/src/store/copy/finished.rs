@@ -39,6 +39,7 @@ impl ObjectStore for FinishedCopy {
                 let object = StoredObject { bytes: Arc::clone(coverage), etag: ObjectEtag(String::new()) };
                 return StoreReply::Get { id: request.id(), outcome: GetOutcome::Found(object) };
             }
+
             let mut reply = self.store.perform_within(request, timeout).await;
             if let StoreReply::List { outcome: ListOutcome::Objects(listed), .. } = &mut reply {
                 listed.retain(|listed| !self.hidden.contains(&listed.key));

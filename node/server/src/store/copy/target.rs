@@ -1,4 +1,5 @@
-//! The store that receives a copy: whether it may, and the record that says whether the copy is complete.
+//! The store that receives a copy: checks that it may be overwritten, and maintains the record of whether the copy is
+//! complete.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ pub(super) struct CopyTarget {
 }
 
 impl CopyTarget {
-    /// Accepts an empty store, or an earlier copy of `source` on which no node has run. Also returns its undated objects.
+    /// Accepts an empty store, or an earlier copy of `source` on which no node has run. Also returns its undated
+    /// objects.
     pub(super) async fn open(
         store: Arc<dyn ObjectStore>,
         source: &dyn ObjectStore,
@@ -33,6 +35,7 @@ impl CopyTarget {
         let place = store.location();
         let mut present = list_undated(&*store).await?;
         present.retain(|listed| listed.key != ObjectKey::CopyRecord);
+
         let Some(record) = get_stored::<CopyRecord>(&*store, &ObjectKey::CopyRecord).await? else {
             for dated in &DATED {
                 present.extend(list_page(&*store, dated, None).await?.objects);
@@ -44,9 +47,11 @@ impl CopyTarget {
             target.write_record().await?;
             return Ok((target, present));
         };
+
         ensure!(record.cluster == cluster, "{place} is a copy of another cluster; {ADVICE}");
         let target = Self { store, record };
         target.require_unused().await?;
+
         if let Some(last) = present.iter().map(|listed| &listed.key).rfind(|key| matches!(key, ObjectKey::Control(_))) {
             let copied = get(&*target.store, last, None).await?.map(|object| object.bytes);
             let original = get(source, last, None).await?.map(|object| object.bytes);
@@ -59,7 +64,8 @@ impl CopyTarget {
         Ok((target, present))
     }
 
-    /// Must precede every write but those of parts, which an earlier copy ignores.
+    /// Marks the copy as incomplete. Must precede every write except those of snapshot parts, which an earlier copy
+    /// ignores.
     pub(super) async fn mark_incomplete(&mut self, leases: impl Iterator<Item = &ObjectKey>) -> anyhow::Result<()> {
         self.require_unused().await?;
         self.record.is_complete = false;
@@ -72,7 +78,7 @@ impl CopyTarget {
         self.write_record().await
     }
 
-    /// Every start creates a lease.
+    /// Fails if a node has run on this store. Every start creates a lease, which the copy record would not list.
     async fn require_unused(&self) -> anyhow::Result<()> {
         let leases = list(&*self.store, ObjectPrefix::Leases).await?;
         let is_new = |key: &&ObjectKey| key.holder().is_some_and(|holder| !self.record.leases.contains(&holder));

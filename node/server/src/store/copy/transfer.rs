@@ -33,13 +33,13 @@ pub struct CopyProgress {
 }
 
 impl CopyProgress {
-    /// The objects that were written so far.
+    /// The number of objects written so far.
     #[must_use]
     pub fn objects(&self) -> u64 {
         self.objects.load(Ordering::Relaxed)
     }
 
-    /// Their size.
+    /// The total size of the objects written so far.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
@@ -58,8 +58,9 @@ impl CopyProgress {
 pub(super) struct ObjectTransfer<'p> {
     pub(super) source: Arc<dyn ObjectStore>,
     pub(super) target: Arc<dyn ObjectStore>,
-    /// The undated objects of the target, with their sizes.
+    /// The objects in the target with their sizes, except history files and sink files.
     present: Mutex<BTreeMap<ObjectKey, u64>>,
+    /// The objects that differ from their copy, but were not written because they failed their checks.
     unrefreshed: Mutex<BTreeSet<ObjectKey>>,
     memory: Semaphore,
     progress: &'p CopyProgress,
@@ -91,7 +92,7 @@ impl<'p> ObjectTransfer<'p> {
         self.present.lock().get(key).copied()
     }
 
-    /// Returns `false` if the source no longer has the object.
+    /// Transfers one object. Returns `false` if the source no longer has it.
     pub(super) async fn copy(&self, key: &ObjectKey, bytes: u64) -> anyhow::Result<bool> {
         let _reserved = self.memory.acquire_many(bytes.min(bytes_in_flight() as u64) as u32).await?;
         let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
@@ -121,9 +122,10 @@ impl<'p> ObjectTransfer<'p> {
         let _reserved = self.memory.acquire_many((2 * bytes).min(bytes_in_flight() as u64) as u32).await?;
         let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
         if get(&*self.target, key, None).await?.is_none_or(|copied| copied.bytes != object.bytes) {
-            match is_valid_replacement(key, &object.bytes) {
-                true => self.write(key, object.bytes).await?,
-                false => _ = self.unrefreshed.lock().insert(key.clone()),
+            if is_valid_replacement(key, &object.bytes) {
+                self.write(key, object.bytes).await?;
+            } else {
+                self.unrefreshed.lock().insert(key.clone());
             }
         }
         Ok(true)
@@ -143,6 +145,7 @@ impl<'p> ObjectTransfer<'p> {
     pub(super) async fn write(&self, key: &ObjectKey, body: Arc<[u8]>) -> anyhow::Result<()> {
         let bytes = body.len() as u64;
         put(&*self.target, key, body).await?;
+
         if !matches!(key, ObjectKey::History(_) | ObjectKey::SinkFile(..)) {
             self.present.lock().insert(key.clone(), bytes);
         }

@@ -14,7 +14,8 @@ use featuregrid_object_store::read::get;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::time::Span;
 
-/// `listed` contains the undated objects of the target. Their ages were measured at some time during `listing_time`.
+/// Returns the files of `target` that are already verified. `listed` contains its objects other than history files and
+/// sink files, with ages that were measured at some time during `listing_time`.
 pub(super) async fn read(
     target: &dyn ObjectStore,
     listed: &[ListedObject],

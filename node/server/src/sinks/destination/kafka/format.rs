@@ -41,15 +41,17 @@ impl MessageFormat {
             payload.push(0);
             payload.extend(id.to_be_bytes());
         }
+
         match self {
             Self::Json => json::write_record(sink.columns(), &record.values, &mut payload),
             Self::Avro { .. } => avro::write_record(sink.columns(), &record.values, &mut payload)?,
             Self::Protobuf { numbers, .. } => {
-                // The first message of the schema.
+                // The message index: 0 selects the first message type of the schema.
                 payload.push(0);
                 protobuf::write_record(sink.columns(), numbers, &record.values, &mut payload)?;
             }
         }
+
         check_size(payload.len())?;
         Ok(SinkMessage { key: message_key(record), payload, headers: headers(plan, sink, record) })
     }

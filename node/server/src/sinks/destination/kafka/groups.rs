@@ -8,14 +8,15 @@ use featuregrid_protocol::sinks::SinkFailure;
 
 use crate::sinks::unavailable;
 
-/// The client's `batch.size`. A topic that takes as much needs no groups.
+/// The client's `batch.size`. A topic that accepts batches of this size needs no groups.
 const CLIENT_BATCH_BYTES: usize = 1_000_000;
-/// At least the lengths, offset and time of a record, or the lengths of a header.
+/// An upper bound for the lengths, offset and time of a record. A quarter of it covers the lengths of a header.
 const FRAMING_BYTES: usize = 32;
-/// At least the header of a batch, and what compression may add.
+/// An upper bound for the header of a batch and for what compression may add.
 const BATCH_HEADER_BYTES: usize = 128;
 
-/// The size of a group. It halves when the topic refuses one, so it stays above half of the topic's limit.
+/// The maximum size of a group in bytes. The size halves when the topic refuses a group, so it stays above half of the
+/// topic's limit.
 #[derive(Debug)]
 pub(super) struct GroupLimit(usize);
 
@@ -25,7 +26,8 @@ impl GroupLimit {
         Self(small.map_or(usize::MAX, |limit| limit.saturating_sub(BATCH_HEADER_BYTES)))
     }
 
-    /// One outcome per message. After a failure that is retried, or any in a transaction, the rest is not sent.
+    /// Sends the messages in groups, and returns one outcome per message. After a retryable failure, or any failure in
+    /// a transaction, the rest is not sent.
     pub(super) fn send(
         &mut self,
         messages: &[&SinkMessage],
@@ -34,18 +36,16 @@ impl GroupLimit {
     ) -> Vec<DeliveryOutcome> {
         let mut outcomes = Vec::with_capacity(messages.len());
         while let rest @ [_, ..] = &messages[outcomes.len()..] {
-            let mut total = 0;
-            let fitting = rest.iter().take_while(|message| {
-                total += bytes(message);
-                total <= self.0
-            });
-            let group = &rest[..fitting.count().max(1)];
+            let group = &rest[..self.fitting_count(rest).max(1)];
             let first = outcomes.len();
             for sent in send(group) {
                 outcomes.push(sent.map_err(|error| self.judge(group, &error)));
             }
+
             let sent = &outcomes[first..];
-            if let Some(retried) = sent.iter().find(|it| matches!(it, Err(SinkError::Unavailable(_)))).cloned() {
+            if let Some(retried) =
+                sent.iter().find(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))).cloned()
+            {
                 outcomes.resize(messages.len(), retried);
             } else if is_transaction && sent.iter().any(Result::is_err) {
                 // The transaction is aborted, so these are sent again like those before.
@@ -55,6 +55,19 @@ impl GroupLimit {
         outcomes
     }
 
+    /// How many of the leading messages fit into one group.
+    fn fitting_count(&self, messages: &[&SinkMessage]) -> usize {
+        let mut total = 0;
+        for (index, message) in messages.iter().enumerate() {
+            total += bytes(message);
+            if total > self.0 {
+                return index;
+            }
+        }
+        messages.len()
+    }
+
+    /// Classifies an error, and lowers the limit if a group of several messages was too large.
     fn judge(&mut self, group: &[&SinkMessage], error: &LogError) -> SinkError {
         if !matches!(error, LogError::Refused { refusal: RecordRefusal::Size, .. }) {
             return unavailable(error);
@@ -62,6 +75,7 @@ impl GroupLimit {
         if group.len() == 1 {
             return SinkError::Permanent(SinkFailure::TooLarge, error.to_string());
         }
+
         self.0 = self.0.min(group.iter().map(|message| bytes(message)).sum::<usize>() / 2);
         unavailable("the topic's max.message.bytes does not allow a batch of this size; trying smaller ones")
     }

@@ -1,4 +1,4 @@
-//! The bytes of Feast's Redis store, with entity key serialization version 3.
+//! Encodes keys, hash fields and values as Feast's Redis online store does, with entity key serialization version 3.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ const UNIX_TIMESTAMP: u32 = 8;
 const LIST: u32 = 10;
 const MAP: u32 = 20;
 
-/// The name of the project follows it in the Redis key.
+/// Serializes the join keys of an entity. In the Redis key, the result is followed by the name of the project.
 pub(super) fn entity_key(
     keys: &BTreeMap<&str, &str>,
     types: &BTreeMap<String, EntityKeyType>,
@@ -32,7 +32,10 @@ pub(super) fn entity_key(
     let mut push = |kind: u32, bytes: &[u8]| {
         out.extend([&kind.to_le_bytes(), &(bytes.len() as u32).to_le_bytes(), bytes].concat())
     };
-    keys.keys().for_each(|name| push(STRING, name.as_bytes()));
+
+    for name in keys.keys() {
+        push(STRING, name.as_bytes());
+    }
     for (name, text) in keys {
         let refused = |_| SinkError::refused(format!("`{text}` does not have the type of `{name}` in `entity_types`"));
         match types.get(*name).unwrap_or(&EntityKeyType::Text) {
@@ -44,12 +47,13 @@ pub(super) fn entity_key(
     Ok(out)
 }
 
-/// Reading from a slice cannot fail.
+/// The hash field of a feature: the Murmur3 hash of `view:feature`.
 pub(super) fn field(view: &str, feature: &str) -> [u8; 4] {
+    // Reading from a slice cannot fail.
     murmur3::murmur3_32(&mut [view, ":", feature].concat().as_bytes(), 0).unwrap_or_default().to_le_bytes()
 }
 
-/// The lists of Feast have no nulls. Only doubles and timestamps have a value that stands for one.
+/// Refuses a list with a null that Feast cannot represent. Only doubles and timestamps have a substitute (NaN and NaT).
 pub(super) fn check_items(column: &SinkSlot, value: &Value) -> Result<(), SinkError> {
     let lacks_null = matches!(column.of.item(), ValueType::Text | ValueType::Bool | ValueType::Int);
     if lacks_null && matches!(value, Value::List(items) if items.contains(&Value::Null)) {
@@ -62,7 +66,7 @@ pub(super) fn check_items(column: &SinkSlot, value: &Value) -> Result<(), SinkEr
     Ok(())
 }
 
-/// Null is the smallest number, which Feast reads as NaT.
+/// Converts a time to Unix seconds. Null becomes the smallest number, which Feast reads as NaT.
 fn seconds(time: &Value) -> i64 {
     match time {
         Value::Timestamp(at) => at.0.div_euclid(1_000_000),
@@ -71,11 +75,13 @@ fn seconds(time: &Value) -> i64 {
     }
 }
 
-/// As on the Feast port, decimals and integers beyond 64 bits are doubles, and empty lists are null.
+/// Encodes a value as Feast's `Value` message. As on the Feast port, decimals and integers beyond 64 bits become
+/// doubles, and empty lists become null.
 pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     let mut inner = Vec::new();
     let int = |value: &Value| if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
+
     match (value, of) {
         (Value::Int(_), ResultType::Scalar(ValueType::Timestamp)) => {
             int64::encode(UNIX_TIMESTAMP, &seconds(value), &mut out)
@@ -86,28 +92,29 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
         _ if let Some(float) = to_float(value) => double::encode(DOUBLE, &float, &mut out),
         (Value::List(items), ResultType::List(of)) if !items.is_empty() => {
             let items = items.iter();
-            let (element, ()) = match of.item {
+            let element = match of.item {
                 ValueType::Timestamp => {
-                    (UNIX_TIMESTAMP, int64::encode_packed(1, &items.map(seconds).collect::<Vec<_>>(), &mut inner))
+                    int64::encode_packed(1, &items.map(seconds).collect::<Vec<_>>(), &mut inner);
+                    UNIX_TIMESTAMP
                 }
                 ValueType::Text => {
-                    (STRING, string::encode_repeated(1, &items.map(to_text).collect::<Vec<_>>(), &mut inner))
+                    string::encode_repeated(1, &items.map(to_text).collect::<Vec<_>>(), &mut inner);
+                    STRING
                 }
-                ValueType::Bool => (
-                    BOOL,
-                    bool::encode_packed(1, &items.map(|it| *it == Value::Bool(true)).collect::<Vec<_>>(), &mut inner),
-                ),
+                ValueType::Bool => {
+                    let bools: Vec<_> = items.map(|item| *item == Value::Bool(true)).collect();
+                    bool::encode_packed(1, &bools, &mut inner);
+                    BOOL
+                }
                 ValueType::Int => {
-                    (INT64, int64::encode_packed(1, &items.filter_map(int).collect::<Vec<_>>(), &mut inner))
+                    int64::encode_packed(1, &items.filter_map(int).collect::<Vec<_>>(), &mut inner);
+                    INT64
                 }
-                _ => (
-                    DOUBLE,
-                    double::encode_packed(
-                        1,
-                        &items.map(|it| to_float(it).unwrap_or(f64::NAN)).collect::<Vec<_>>(),
-                        &mut inner,
-                    ),
-                ),
+                _ => {
+                    let floats: Vec<_> = items.map(|item| to_float(item).unwrap_or(f64::NAN)).collect();
+                    double::encode_packed(1, &floats, &mut inner);
+                    DOUBLE
+                }
             };
             bytes::encode(LIST + element, &inner, &mut out);
         }

@@ -1,4 +1,5 @@
-//! Schedules the sweeps of [`featuregrid_archive::janitor`] on the owner of the first range.
+//! Schedules the sweeps of [`featuregrid_archive::janitor`], each of which deletes one kind of expired object from the
+//! object store. Only the owner of the first range runs them.
 //!
 //! Each sweep has its own schedule, so that years of expired history do not delay the deletion of segments. A round
 //! that is due stays due until it has run, whatever control entries and backfills come in between.
@@ -16,7 +17,8 @@ use crate::services::NodeServices;
 
 /// How often a round that is due checks whether it may run. The check makes no request.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A changed retention setting takes effect soon after the start. The pause then doubles up to the usual interval.
+/// The first pause is short, so that a changed retention setting takes effect soon after the start. The pause then
+/// doubles up to the usual interval.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 
 pub(crate) struct JanitorTask {
@@ -40,9 +42,11 @@ impl JanitorTask {
         let interval = Duration::from_micros(self.interval.0.unsigned_abs());
         let meters = self.services.metrics.janitor.of(kind.name());
         let mut pause = if kind.follows_setting() { FIRST_PAUSE } else { interval };
+
         loop {
             tokio::time::sleep(pause).await;
             pause = interval.min(2 * pause);
+
             loop {
                 match self.sweep(kind, &|objects| _ = meters.deleted.inc_by(objects as u64)).await {
                     Ok(()) => meters.completed.inc(),
@@ -60,6 +64,8 @@ impl JanitorTask {
         }
     }
 
+    /// Runs one sweep. Fails with `Superseded` if this node is not the coordinator, or a control entry is activated
+    /// meanwhile.
     async fn sweep(&self, kind: SweepKind, on_deleted: &(dyn Fn(usize) + Sync)) -> Result<(), SweepError> {
         let services = &*self.services;
         let activations = services.plans.history();
@@ -68,6 +74,7 @@ impl JanitorTask {
         if !is_current() {
             return Err(SweepError::Superseded);
         }
+
         let sweep = JanitorSweep {
             kind,
             store: &services.objects,

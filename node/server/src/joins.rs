@@ -1,4 +1,8 @@
-//! Completes a read of joined views: reads the joins that have a `key`, and computes the results.
+//! Reads joined views, whose features are computed from several views at read time (PROTOCOLS J).
+//!
+//! A read has up to two rounds. The first reads the *direct* views, whose keys are in the request. The second reads the
+//! joins that have a `key` expression, which may use the results of the first. The features of the joined views are
+//! then evaluated row by row. A *read index* identifies a view, a keyed join or a joined view in the answers.
 
 mod groups;
 
@@ -29,7 +33,7 @@ pub(crate) struct ReadConditions<'a> {
     /// `None` for the reads of sinks.
     pub(crate) metrics: Option<&'a NodeMetrics>,
     pub(crate) plan: &'a Plan,
-    /// By row.
+    /// The evaluation time of each row.
     pub(crate) times: &'a [AsOf],
     pub(crate) at_least: &'a OffsetVector,
     pub(crate) max_staleness: Option<Span>,
@@ -41,7 +45,7 @@ pub(crate) struct ReadConditions<'a> {
 /// The answers of both rounds, and the results of the joined views.
 pub(crate) struct RequestAnswers<'a> {
     pub(crate) groups: &'a [ViewGroup],
-    /// By group.
+    /// The answers of the first round, one for each of `groups`.
     pub(crate) direct: Vec<ReadAnswers>,
     /// The joins with a `key` and the joined views, by read index, with a row for each row of the request.
     pub(crate) computed: Vec<(ResultSelection, AnswerTable)>,
@@ -50,6 +54,7 @@ pub(crate) struct RequestAnswers<'a> {
 
 /// The key of a join in each row; `None` if it is null.
 struct JoinKeys {
+    /// The read index of the join.
     read: usize,
     keys: Vec<Option<Arc<[u8]>>>,
 }
@@ -69,12 +74,14 @@ impl ReadConditions<'_> {
         if read.joined.is_empty() {
             return Ok(answers);
         }
+
         let (keyed_sent, joined_sent) = sent[read.direct.len()..].split_at(read.keyed.len());
         let keyed = read.keyed.iter().zip(keyed_sent).map(|(selection, sent)| {
             let joins = self.keys_of_view(selection.view, read, joined_sent, &answers);
             self.read_keyed(selection, sent, joins, &answers)
         });
         answers.computed = try_join_all(keyed).await?.into_iter().flatten().collect();
+
         let mut charge = AnswerCharge::new(self.ticket.map(|ticket| Arc::clone(ticket) as _));
         let tally = EvaluationTally::default();
         for ((selection, evaluator), sent) in read.joined.iter().zip(joined_sent) {
@@ -84,7 +91,7 @@ impl ReadConditions<'_> {
         Ok(answers)
     }
 
-    /// A key that all rows share, such as that of a user among candidates, is read one time.
+    /// Reads one group. A key that all rows share, such as the user when candidates are ranked, is read only once.
     async fn read_group(&self, ViewGroup { selections, sent, keys }: &ViewGroup) -> Result<ReadAnswers, ReadError> {
         let is_shared = keys.len() > 1
             && keys.iter().zip(self.times).all(|(key, time)| *key == keys[0] && *time == self.times[0])
@@ -94,7 +101,7 @@ impl ReadConditions<'_> {
         Ok(if is_shared { answers.repeated(keys.len()) } else { answers })
     }
 
-    /// `keys` has the row of each key.
+    /// Reads entities from their replicas. `keys` yields each key with its row in the request.
     async fn route(
         &self,
         selections: &[ResultSelection],
@@ -122,7 +129,7 @@ impl ReadConditions<'_> {
         answers: &RequestAnswers<'_>,
     ) -> Vec<JoinKeys> {
         let mut joins = Vec::new();
-        // The results compute the keys again, and fail if these have taken too many steps.
+        // The step limit is not checked at this point: evaluating the results computes the keys again, and enforces it.
         let tally = &EvaluationTally::default();
         for ((_, evaluator), sent) in read.joined.iter().zip(sent) {
             for (at, join) in evaluator.view.keyed_joins().filter(|(_, join)| join.view == view) {
@@ -145,10 +152,14 @@ impl ReadConditions<'_> {
             let (group, column) = answers.place(selection.view)?;
             (answers.groups[group].keys[row] == *key).then(|| answers.direct[group].at(row, column))
         };
+
+        // Map each (row, key) that the first round has not read to its index in the second read.
         let keys = joins.iter().flat_map(|join| join.keys.iter().enumerate());
         let missing = keys.filter_map(|(row, key)| Some((row, key.clone().filter(|key| known(row, key).is_none())?)));
         let mut entities: BTreeMap<(usize, Arc<[u8]>), usize> = missing.map(|entity| (entity, 0)).collect();
-        entities.values_mut().enumerate().for_each(|(at, entity)| *entity = at);
+        for (index, slot) in entities.values_mut().enumerate() {
+            *slot = index;
+        }
         let rows: Vec<usize> = entities.keys().map(|(row, _)| *row).collect();
         let read = self.route(std::slice::from_ref(selection), &[sent.rows(&rows)], entities.keys().cloned()).await?;
 
@@ -165,6 +176,7 @@ impl ReadConditions<'_> {
         Ok(joins.into_iter().map(table).collect())
     }
 
+    /// Computes the features of one joined view for all rows, and charges their memory to the request.
     fn evaluate(
         &self,
         selection: &ResultSelection,
@@ -174,18 +186,20 @@ impl ReadConditions<'_> {
         tally: &EvaluationTally,
         charge: &mut AnswerCharge,
     ) -> Result<AnswerTable, ReadError> {
-        let earlier: usize = answers.computed.iter().map(|(_, table)| table.bytes()).sum();
+        let earlier_bytes: usize = answers.computed.iter().map(|(_, table)| table.bytes()).sum();
         let mut table = AnswerTable::default();
         let token = Arc::default();
         for row in 0..answers.rows {
             let mut direct = evaluator.view.joins.iter().filter_map(|join| answers.place(join.read));
-            let results = match direct.any(|(group, _)| answers.groups[group].keys[row].is_empty()) {
+            let has_null_key = direct.any(|(group, _)| answers.groups[group].keys[row].is_empty());
+            let results = match has_null_key {
                 true => vec![FeatureReading::NOT_FOUND; evaluator.view.derived.len()],
                 false => self.with_row(row, sent, answers, tally, |row| evaluator.results(row)),
             };
             if tally.is_exhausted() {
                 return Err(ReadError::TooManySteps);
             }
+
             let joins = evaluator.view.joins.iter().filter_map(|join| answers.at(join.read, row));
             let reading = ViewReading {
                 readings: selection.results.iter().map(|result| results[*result].clone()).collect(),
@@ -193,13 +207,15 @@ impl ReadConditions<'_> {
                 ..self.nothing_read(row, answers)
             };
             table.push(reading, &token);
-            if !charge.raise_to(earlier + table.bytes()) {
+            let is_charged = charge.raise_to(earlier_bytes + table.bytes());
+            if !is_charged {
                 return Err(ReadError::Overloaded);
             }
         }
         Ok(table)
     }
 
+    /// Calls `compute` with the inputs of one row: its time, its request values and the readings so far.
     fn with_row<T>(
         &self,
         row: usize,
@@ -247,7 +263,7 @@ impl RequestAnswers<'_> {
         direct.chain(computed).unzip()
     }
 
-    /// The same answers, in no particular order.
+    /// Iterates over all answers, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = ViewAnswer<'_>> {
         let computed = self.computed.iter().flat_map(|(_, table)| (0..self.rows).map(|row| table.row(row)));
         self.direct.iter().flat_map(ReadAnswers::iter).chain(computed)

@@ -1,7 +1,7 @@
 //! Binds a port and runs a server on it in a separate task, with graceful shutdown.
 //!
-//! tonic serves most ports. Those that answer reads have a `connection` loop of their own, over a `corked` socket, and
-//! `read_port` finds the handler of each call.
+//! tonic serves most ports. The ports that answer reads have their own `connection` loop, over a `corked` socket that
+//! batches writes, and `read_port` finds the handler of each call.
 
 mod connection;
 mod corked;
@@ -28,7 +28,8 @@ use crate::tls::{ClientCertificates, TlsContext};
 /// too.
 pub(crate) const PENDING_RESETS_MAX: usize = 4096;
 
-/// The calls of one connection. It is far above what admission takes, since a client would queue further ones unseen.
+/// Maximum concurrent calls per connection. The limit is far above what admission control accepts, because a client
+/// would queue further calls where the node cannot see them.
 const STREAMS_MAX: u32 = 1 << 14;
 
 /// `h2` counts up to 256 bytes for each small request that no call has read yet, and closes the connection when these

@@ -12,8 +12,8 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// How many of `wanted` readers, restores or snapshots the memory allows at a time. A small container without a limit on
-/// CPU sees all cores of its machine.
+/// How many of `wanted` readers, restores or snapshots the memory allows at a time. The number of cores is not enough
+/// as a bound, because a small container without a CPU limit sees all cores of its machine.
 #[must_use]
 pub fn affordable(wanted: usize) -> usize {
     memory::share(WORKER_BYTES, wanted)

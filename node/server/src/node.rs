@@ -1,10 +1,10 @@
 //! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
 //!
 //! `start` has the steps of a start, `log_opening` finds the partitions, `actors` starts the supervised shards and
-//! readers, `observer` instruments the shards, `memory` watches the memory limit and `clock_check` the clock, `mutation`
-//! injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a running node;
-//! `offset_commit` publishes its offsets, and `peer_service` answers other nodes. `retention` deletes old data from
-//! the data folder.
+//! readers, `observer` instruments the shards, `memory` watches the memory limit and `clock_check` the clock,
+//! `mutation` injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a
+//! running node; `offset_commit` publishes its offsets, and `peer_service` answers other nodes. `retention` deletes old
+//! data from the data folder.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -77,9 +77,9 @@ pub struct NodeSettings {
     pub objects: Option<Arc<dyn ObjectStore>>,
     /// Number of ranges of a new cluster, a power of two.
     pub ranges: u32,
-    /// `None` depends on the number of cores.
+    /// The number of shards. If `None`, it is derived from the number of cores.
     pub shards: Option<usize>,
-    /// The reads that may run or wait.
+    /// The maximum number of reads that may be running or queued.
     pub max_reads: usize,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
@@ -91,21 +91,21 @@ pub struct NodeSettings {
     pub dead_letters: Option<DeadLetterTopicName>,
     /// Interval between two snapshots of a range.
     pub snapshot_interval: Span,
-    /// From this age on, the replaced parts of snapshots are deleted.
+    /// The age at which replaced snapshot parts are deleted.
     pub garbage_age: Span,
     /// `None` disables the event history.
     pub history: Option<HistorySettings>,
-    /// Without it, only schemas in the definitions and the object store are available.
+    /// Without a registry, only schemas in the definitions and the object store are available.
     pub schema_registry: Option<RegistryClient>,
-    /// The cluster of the sources, which is the default of sinks.
+    /// The Kafka cluster of the sources, which is also the default for sinks.
     pub kafka: Option<KafkaCluster>,
     pub sinks: SinkSettings,
     /// Records per second that a backfill may read; `None` is unlimited.
     pub backfill_rate: Option<u32>,
-    /// `backfill.repair`; `None` if it is off.
+    /// The setting `backfill.repair`; `None` disables repairs.
     pub repair_pause: Option<Span>,
     pub local_retention: retention::LocalRetention,
-    /// For the files of tables in buckets.
+    /// The S3 options for tables whose files are in a bucket.
     pub s3: S3Options,
     pub health: HealthSettings,
 }
@@ -194,7 +194,7 @@ pub struct Node {
     /// How old events are when they become visible.
     pub freshness: Arc<FreshnessTracker>,
     pub dead_letters: Arc<dyn DeadLetterStore>,
-    /// `None` if they go to a file.
+    /// The name of the dead-letter topic, or `None` if dead letters go to a file.
     pub(crate) dead_letter_topic: Option<String>,
     /// Records which dead letters were replayed.
     pub dead_letter_file: Arc<DeadLetterFile>,
@@ -211,7 +211,7 @@ pub struct Node {
     pub(crate) erasures: Arc<ErasureService>,
     /// `None` if the event history is disabled.
     pub history_writer: Option<HistoryWriter>,
-    /// Takes its place then, for tables and for what derived sources need.
+    /// Replaces `history_writer` if the event history is disabled. Writes only what tables and derived sources need.
     pub(crate) table_history: Option<HistoryWriter>,
     _peer_service: Arc<dyn PeerRequests>,
 
@@ -221,7 +221,7 @@ pub struct Node {
     supervisor: ActorRef<SupervisorMessage>,
     /// False for a command that only rebuilds state.
     has_effects: bool,
-    /// Those that begin new work. They stop first.
+    /// The tasks that start new work, which are stopped first.
     first_tasks: Vec<TaskHandle>,
     _tasks: Vec<TaskHandle>,
     /// Dropped last: the lease must outlive all work that depends on it.
@@ -248,7 +248,7 @@ impl Node {
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId> + Clone) -> Vec<u64> {
         let owned = self.ownership.owned().epochs(ranges.clone());
         let Some(cluster_members) = &self.cluster_members else { return owned };
-        owned.into_iter().zip(cluster_members.epochs(ranges)).map(|(own, heard)| own.max(heard)).collect()
+        owned.into_iter().zip(cluster_members.epochs(ranges)).map(|(local, reported)| local.max(reported)).collect()
     }
 
     /// Waits until this node owns every range. Only owned ranges are snapshotted.
@@ -276,7 +276,8 @@ impl Node {
         bounds(&*self.log, &self.partitions()).map(|(_, ends)| ends)
     }
 
-    /// Also those that the derived logs will reach. On another thread, because absent brokers would block this one.
+    /// The end offsets of the log, including those that the derived logs will reach. The request runs on another
+    /// thread, because it blocks while the brokers are unreachable.
     pub(crate) async fn all_log_ends(&self) -> Result<OffsetVector, LogError> {
         let log = Arc::clone(&self.log);
         let partitions = self.partitions();
@@ -306,6 +307,7 @@ impl Node {
                 }
             }
         };
+
         tokio::select! {
             () = reached => return true,
             () = self.progress.first_halt() => {}
@@ -324,8 +326,8 @@ impl Node {
         Err(CatchUpError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
     }
 
-    /// Waits until the replicas of the start serve: they have reached the ends that the log had then, ignoring halted
-    /// partitions and records that wait for a new schema.
+    /// Waits until the initial replicas serve: they have reached the end offsets that the log had at startup, ignoring
+    /// halted partitions and records that wait for a new schema.
     pub async fn rebuilt(&self) {
         self.router.replicas().wait_until(|view| view.recovering.is_empty()).await;
     }
@@ -337,6 +339,7 @@ impl Node {
         if !view.is_restored() {
             return false;
         }
+
         let v = offsets(&common(self.router.positions(&view.fed(), &OffsetVector::default()).await.values()));
         let plan = self.router.plan();
         plan.views.iter().all(|view| self.progress.staleness(view.source, &v).is_some_and(|age| age <= max))
@@ -347,6 +350,7 @@ impl Node {
         if !self.router.replicas().view().is_restored() {
             return true;
         }
+
         let statuses = self.router.statuses().await;
         // A newly discovered partition is at its start offset until its first frame.
         let next = |positions: &PartitionPositions, partition: &PartitionId| {
@@ -370,6 +374,7 @@ impl Node {
     pub async fn leave(&self) {
         let Some(cluster_members) = &self.cluster_members else { return };
         cluster_members.pause();
+
         let deadline = Instant::now() + LEAVE_MAX;
         let is_needed = || {
             let view = self.router.replicas().view();
@@ -380,6 +385,7 @@ impl Node {
         while is_needed() && cluster_members.has_successors(self.me.node) && Instant::now() < deadline {
             cluster_members.next_heartbeat().await;
         }
+
         match self.ownership.owned().count() {
             0 => tracing::info!("all ranges were handed over"),
             left => {
@@ -393,12 +399,14 @@ impl Node {
         self.first_tasks.clear();
         // A node that others may have replaced writes nothing.
         let may_write = self.has_effects && (self.cluster_members.is_none() || self.is_leased());
+
         // Announce first, while still serving, so that peers stop routing reads here.
         if let Some(cluster_members) = &self.cluster_members {
             cluster_members.announce_departure().await;
             // Reads that still arrive are refused at once, so that their nodes ask another replica.
             self.ownership.report_shard_lost([RangeId::WHOLE].into_iter().collect()).await;
         }
+
         self.sinks.flush().await;
         if may_write {
             tokio::join!(self.health.flush(), self.usage.flush());
@@ -408,15 +416,18 @@ impl Node {
             })
             .await;
         }
+
         self.stop_readers().await;
         // Stopping the supervisor stops its children.
         if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), Some(STOP_TIMEOUT)).await.is_err() {
             tracing::warn!("actors did not stop in time");
         }
+
         let ownership_task = self.ownership_task.take();
         if tokio::task::spawn_blocking(move || drop(ownership_task)).await.is_err() {
             tracing::warn!("the lease was not released");
         }
+
         // The next incarnation must find the dead-letter file closed. A reference count falls to zero before the value
         // is dropped, so the last reference has to be this one. The history writer uses the object store, so it must
         // end before the runtime does.
@@ -440,12 +451,12 @@ impl Node {
 
     async fn stop_readers(&self) {
         self.stop.store(true, Ordering::Relaxed);
-        // They check the flag after each poll.
+        // The readers check the flag after each poll.
         wait_for_stop(|| self.running_readers.load(Ordering::Relaxed) == 0).await;
     }
 }
 
-/// Returns `false` after [`STOP_TIMEOUT`].
+/// Waits until `has_stopped` is true. Returns `false` if that takes longer than [`STOP_TIMEOUT`].
 async fn wait_for_stop(has_stopped: impl Fn() -> bool) -> bool {
     tokio::time::timeout(STOP_TIMEOUT, wait_until(has_stopped)).await.is_ok()
 }

@@ -77,18 +77,18 @@ pub enum ReadError {
         "table `{table}` is being loaded, with about {records} records so far; see `featuregrid tables`, which tells if its source is missing or refused, or its log is damaged"
     )]
     Loading { table: String, records: u64 },
-    /// Only the node that a client calls returns it.
+    /// The node started without its brokers. Only the node that the client called returns this error.
     #[error(
         "the node has started without the brokers at {brokers}, so its state may be older than what was served before; check the brokers, or accept that state with `max_staleness` or a high enough serve.outage_staleness"
     )]
     NoLog { brokers: String },
-    /// Admission has refused the read, or its ticket lacks memory. Only at format level 4 is it sent to another node.
+    /// Admission control refused the read, or its ticket lacks memory. Sent to other nodes only from format level 4 on.
     #[error("a node that holds the key is overloaded; try again later")]
     Overloaded,
-    /// Only definitions of format level 4 take steps.
+    /// List expressions exceeded their step limit. Only definitions of format level 4 have such expressions.
     #[error("the list expressions of the read take more than {READ_STEPS_MAX} steps; request fewer entities at a time")]
     TooManySteps,
-    /// It is never sent.
+    /// The values of one entity do not fit into a message. This error is never sent to another node.
     #[error(
         "the values of one entity are too large to pass between nodes; send shorter lists, or request fewer features"
     )]
@@ -113,7 +113,7 @@ pub struct RoutedRead {
     /// Minimum offsets of the state.
     pub at_least: OffsetVector,
     pub deadline: Instant,
-    /// `None` for the reads of sinks, pushes and commands, which admission does not hold back.
+    /// The admission ticket. `None` for the reads of sinks, pushes and commands, which bypass admission control.
     pub ticket: Option<Arc<ReadTicket>>,
 }
 
@@ -122,8 +122,11 @@ impl RoutedRead {
         self.ticket.clone().map(|ticket| ticket as _)
     }
 
+    /// Tells admission control that the read is waiting rather than running.
     fn suspend(&self) {
-        self.ticket.iter().for_each(|ticket| ticket.suspend());
+        if let Some(ticket) = &self.ticket {
+            ticket.suspend();
+        }
     }
 }
 
@@ -239,10 +242,13 @@ impl ReadRouter {
         slot.read().clone()
     }
 
+    /// Reads from serving replicas. If the node started without brokers and a range has none, the read falls back to
+    /// state within `serve.outage_staleness`.
     pub async fn read(&self, read: RoutedRead) -> Result<ReadAnswers, ReadError> {
         let Some(outage) = self.progress.outage().filter(|_| self.lacks_serving_replica(&read)) else {
             return self.read_from(read, ReadConsistency::Monotonic).await;
         };
+
         let no_log = || ReadError::NoLog { brokers: outage.brokers.clone() };
         match outage.staleness {
             Some(max) => {
@@ -265,24 +271,25 @@ impl ReadRouter {
         self.read_from(read, ReadConsistency::BoundedStaleness(max_staleness)).await
     }
 
-    async fn read_from(&self, mut read: RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
+    async fn read_from(&self, mut read: RoutedRead, consistency: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let loading = self.require_first_loads(&mut read)?;
-        self.read_anywhere(read, accepts)
-            .await
-            .map_err(|error| loading.filter(|_| error == ReadError::Behind).unwrap_or(error))
+        match (self.read_anywhere(read, consistency).await, loading) {
+            (Err(ReadError::Behind), Some(loading)) => Err(loading),
+            (result, _) => result,
+        }
     }
 
-    async fn read_anywhere(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
-        let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, accepts).await };
+    async fn read_anywhere(&self, read: RoutedRead, consistency: ReadConsistency) -> Result<ReadAnswers, ReadError> {
+        let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, consistency).await };
         let view = self.replicas.view();
         if read.entities.iter().all(|entity| view.serves_reads(view.range_of(KeyHash::of(&entity.key)))) {
-            match self.read_local(&read, accepts).await {
+            match self.read_local(&read, consistency).await {
                 // A replica has just been dropped or lost.
                 Err(ReadError::NoReplica) => {}
                 answered => return answered,
             }
         }
-        Box::pin(self.read_distributed(remote_reads, &read, accepts)).await
+        Box::pin(self.read_distributed(remote_reads, &read, consistency)).await
     }
 
     fn range_of(&self, key: &[u8]) -> RangeId {
@@ -302,37 +309,38 @@ impl ReadRouter {
     pub async fn unserved_elsewhere(&self, ranges: &RangeSet) {
         let Some(remote_reads) = &self.remote_reads else { return };
         loop {
-            let heard = remote_reads.next_heartbeat();
+            let heartbeat = remote_reads.next_heartbeat();
             if !self.are_served_elsewhere(ranges) {
                 return;
             }
-            heard.await;
+            heartbeat.await;
         }
     }
 
-    async fn read_local(&self, read: &RoutedRead, accepts: ReadConsistency) -> Result<ReadAnswers, ReadError> {
+    async fn read_local(&self, read: &RoutedRead, consistency: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let mut answers = ReadAnswers::new(read.entities.len(), read.selections.len());
         let mut waiting = self.items(read);
         loop {
-            // Before the query, so that no change during it is missed.
-            let shown = self.visible.changed.notified();
-            let sampled = accepts.max_staleness().map(|_| self.progress.sampled.notified());
-            let heard = self.remote_reads.as_ref().map(|remote_reads| remote_reads.next_heartbeat());
+            // Subscribe before the query, so that no change during it is missed.
+            let advanced = self.visible.changed.notified();
+            let sampled = consistency.max_staleness().map(|_| self.progress.sampled.notified());
+            let heartbeat = self.remote_reads.as_ref().map(|remote_reads| remote_reads.next_heartbeat());
             let (behind, rebuilding) =
-                self.query_shards(read, accepts, std::mem::take(&mut waiting), &mut answers).await?;
+                self.query_shards(read, consistency, std::mem::take(&mut waiting), &mut answers).await?;
             if behind.is_empty() {
                 break;
             }
+
             waiting = behind;
             read.suspend();
             tokio::select! {
-                () = shown => {}
+                () = advanced => {}
                 Some(()) = OptionFuture::from(sampled) => {}
-                Some(()) = OptionFuture::from(heard) => {}
+                Some(()) = OptionFuture::from(heartbeat) => {}
                 () = tokio::time::sleep_until(read.deadline.into()) => {}
             }
             if Instant::now() >= read.deadline {
-                return Err(match accepts {
+                return Err(match consistency {
                     ReadConsistency::BoundedStaleness(_) => ReadError::Stale,
                     ReadConsistency::Monotonic if !rebuilding => ReadError::Behind,
                     ReadConsistency::Monotonic => ReadError::Rebuilding,
@@ -350,18 +358,19 @@ impl ReadRouter {
             (self.assignment.shard_of(self.assignment.range_of(hash)), hash, entity)
         };
         let mut order: Vec<(usize, KeyHash, usize)> = read.entities.iter().enumerate().map(place).collect();
-        // As one integer, which sorts without branches. The high bits of a hash determine its range.
+        // The sort key is one integer, which sorts without branches. The high bits of a hash determine its range.
         order.sort_unstable_by_key(|(shard, hash, _)| (*shard as u64) << 32 | hash.0 >> 32);
-        let of_shard = |own: &[(usize, KeyHash, usize)]| {
+
+        let of_shard = |group: &[(usize, KeyHash, usize)]| {
             // A shard reuses the windows of the last item if the next has the same key and view.
-            let has_one_key = own[0].1 == own[own.len() - 1].1;
+            let has_one_key = group[0].1 == group[group.len() - 1].1;
             let item = |at: usize| {
                 let [row, selection] =
-                    if has_one_key { [at % own.len(), at / own.len()] } else { [at / views, at % views] };
-                let (_, hash, entity) = own[row];
+                    if has_one_key { [at % group.len(), at / group.len()] } else { [at / views, at % views] };
+                let (_, hash, entity) = group[row];
                 ShardReadItem { entity, selection, hash }
             };
-            ShardItems { shard: own[0].0, items: (0..own.len() * views).map(item).collect() }
+            ShardItems { shard: group[0].0, items: (0..group.len() * views).map(item).collect() }
         };
         order.chunk_by(|one, next| one.0 == next.0).map(of_shard).collect()
     }
@@ -370,13 +379,14 @@ impl ReadRouter {
     async fn query_shards(
         &self,
         read: &RoutedRead,
-        accepts: ReadConsistency,
+        consistency: ReadConsistency,
         items: Vec<ShardItems>,
         answers: &mut ReadAnswers,
     ) -> Result<(Vec<ShardItems>, bool), ReadError> {
         let at_least = Arc::new(read.at_least.clone());
         let ask = |ShardItems { shard, items }: &ShardItems| {
-            // In this order: the view that belongs to an earlier shard must not judge the replies of its successor.
+            // Take the handle first: a replica view from before a shard's restart must not be applied to the new
+            // shard's replies.
             let handle = self.shards[*shard].read().clone();
             let view = self.replicas.view();
             let request = ShardRead {
@@ -391,19 +401,21 @@ impl ReadRouter {
             async move { (view, handle.read(request).await) }
         };
         let replies = join_all(items.iter().map(ask)).await;
-        let mut again = Vec::new();
-        let mut gone = false;
+
+        let mut retries = Vec::new();
+        let mut is_rebuilding = false;
         for (ShardItems { shard, items }, (view, reply)) in items.into_iter().zip(replies) {
             let Ok(ShardReadReply { outcomes, answers: table, charge }) = reply else {
-                gone = true;
-                again.push(ShardItems { shard, items });
+                is_rebuilding = true;
+                retries.push(ShardItems { shard, items });
                 continue;
             };
-            let mut left = Vec::new();
+
+            let mut unanswered = Vec::new();
             let mut accepted = Vec::with_capacity(items.len());
             for (outcome, item) in outcomes.into_iter().zip(&*items) {
                 match outcome {
-                    ShardReadOutcome::Answered(row) if self.accepts(accepts, read, item, table.row(row), &view) => {
+                    ShardReadOutcome::Answered(row) if self.accepts(consistency, read, item, table.row(row), &view) => {
                         accepted.push(((item.entity, item.selection), row));
                     }
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
@@ -414,18 +426,21 @@ impl ReadRouter {
                         if !is_awaited && matches!(outcome, ShardReadOutcome::NotLocal) {
                             return Err(ReadError::NoReplica);
                         }
-                        gone |= is_awaited;
-                        left.push(*item);
+                        is_rebuilding |= is_awaited;
+                        unanswered.push(*item);
                     }
                 }
             }
+
             answers.add(table, charge, accepted);
-            again.extend((!left.is_empty()).then(|| ShardItems { shard, items: left.into() }));
+            if !unanswered.is_empty() {
+                retries.push(ShardItems { shard, items: unanswered.into() });
+            }
         }
-        Ok((again, gone))
+        Ok((retries, is_rebuilding))
     }
 
-    /// Whether a read must wait until the local replica serves.
+    /// Returns whether a read must wait until the local replica serves, and if so prioritizes the range's restore.
     ///
     /// # Errors
     /// [`ReadError::NoReplica`] if the read belongs to another node.
@@ -440,17 +455,19 @@ impl ReadRouter {
         Ok(true)
     }
 
+    /// Whether a shard's answer meets the consistency requirement of the read.
     fn accepts(
         &self,
-        accepts: ReadConsistency,
+        consistency: ReadConsistency,
         read: &RoutedRead,
         item: &ShardReadItem,
         answer: ViewAnswer<'_>,
         replicas: &ReplicaView,
     ) -> bool {
-        let ReadConsistency::BoundedStaleness(max) = accepts else {
+        let ReadConsistency::BoundedStaleness(max) = consistency else {
             return replicas.serves_reads(answer.context.range);
         };
+
         let plan = self.plan();
         let view = plan.views.get(read.selections[item.selection].view);
         let staleness = view.and_then(|view| self.progress.staleness(view.source, answer.token));
@@ -481,7 +498,9 @@ impl ReadRouter {
                 && let Ok(mut statuses) = try_join_all(handles.iter().map(ShardHandle::status)).await
             {
                 let is_shown = |range: &RangeId| !view.has_started || view.state(*range) >= ReplicaState::CatchingUp;
-                statuses.iter_mut().for_each(|status| status.ranges.retain(|range, _| is_shown(range)));
+                for status in &mut statuses {
+                    status.ranges.retain(|range, _| is_shown(range));
+                }
                 return statuses;
             }
         }

@@ -1,7 +1,7 @@
 //! Supplies decoders with the schemas of binary records.
 //!
 //! A node's `catalog` runs the lookups of [`featuregrid_actors::schemas`] against the object store and the registry.
-//! `audit` compares those two.
+//! `audit` checks that the stored schemas still match the registry.
 
 mod audit;
 mod catalog;

@@ -1,4 +1,5 @@
-//! What every feature uses of a node. Nothing here knows a feature. `members` asks all nodes of the cluster.
+//! The services of a node that its components (sinks, tables, backfills and so on) share. This module depends on none
+//! of those components. `members` sends a request to all nodes of the cluster.
 
 mod members;
 
@@ -47,21 +48,21 @@ pub struct NodeServices {
     /// `None` for a single node. [`Self::live_members`] treats both alike.
     pub cluster_members: Option<Arc<ClusterMembers>>,
     pub ownership: OwnershipHandle,
-    /// Control log, leases, manifests.
+    /// The object store, with the control log, leases and manifests.
     pub objects: Arc<dyn ObjectStore>,
     /// Current and earlier definitions.
     pub plans: Arc<PlanRegistry>,
 
     pub log: Arc<dyn EventLog>,
-    /// For the topics of new sources.
+    /// Opens the log for another plan, to reach the topics of new sources.
     pub open_log: Arc<OpenLog>,
-    /// That of the sources; `None` with the embedded log.
+    /// The Kafka cluster of the sources; `None` with the embedded log.
     pub kafka: Option<KafkaCluster>,
     pub progress: Arc<IngestProgress>,
     pub schemas: Arc<SchemaCatalog>,
     pub table_sources: Arc<TableSources>,
     pub table_logs: Arc<TableLogs>,
-    /// False if it writes the history only of the sources that need one.
+    /// False if the node writes the history only for the sources that need one.
     pub has_history: bool,
     /// Makes this node write the event history of all partitions now.
     pub history_flush: Arc<AtomicBool>,
@@ -111,7 +112,7 @@ impl NodeServices {
         SourceHistory::open_with_parent(&self.objects, source, plan, Some(plan)).await
     }
 
-    /// Whether this node proposes what the cluster needs only one time, such as the end of a backfill.
+    /// Whether this node performs the work that only one node of the cluster should do, such as ending a backfill.
     pub(crate) fn is_coordinator(&self) -> bool {
         backfill::is_coordinator(&self.router.replicas().view(), clock::monotonic())
     }

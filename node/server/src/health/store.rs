@@ -1,4 +1,7 @@
-//! Exchanges profiles through the object store, at format level 3. Each incarnation rewrites its own object of an hour.
+//! Shares feature health profiles between nodes through the object store, from format level 3 on.
+//!
+//! A profile summarizes the values that a feature had in one hour. Each incarnation (one run of a node's process)
+//! overwrites its own object for that hour, and merges the objects of all others when it reads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,18 +24,18 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Without the object store, a node remembers the hours of the default reference.
 const HOURS_IN_MEMORY: u32 = 25;
 
-/// What the object store had when it was last read.
+/// The profiles that were in the object store when it was last read.
 #[derive(Debug, Default)]
 pub(super) struct StoredProfiles {
     pub(super) listing: Vec<ListedObject>,
-    /// The current hours and those of the previous day, without what this node has in memory.
+    /// The profiles of the current hours and of the previous day, excluding those that this node has in memory.
     pub(super) hours: BTreeMap<HealthHour, HourProfiles>,
     /// Whether a node has stored no profiles of one of these hours, because they were too large.
     pub(super) is_partial: bool,
     pub(super) reference: Option<ReferenceProfiles>,
 }
 
-/// What the nodes have stored of one hour.
+/// The merged profiles that the nodes have stored for one hour.
 #[derive(Default)]
 pub(super) struct StoredHour {
     pub(super) profiles: HourProfiles,
@@ -41,6 +44,7 @@ pub(super) struct StoredHour {
 
 #[derive(Debug, Default)]
 pub(super) struct StoreExchange {
+    /// The version of the object that this node wrote last, for the next conditional write.
     versions: BTreeMap<ObjectKey, ObjectEtag>,
     last_read: Option<Instant>,
 }
@@ -49,35 +53,40 @@ impl HealthMonitor {
     /// Stores the hours that have changed, and forgets the old ones.
     pub(super) async fn write(&self) {
         self.drain();
+
         let now = HealthHour::of(clock::wall());
         let is_stored = self.is_stored();
         self.own.lock().retain(|hour, (_, is_changed)| {
-            *hour >= now.earlier(if is_stored && !*is_changed { 1 } else { HOURS_IN_MEMORY })
+            let retained_hours = if is_stored && !*is_changed { 1 } else { HOURS_IN_MEMORY };
+            *hour >= now.earlier(retained_hours)
         });
+
         let changed: Vec<_> = self
             .own
             .lock()
             .iter()
-            .filter(|(_, it)| it.1 && is_stored)
-            .map(|(hour, it)| (*hour, it.0.clone()))
+            .filter(|(_, (_, is_changed))| *is_changed && is_stored)
+            .map(|(hour, (profiles, _))| (*hour, profiles.clone()))
             .collect();
+
         for (hour, profiles) in changed {
             let level = self.plans.format_level();
             let body = profiles.encode(level).or_else(|| {
-                if self.oversized_hour.fetch_max(hour.0, Relaxed) < hour.0 {
+                let last_warned_hour = self.oversized_hour.fetch_max(hour.0, Relaxed);
+                if last_warned_hour < hour.0 {
                     tracing::warn!("{PROFILES_TOO_LARGE}");
                 }
-                // An object without profiles tells the other nodes.
+                // An empty object tells the other nodes that this hour is incomplete.
                 HourProfiles::default().encode(level)
             });
             let Some(body) = body else { continue };
             match self.replace(ObjectKey::Health(hour.0, self.me), body).await {
-                Ok(()) => self
-                    .own
-                    .lock()
-                    .get_mut(&hour)
-                    .into_iter()
-                    .for_each(|(own, is_changed)| *is_changed = *own != profiles),
+                Ok(()) => {
+                    // The profiles may have changed again during the write.
+                    if let Some((current, is_changed)) = self.own.lock().get_mut(&hour) {
+                        *is_changed = *current != profiles;
+                    }
+                }
                 Err(error) => tracing::debug!(%error, "the health profiles are stored later"),
             }
         }
@@ -90,12 +99,14 @@ impl HealthMonitor {
         Ok(())
     }
 
-    /// Reads the profiles of the other nodes, unless that was done within `max_age`. Returns whether they are that recent.
+    /// Reads the profiles of the other nodes, unless that was done within `max_age`. Returns whether they are that
+    /// recent.
     pub(super) async fn read(&self, max_age: Duration) -> bool {
         let mut exchange = self.exchange.lock().await;
         if !self.is_stored() || exchange.last_read.is_some_and(|last| last.elapsed() < max_age) {
             return true;
         }
+
         let begin = Instant::now();
         let Some(stored) = self.load().await else { return false };
         *self.stored.lock() = Arc::new(stored);
@@ -109,26 +120,30 @@ impl HealthMonitor {
         // The janitor deletes expired profiles some minutes later.
         let has_expired = |hour| HealthHour(hour).has_expired(now, self.settings.retention);
         listing.retain(|listed| !matches!(listed.key, ObjectKey::Health(hour, _) if has_expired(hour)));
+
         let mut stored = StoredProfiles { listing, ..StoredProfiles::default() };
         for hour in HealthHour::of(now).current().into_iter().chain(HealthHour::of(now).previous_day()) {
             let StoredHour { profiles, is_partial } = self.load_hour(&stored.listing, hour).await?;
             stored.hours.insert(hour, profiles);
             stored.is_partial |= is_partial;
         }
-        if stored.listing.iter().any(|it| it.key == ObjectKey::HealthReference) {
+
+        if stored.listing.iter().any(|listed| listed.key == ObjectKey::HealthReference) {
             stored.reference = self.get(&ObjectKey::HealthReference).await.ok()?;
         }
         Some(stored)
     }
 
-    /// Without what this node has in memory. `None` if the store does not answer.
+    /// Merges the stored profiles of `hour`, excluding those that this node has in memory. Returns `None` if the store
+    /// does not answer.
     pub(super) async fn load_hour(&self, listing: &[ListedObject], hour: HealthHour) -> Option<StoredHour> {
         let in_memory = self.own.lock().contains_key(&hour);
-        let keys = listing.iter().map(|it| &it.key);
+        let keys = listing.iter().map(|listed| &listed.key);
         let keys = keys.filter(
-            |key| matches!(key, ObjectKey::Health(of, node) if *of == hour.0 && !(in_memory && *node == self.me)),
+            |key| matches!(key, ObjectKey::Health(key_hour, node) if *key_hour == hour.0 && !(in_memory && *node == self.me)),
         );
         let requests: Vec<_> = keys.map(|key| self.get::<HourProfiles>(key)).collect();
+
         let mut merged = StoredHour::default();
         for profiles in try_join_all(requests).await.ok()?.iter().flatten() {
             merged.profiles.merge(profiles);
@@ -137,12 +152,13 @@ impl HealthMonitor {
         Some(merged)
     }
 
-    /// `None` for an object that is gone or damaged.
+    /// Reads and decodes an object. Returns `None` if the object is missing or damaged.
     async fn get<T: ProfileRecord>(&self, key: &ObjectKey) -> Result<Option<T>, ClassifiedError> {
         let decoded = try_get(&*self.objects, key, None).await?.map(|object| T::decode(&object.bytes));
-        Ok(decoded.and_then(|it| {
-            it.inspect_err(|error| tracing::warn!(%key, %error, "feature health ignores an object")).ok()
-        }))
+        if let Some(Err(error)) = &decoded {
+            tracing::warn!(%key, %error, "feature health ignores an object");
+        }
+        Ok(decoded.and_then(Result::ok))
     }
 
     async fn delete(&self, key: ObjectKey) -> Result<(), ClassifiedError> {
@@ -150,7 +166,7 @@ impl HealthMonitor {
         try_delete(&*self.objects, &key).await.then_some(()).ok_or_else(outage)
     }
 
-    /// `None` removes the reference. The cluster must be at format level 3.
+    /// Stores the reference profiles, or removes them if `reference` is `None`. Requires format level 3.
     ///
     /// # Errors
     /// The object store does not answer.

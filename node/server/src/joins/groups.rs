@@ -18,11 +18,12 @@ pub(crate) struct ViewGroup {
     pub(crate) selections: Vec<ResultSelection>,
     /// The request values of each view.
     pub(crate) sent: Vec<TypedRequestColumns>,
-    /// Canonical key bytes, one for each row. Those of a null key are empty.
+    /// Canonical key bytes, one for each row. A null key is empty.
     pub(crate) keys: Vec<Arc<[u8]>>,
 }
 
-/// `encode_keys` receives the first view of each group and the names of its join keys.
+/// Groups the views that are read with the same keys. `encode_keys` receives the first view of each group and the names
+/// of its join keys.
 pub(crate) fn group_by_join_keys<'p, E>(
     plan: &'p Plan,
     views: impl Iterator<Item = (ResultSelection, TypedRequestColumns)>,
@@ -32,13 +33,16 @@ pub(crate) fn group_by_join_keys<'p, E>(
     for (selection, sent) in views {
         let view = &plan.views[selection.view];
         let names: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
+
         let is_alike = |group: &ViewGroup| plan.spell_keys_alike(&plan.views[group.selections[0].view], view);
         let mut found = groups.iter().position(|(known, group)| *known == names && is_alike(group));
         let mut keys = Vec::new();
         if found.is_none() {
+            // Views with different key encodings can still share a group if the encoded keys turn out equal.
             keys = encode_keys(view, &names)?;
             found = groups.iter().position(|(known, group)| *known == names && group.keys == keys);
         }
+
         if let Some((_, group)) = found.map(|at| &mut groups[at]) {
             group.selections.push(selection);
             group.sent.push(sent);
@@ -61,7 +65,9 @@ pub(crate) async fn route(
         Some(max) => router.read_fresh(read, max).await?,
         None => router.read(read).await?,
     };
-    metrics.inspect(|metrics| metrics.record_stage(PipelineStage::Read, clock::monotonic() - started));
+    if let Some(metrics) = metrics {
+        metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
+    }
     Ok(answers)
 }
 

@@ -1,6 +1,7 @@
 //! Serves the connections of a port that answers reads.
 //!
-//! The calls of a connection run in its own task, because a task for each costs a short read more than its work does.
+//! All calls of a connection run in the connection's task, because spawning a task would cost more than a short read
+//! does. Each poll of that task is a *turn*: it advances the calls, drives the connection, and flushes the socket.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -26,7 +27,7 @@ use tonic::transport::server::Connected;
 use super::corked::{ClientStream, CorkedSocket};
 use super::{CONNECTION_WINDOW_BYTES, PENDING_RESETS_MAX, ReadPort, STREAMS_MAX, ShutdownSignal};
 
-/// Returns when all connections have ended after the signal.
+/// Accepts connections until the shutdown signal, and returns when all of them have ended.
 pub(super) async fn accept<S: ClientStream + Connected>(
     incoming: impl Stream<Item = io::Result<S>>,
     port: Arc<ReadPort>,
@@ -42,11 +43,13 @@ pub(super) async fn accept<S: ClientStream + Connected>(
             continue;
         };
         backoff.reset();
+
         let mut caller = Extensions::new();
         caller.insert(stream.connect_info());
         #[expect(clippy::disallowed_methods, reason = "the calls of one connection")]
         tokio::spawn(serve(CorkedSocket::new(stream), caller, Arc::clone(&port), stopping.subscribe()));
     }
+
     drop(incoming);
     stopping.send_replace(());
     stopping.closed().await;
@@ -57,6 +60,7 @@ async fn serve(socket: CorkedSocket, mut caller: Extensions, port: Arc<ReadPort>
     let unsent = Arc::<UnsentReplies>::default();
     caller.insert(Arc::clone(&unsent));
     let mut watch = StallWatch::new(Arc::clone(&port.admission), Arc::clone(&unsent));
+
     let new_calls = NewCalls::default();
     let mut builder = Builder::new(new_calls.clone());
     builder.http1().timer(TokioTimer::new());
@@ -67,38 +71,44 @@ async fn serve(socket: CorkedSocket, mut caller: Extensions, port: Arc<ReadPort>
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
         .auto_date_header(!port.is_grpc);
     let builder = if port.is_grpc { builder.http2_only() } else { builder };
+
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
         port.call(request.map(Body::new), &caller, &unsent).map(Ok::<_, Infallible>)
     });
     let mut connection = pin!(builder.serve_connection(TokioIo::new(socket.clone()), service));
     let mut stop = pin!(stopping.changed().fuse());
     let mut calls = FuturesUnordered::new();
+
     let turn = |context: &mut Context<'_>| {
         if stop.as_mut().poll(context).is_ready() {
             connection.as_mut().graceful_shutdown();
         }
+
         run_ready(&mut calls, context);
         let ended = connection.as_mut().poll(context);
         if let Poll::Ready(Err(error)) = &ended {
             tracing::debug!(%error, "a connection has failed");
         }
         let is_broken = matches!(socket.poll_uncork(context), Poll::Ready(Err(_)));
+
         let running = calls.len();
         calls.extend(new_calls.0.lock().drain(..));
         if calls.len() > running {
             run_ready(&mut calls, context);
         }
+
         if is_broken || ended.is_ready() { Poll::Ready(()) } else { watch.poll_stalled(context) }
     };
     poll_fn(turn).await;
 }
 
-/// Without tokio's budget, at whose end each further call would be polled in vain.
+/// Polls the calls that are ready. This bypasses tokio's cooperative budget, because each further call would be polled
+/// in vain after the budget is exhausted.
 fn run_ready(calls: &mut FuturesUnordered<BoxFuture<'static, ()>>, context: &mut Context<'_>) {
     while tokio::task::unconstrained(calls.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
 }
 
-/// The calls that the connection has received in this turn.
+/// The executor for hyper. Instead of spawning the calls that arrive in a turn, it collects them.
 #[derive(Clone, Default)]
 struct NewCalls(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
 

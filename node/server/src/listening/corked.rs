@@ -9,14 +9,14 @@ use std::task::{Context, Poll};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
-/// Four frames of HTTP/2. Pages that a connection never fills take no memory.
+/// Room for four HTTP/2 frames. Pages that a connection never fills take no memory.
 const BUFFER_BYTES: usize = 66 << 10;
 
 pub(super) trait ClientStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ClientStream for S {}
 
-/// All clones are used by one task.
+/// A buffered socket that ignores flushes until `poll_uncork`. All clones are used by one task.
 #[derive(Clone)]
 pub(super) struct CorkedSocket(Arc<Mutex<BufWriter<Box<dyn ClientStream>>>>);
 

@@ -1,4 +1,4 @@
-//! Passes each call of a port to its handler. A read takes the shortest way.
+//! Dispatches each call on a port to its handler. Reads bypass the router and its middleware where possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,21 +18,21 @@ use tower::ServiceExt as _;
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// Answers a read. It also gets the unsent replies of the connection, and must not block.
+/// A function that answers a read. The handler also receives the unsent replies of the connection, and must not block.
 pub(crate) type ReadHandler = Arc<dyn Fn(Request, Arc<UnsentReplies>) -> BoxFuture<'static, Response> + Send + Sync>;
 
 pub(crate) struct ReadPort {
     pub(crate) is_grpc: bool,
-    /// Of all calls, reads included.
+    /// The routes of all calls, including reads.
     pub(crate) routes: Router,
     pub(crate) read_path: &'static str,
-    /// `None` if reads must pass the layers of `routes`.
+    /// The handler that reads go to directly, or `None` if they must pass the layers of `routes`.
     pub(crate) shortcut: Option<ReadHandler>,
     pub(crate) admission: Arc<ReadAdmission>,
 }
 
 impl ReadPort {
-    /// `caller` describes the connection.
+    /// Starts a call, and applies its gRPC timeout. `caller` holds the request extensions that describe the connection.
     pub(super) fn call(
         &self,
         mut request: Request,
@@ -41,6 +41,7 @@ impl ReadPort {
     ) -> BoxFuture<'static, Response> {
         let timeout = grpc_timeout(request.headers()).filter(|_| self.is_grpc);
         let is_read = request.uri().path() == self.read_path && request.method() == Method::POST;
+
         let response = match &self.shortcut {
             Some(read) if is_read => read(request, Arc::clone(unsent)),
             _ => {
@@ -51,13 +52,14 @@ impl ReadPort {
                 if is_short {
                     routed.boxed()
                 } else {
-                    in_own_task(routed).map(move |it| it.unwrap_or_else(failed)).boxed()
+                    in_own_task(routed).map(move |result| result.unwrap_or_else(failed)).boxed()
                 }
             }
         };
+
         let Some(timeout) = timeout else { return response };
         let expired = |_| Status::cancelled("Timeout expired").into_http();
-        tokio::time::timeout(timeout, response).map(move |it| it.unwrap_or_else(expired)).boxed()
+        tokio::time::timeout(timeout, response).map(move |result| result.unwrap_or_else(expired)).boxed()
     }
 }
 
@@ -69,7 +71,8 @@ pub(crate) fn read_route(read: ReadHandler) -> MethodRouter {
     })
 }
 
-/// For work that would hold up the other calls of its connection. It ends with its caller. `None` after a panic.
+/// Runs work that would delay the other calls of its connection in a separate task. The task is cancelled with its
+/// caller. Returns `None` if it panics.
 pub(crate) async fn in_own_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Option<T> {
     JoinSet::from_iter([work]).join_next().await?.ok()
 }
@@ -78,7 +81,7 @@ pub(crate) fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
     timeout(headers.get(&GRPC_TIMEOUT)?.to_str().ok()?)
 }
 
-/// gRPC's own notation: at most eight digits and a unit.
+/// Parses a timeout in gRPC's notation: at most eight digits and a unit.
 fn timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let count: u64 = digits.parse().ok().filter(|_| digits.len() <= 8)?;

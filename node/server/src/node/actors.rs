@@ -60,17 +60,19 @@ impl ActorDependencies {
         let cores = affordable(cores());
         let initial = InitialShards::default();
         let mut children = Vec::new();
-        for (at, set) in self.context.assignment.split().into_iter().enumerate() {
+
+        for (at, ranges) in self.context.assignment.split().into_iter().enumerate() {
             let dependencies = self.clone();
             let initial = initial.clone();
             let start = move |supervisor| {
                 let dependencies = dependencies.clone();
                 let initial = initial.clone();
-                let set = set.clone();
-                Box::pin(async move { dependencies.shard(at, set, supervisor, &initial).await }) as SpawnFuture
+                let ranges = ranges.clone();
+                Box::pin(async move { dependencies.shard(at, ranges, supervisor, &initial).await }) as SpawnFuture
             };
             children.push(tasks::actor(TaskKind::Shard, at, Box::new(start)));
         }
+
         let context = &self.context;
         let readers = if context.sequential_partitions { 1 } else { cores.min(context.progress.partitions().len()) };
         for reader in 0..readers {
@@ -83,6 +85,7 @@ impl ActorDependencies {
             };
             children.push(tasks::actor(TaskKind::Reader, reader, Box::new(start)));
         }
+
         let supervisor = ActorSupervisor::start(children).await?;
         let no_partition = || NodeStartError::System("readers", std::io::Error::other("the log has no partition"));
         let router = initial.router.get().map(Arc::clone).ok_or_else(no_partition)?;
@@ -95,15 +98,18 @@ impl ActorDependencies {
         MemoryBound { bytes, store: self.eviction_store().unwrap_or_else(|| Box::new(NoEvictionStore)) }
     }
 
-    /// `None` if eviction is disabled or its file cannot be created.
+    /// Creates a shard's file for evicted entities. Returns `None` if eviction is disabled or the file cannot be
+    /// created.
     fn eviction_store(&self) -> Option<Box<dyn EvictionStore>> {
         let EvictionFolder { path, bytes, cache_bytes } = self.eviction_folder.clone()?;
         let shards = self.context.assignment.shards();
         let folder = EvictionFolder { path, bytes: bytes / shards as u64, cache_bytes: cache_bytes / shards };
-        let opened = folder.open(Arc::clone(&self.context.metrics)).inspect_err(|error| {
+
+        let opened = folder.open(Arc::clone(&self.context.metrics));
+        if let Err(error) = &opened {
             let advice = "check the disk of node.data; all entities of this shard stay in memory";
             tracing::warn!(%error, advice, "cannot create the file for evicted entities");
-        });
+        }
         opened.ok()
     }
 
@@ -111,7 +117,7 @@ impl ActorDependencies {
     async fn shard(
         &self,
         at: usize,
-        set: Vec<RangeId>,
+        ranges: Vec<RangeId>,
         supervisor: ActorCell,
         initial: &InitialShards,
     ) -> Result<ActorCell, SpawnErr> {
@@ -123,14 +129,17 @@ impl ActorDependencies {
         };
         let handle = ShardActor::start(arguments, supervisor).await?;
         let cell = handle.cell();
+
+        // The router is built after all shards have started, so it exists only if this is a restart.
         let Some(router) = initial.router.get() else {
             initial.handles.lock().push(handle.clone());
             return Ok(cell);
         };
-        self.ownership.report_shard_lost(set.iter().copied().collect()).await;
+
+        self.ownership.report_shard_lost(ranges.iter().copied().collect()).await;
         router.replace_shard(at, handle.clone());
         self.listeners.broadcast(|| ReaderCommand::Restarted { at, handle: handle.clone() });
-        self.ownership.report(ReplicaEvent::ShardBack(set.into_iter().collect()));
+        self.ownership.report(ReplicaEvent::ShardBack(ranges.into_iter().collect()));
         Ok(cell)
     }
 
@@ -156,6 +165,7 @@ impl ActorDependencies {
             };
             Arc::new(ReadRouter::new(parts, handles))
         }));
+
         let context = self.context.clone();
         let listeners = self.listeners.clone();
         PartitionReader::start(

@@ -18,10 +18,11 @@ use crate::services::NodeServices;
 
 /// Bounds the time for which reads use a clock that is known to be wrong.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A clock that is not further from the store's is right.
+/// A clock within this distance of the store's clock is considered correct.
 const OFFSET_TOLERATED: Span = Span::seconds(5);
+/// Beyond this distance, reads are refused if another node confirms the error.
 const OFFSET_MAX: Span = Span::seconds(60);
-/// For so long, the time of another node counts as a confirmation.
+/// How long the time reported by another node counts as a confirmation.
 const CONFIRMATION_LIFETIME: Span = Span::seconds(30);
 const HELP: &str = "synchronize the clock with NTP; if all nodes report this, the clock of the store may be wrong";
 
@@ -55,9 +56,13 @@ impl ClockCheck {
                     obstacle.report(format!("the clock, which is {} the object store", describe(offset)), HELP);
                 } else {
                     obstacle.clear();
-                    let peers = members.iter().filter(|_| plans.format_level() >= FormatLevel::THREE);
-                    peers.for_each(|peers| peers.announce_verified_time(clock::wall(), &mut rotation));
+                    if let Some(peers) = members
+                        && plans.format_level() >= FormatLevel::THREE
+                    {
+                        peers.announce_verified_time(clock::wall(), &mut rotation);
+                    }
                 }
+
                 let confirmation = members.as_ref().and_then(|members| members.ahead_of_verified_time());
                 let recent = confirmation.filter(|(at, _)| clock::monotonic() - *at < CONFIRMATION_LIFETIME);
                 let is_wrong = recent.is_some_and(|(_, ahead)| is_wrong(offset, ahead));
@@ -67,18 +72,19 @@ impl ClockCheck {
         }
     }
 
-    /// For a call that depends on the clock.
+    /// Fails if the clock is known to be wrong. Calls that depend on the clock check this first.
     pub fn require_right(&self) -> Result<(), WrongClock> {
         self.0.read().map_or(Ok(()), Err)
     }
 }
 
-/// How far the node's clock is ahead of the store's. A folder has no clock.
+/// How far the node's clock is ahead of the store's, if known. A store in a local folder has no clock.
 pub fn clock_offset(objects: &dyn ObjectStore) -> Option<Span> {
     objects.usage().clock_ahead.map(|ahead| Span(-ahead.0))
 }
 
-/// The other node must be nearer to the store than to this one. If the store's clock has just jumped, it is not.
+/// Whether this node's clock is the wrong one: it is far from the store's, and the peer's clock is closer to the
+/// store's than to this node's. The second condition fails if it was the store's clock that jumped.
 fn is_wrong(ahead_of_store: Span, ahead_of_peer: Span) -> bool {
     ahead_of_store.0.abs() > OFFSET_MAX.0 && (ahead_of_store.0 - ahead_of_peer.0).abs() < ahead_of_peer.0.abs()
 }

@@ -42,28 +42,32 @@ pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, StateC
     }
 }
 
+/// Hashes the pages of all ranges. Returns `None` if a range is unavailable or the ranges are at different offsets.
 async fn attempt(node: &Node) -> Option<NodeDigest> {
     let mut views: Vec<ViewId> = node.router.plan().served_views().map(|view| view.id).collect();
     views.sort();
     let ranges = RangeId::split_evenly(node.router.ranges());
+
     let mut builder = DigestBuilder::default();
     let mut v: Option<OffsetVector> = None;
     for view in views {
         for range in &ranges {
-            let shown = node.router.pages(view, *range).await?;
-            let at = offsets(&shown.positions);
+            let range_pages = node.router.pages(view, *range).await?;
+            let at = offsets(&range_pages.positions);
             let first = v.get_or_insert_with(|| at.clone());
             // Only some replicas may list a partition without records, such as that of a table before its first load.
             if !(first.covers(&at) && at.covers(first)) {
                 return None;
             }
-            for page in &shown.pages {
+
+            for page in &range_pages.pages {
                 let hash = page.hash;
                 let ladder = page.ladder;
                 builder.add(&PageBytes { view, hash, key: &page.key, ladder, bytes: &page.bytes });
             }
         }
     }
+
     let digest = builder.finish();
     Some(NodeDigest { sha256: digest.to_string(), pages: digest.pages, v: v? })
 }

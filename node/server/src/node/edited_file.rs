@@ -20,13 +20,14 @@ const START_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Lets ingest continue between two attempts, each of which may pause it.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns when the file answers or is refused, or after [`START_DELAY_MAX`]. `record` is the path of [`LastStart`].
+/// Applies `files` in a background task. Returns when the new definitions are served or refused, or after
+/// [`START_DELAY_MAX`]. `record` is the path of [`LastStart`].
 pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, record: PathBuf) -> TaskHandle {
     let has_log = services.progress.rebuild.has_begun();
     let state = (services, Arc::new(files), record);
     let mut task = tasks::spawn(TaskKind::EditedFile, state, async |(services, files, record)| {
         services.progress.rebuild.begun().await;
-        // Without a lease, the next start must take the file as edited again.
+        // If the lease has ended, nothing is recorded, so that the next start treats the file as edited again.
         let Ok(backfill) = begin(&services, &files).await else { return };
         let plans = &services.plans;
         LastStart::record_start(&record, &files, plans);
@@ -34,33 +35,37 @@ pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, rec
             plans.wait_for(ControlIndex(index.0 + 1)).await;
         }
     });
+
     if has_log && tokio::time::timeout(START_DELAY_MAX, task.ended()).await.is_err() {
         tracing::info!("the earlier definitions answer until the backfill is complete; see `featuregrid status`");
     }
     task
 }
 
-/// Returns the entry that began its backfill. The attempts end with a permanent error, another change, or the lease.
+/// Proposes the definitions, and returns the control entry that began their backfill, if there is one. Retries until an
+/// error is permanent, another change supersedes this one, or the lease ends.
 async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Option<ControlIndex>, ApplyError> {
     let plans = &services.plans;
     let mut served = plans.latest();
-    let own = files.owner().map(ObjectScope::of_owner);
+    let scope = files.owner().map(ObjectScope::of_owner);
     let must_wait = |served: &Plan| {
         served.running_import().is_some()
-            || own.as_ref().is_some_and(|own| !is_backfill_within(served, &plans.text(served.index), own))
+            || scope.as_ref().is_some_and(|scope| !is_backfill_within(served, &plans.text(served.index), scope))
     };
-    // With an owner, the changes of others do not count.
+    // If the files name an owner, changes to the objects of other owners are ignored.
     let text_of = |served: &Plan| {
         let text = plans.text(served.index);
-        own.as_ref().map_or_else(|| text.to_string(), |own| visible_text(&text, own))
+        scope.as_ref().map_or_else(|| text.to_string(), |scope| visible_text(&text, scope))
     };
+
     if must_wait(&served) {
         let awaited = if served.running_import().is_some() { "import" } else { "backfill" };
         tracing::info!(file = files.name(), "the changed definitions wait for the running {awaited}");
         served = Arc::clone(&plans.wait_for(ControlIndex(served.index.0 + 1)).await.latest().plan);
     }
-    let first = served.index;
-    let earlier = text_of(&served);
+
+    let first_index = served.index;
+    let earlier_text = text_of(&served);
     tracing::info!(file = files.name(), "activating changed definitions");
     let error = loop {
         let planned = async {
@@ -74,7 +79,9 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
         let error = match planned.await {
             Ok(planned) => match services.activate(&planned.change, served.revision(), DEFAULT_ACTIVATION).await {
                 Ok(applied) => {
-                    planned.warnings.iter().chain(&planned.losses).for_each(|warning| tracing::warn!("{warning}"));
+                    for warning in planned.warnings.iter().chain(&planned.losses) {
+                        tracing::warn!("{warning}");
+                    }
                     return Ok(planned.change.starts_backfill().then_some(applied.index));
                 }
                 Err(ApplyError::Ended) => return Err(ApplyError::Ended),
@@ -82,17 +89,20 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
             },
             Err(error) => error,
         };
-        // A split or an upgrade is no other change of the definitions.
+
+        // The text is compared, because a split or an upgrade adds an entry without changing the definitions.
         served = plans.latest();
-        let has_new_backfill = served.backfill().is_some_and(|it| it.index > first);
-        let is_replaced = has_new_backfill && !(own.is_some() && must_wait(&served)) || text_of(&served) != earlier;
+        let has_new_backfill = served.backfill().is_some_and(|backfill| backfill.index > first_index);
+        let is_unrelated_backfill = || scope.is_some() && must_wait(&served);
+        let is_replaced = (has_new_backfill && !is_unrelated_backfill()) || text_of(&served) != earlier_text;
         if error.is_permanent() || is_replaced {
             break error;
         }
         tracing::warn!(file = files.name(), %error, "the definitions file is not active yet; trying again");
         tokio::time::sleep(RETRY_DELAY).await;
     };
-    // Nodes that start together all propose.
+
+    // Nodes that start together all propose the same change, so another node may have applied it.
     let latest = plans.latest();
     let backfill = latest.backfill().filter(|backfill| files.is_in(&backfill.request.definitions));
     if backfill.is_none() && !files.is_in(&plans.text(latest.index)) {

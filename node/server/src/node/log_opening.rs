@@ -1,5 +1,5 @@
-//! The first contact of a node with its log. A node that starts without brokers takes its partitions from the store, and
-//! makes this contact in the background.
+//! Opens the log at startup: finds its partitions and their offsets. A node that starts while the brokers are
+//! unreachable takes its partitions from the object store, and connects to the brokers in the background.
 
 use std::sync::Arc;
 
@@ -41,9 +41,13 @@ pub(super) struct LogOpening {
 impl LogOpening {
     /// Finds the partitions: in the log, or during an outage in the store.
     pub(super) async fn begin(&self, outage_policy: OutagePolicy) -> Result<(), NodeStartError> {
-        // Before a partition can halt: the end offsets that earlier processes stored still bound its staleness.
+        // Load the end offsets that earlier processes stored before any partition can halt, because they still bound
+        // the staleness of a halted partition.
         let samples = log_ends::load(&*self.objects).await?;
-        samples.iter().for_each(|sample| self.progress.record_log_ends(sample.clone()));
+        for sample in &samples {
+            self.progress.record_log_ends(sample.clone());
+        }
+
         match self.progress.outage() {
             Some(_) => Ok(self.add_stored_partitions().await?),
             None => self.inspect(outage_policy, &samples).await,
@@ -69,14 +73,16 @@ impl LogOpening {
     async fn inspect(&self, outage_policy: OutagePolicy, samples: &[LogEndSample]) -> Result<(), NodeStartError> {
         let log = Arc::clone(&self.log);
         let plan = self.plans.latest();
-        let sources = Arc::clone(&plan);
+        let request_plan = Arc::clone(&plan);
         let request = move || {
-            log.follow(&sources)?;
-            Ok((clock::monotonic(), bounds(&*log, &partitions_of(&*log, &sources)?)?, log.identities()?))
+            log.follow(&request_plan)?;
+            Ok((clock::monotonic(), bounds(&*log, &partitions_of(&*log, &request_plan)?)?, log.identities()?))
         };
         let (inspected_at, (earliest, mut ends), identities) = outage_policy.spawn_request(request).await?;
+
         let stored = StartOffsets::of(Arc::clone(&self.objects));
-        // A partition starts at its offset in the control log, or else at its earliest offset when a node first found it.
+        // A partition starts at its offset in the control log, or else at its earliest offset when a node first found
+        // it.
         for (partition, earliest) in earliest.0 {
             let first = match self.v0.0.get(&partition) {
                 Some(first) => *first,
@@ -84,10 +90,12 @@ impl LogOpening {
             };
             self.progress.add(partition, first);
         }
+
         if self.log.is_embedded() {
             require_records(&*self.log, &plan, &ends, samples, &self.objects).await?;
         }
         watch::check_topic_ids(&mut KnownTopics::of(Arc::clone(&self.objects)), identities, &self.progress).await?;
+
         self.progress.record_ends_under(&plan, LogEndSample { at: inspected_at, ends: ends.clone() });
         // No read depends on a source that a backfill is still adding.
         ends.0.retain(|partition, _| plan.source(partition.source()).is_some_and(|source| !source.past.is_pending));
@@ -114,13 +122,14 @@ impl LogOpening {
             reader_channels: parts.listeners.clone(),
             readers,
         };
+
         let recovery = Arc::clone(&parts.recovery);
         let kafka = kafka.filter(|_| !self.progress.rebuild.has_begun());
         tasks::spawn_once(TaskKind::LogOpening, async move {
             if let Some(kafka) = kafka
                 && let Err(error) = self.await_brokers(&kafka, dead_letters).await
             {
-                // As at a start with brokers, the topics or the settings are wrong; the task is not.
+                // The topics or the settings are wrong, so this is a failed start rather than a failed task.
                 let _ = recovery.failure.set(format!("{error:#}"));
                 return Ok(());
             }
@@ -139,6 +148,7 @@ impl LogOpening {
             format!("the brokers at {}, without which this node has only its snapshots", kafka.brokers()),
             "check the brokers; meanwhile, reads need `max_staleness` or serve.outage_staleness",
         );
+
         let plan = self.plans.latest();
         wait_for_topics(kafka, &source_topics(&plan)).await?;
         check_topics(kafka, &plan).await?;
@@ -178,6 +188,7 @@ async fn require_records(
         Err(InventoryError::Empty(_)) => Vec::new(),
         listed => listed?,
     };
+
     let known = snapshots.iter().map(RangeInventory::offsets).chain(samples.iter().map(|sample| sample.ends.clone()));
     let mut known = known.flat_map(|offsets| offsets.0).filter(|(partition, _)| !plan.has_segments(partition.source()));
     match known.find(|(partition, needed)| *needed > ends.get(*partition)) {

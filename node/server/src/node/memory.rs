@@ -1,5 +1,5 @@
-//! Measures the memory of the process, lowers the bounds of the shards while it is short, and reports it by use.
-//! The same task makes the shards free their expired entities.
+//! Measures the memory of the process, lowers the memory limits of the shards while memory is scarce, and reports what
+//! the memory is used for. The same task makes the shards free their expired entities.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,24 +18,26 @@ use crate::telemetry::names::MEMORY_USES;
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// All in bytes.
+/// The memory limit and usage of the process, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryStatus {
     pub limit: u64,
-    /// A higher limit if the node waits for memory, and otherwise 0.
+    /// The higher limit that is needed if the node is waiting for memory, and otherwise 0.
     pub needed: u64,
-    /// Parallel to [`MEMORY_USES`].
+    /// The usage by purpose, in the order of [`MEMORY_USES`].
     pub uses: [u64; MEMORY_USES.len()],
 }
 
 impl MemoryStatus {
     pub(super) fn of(shards: &[ShardStatus], progress: &IngestProgress, uploads: u64, budget: usize) -> Self {
         let sum = |bytes: fn(&ShardStatus) -> usize| shards.iter().map(bytes).sum::<usize>();
-        let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state: sum(|it| it.bytes) };
+        let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state: sum(|shard| shard.bytes) };
         let is_waiting = obstacles::active().iter().any(|obstacle| obstacle.cause == ObstacleCause::Memory);
         let needed = Some(load.needed_limit()).filter(|needed| is_waiting && *needed > load.limit);
-        let index = sum(|it| it.index_bytes);
+
+        let index = sum(|shard| shard.index_bytes);
         let mut uses = [load.state - index, index, progress.frame_bytes(), uploads as usize, 0];
+        // The last entry is whatever the others do not account for.
         uses[uses.len() - 1] = load.used.saturating_sub(uses.iter().sum());
         Self { limit: load.limit as u64, needed: needed.unwrap_or(0) as u64, uses: uses.map(|bytes| bytes as u64) }
     }
@@ -46,7 +48,7 @@ pub(super) fn start(router: Arc<ReadRouter>, budget: usize) -> TaskHandle {
 }
 
 async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
-    // An earlier run may have lowered them.
+    // An earlier run of this task may have lowered the limits.
     let mut was_lowered = true;
     let mut last_state = 0;
     let mut swept_at = Instant::now();
@@ -67,10 +69,14 @@ async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
             let allowed = if is_lowered { allowed } else { eviction_threshold(budget) };
             let shards = router.handles();
             // A stopped shard has no state.
-            shards.iter().for_each(|shard| _ = shard.set_limit(allowed / shards.len()));
+            for shard in &shards {
+                let _ = shard.set_limit(allowed / shards.len());
+            }
         }
         was_lowered = is_lowered;
-        let is_idle = std::mem::replace(&mut last_state, load.state) == load.state;
+
+        let is_idle = load.state == last_state;
+        last_state = load.state;
         clock::next_tick(if is_idle { 2 * MEASURE_INTERVAL } else { MEASURE_INTERVAL }).await;
     }
 }

@@ -1,4 +1,5 @@
-//! A mutation that violates no invariant: one shard accepts no rows for a while. It tests the readers' backpressure.
+//! An injected fault (a mutation) that violates no invariant: one shard accepts no rows for a while. The fault tests
+//! the readers' backpressure.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +12,7 @@ use super::observer::ShardObserver;
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;
 
-/// The least duration: long enough to exhaust the permits and fill the consumer's prefetch queue at full speed.
+/// The minimum stall: long enough to exhaust the permits and fill the consumer's prefetch queue at full speed.
 const STALL: Duration = Duration::from_secs(3);
 
 /// Stalls the first shard once, as soon as frames flow, and until a reader has paused.
@@ -19,6 +20,7 @@ pub(super) fn stall_a_shard(router: &Arc<ReadRouter>, observer: &Arc<ShardObserv
     if !enabled(Mutation::StalledShard) {
         return;
     }
+
     let router = Arc::clone(router);
     let observer = Arc::clone(observer);
     let progress = Arc::clone(progress);

@@ -1,4 +1,5 @@
-//! Instrumentation of shards: the duration of folds and snapshot slices, and the liveness check.
+//! Instrumentation of shards: the duration of folds (applying the rows of a frame) and of snapshot slices, and the
+//! liveness check on which lease renewal depends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,7 @@ pub(super) struct ShardObserver {
     metrics: Arc<NodeMetrics>,
     /// Frames that were applied, counted once in each shard.
     pub(super) frames: AtomicU64,
-    /// They show progress during a long switch, when no frame moves.
+    /// The number of completed slices, which shows progress during a long definitions switch, when no frame is applied.
     slices: AtomicU64,
 }
 
@@ -35,6 +36,7 @@ pub(super) fn fold_hook(observer: &Arc<ShardObserver>) -> ApplyHook {
         if chunk.rows.is_empty() {
             return fold();
         }
+
         tasks::panic_if_requested(TaskKind::Shard);
         let rows = chunk.rows.len();
         let _span = tracing::debug_span!("apply", %partition, from = chunk.from, to = chunk.to, rows).entered();
@@ -55,7 +57,7 @@ pub(super) fn slice_hook(observer: &Arc<ShardObserver>) -> SliceHook {
     })
 }
 
-/// A check of whether readers and shards make progress.
+/// Creates a check that returns whether the readers, and whether the shards, have made progress since its last call.
 pub(super) fn liveness_check(
     router: &Arc<ReadRouter>,
     progress: &Arc<IngestProgress>,
@@ -65,11 +67,14 @@ pub(super) fn liveness_check(
     let progress = Arc::clone(progress);
     let observer = Arc::clone(observer);
     let seen = AtomicU64::new(0);
+
     Box::new(move || {
         let steps = observer.frames.load(Ordering::Relaxed) + observer.slices.load(Ordering::Relaxed);
-        let moved = seen.swap(steps, Ordering::Relaxed) != steps;
+        let previous_steps = seen.swap(steps, Ordering::Relaxed);
         // Readers cannot make progress until every range is restored and the log has answered.
-        let reads = progress.take_iterated() || !router.replicas().view().has_started || !progress.rebuild.has_begun();
-        (reads, moved || router.handles().iter().all(ShardHandle::is_idle))
+        let has_iterated = progress.take_iterated();
+        let are_readers_live = has_iterated || !router.replicas().view().has_started || !progress.rebuild.has_begun();
+        let are_shards_live = steps != previous_steps || router.handles().iter().all(ShardHandle::is_idle);
+        (are_readers_live, are_shards_live)
     })
 }

@@ -21,6 +21,7 @@ pub async fn commit_durable_offsets(node: &Node) {
     let mut committed_at = Instant::now();
     let mut backoff = RetryPolicy::OUTAGE.backoff();
     let obstacle = ObstacleReporter::new(ObstacleCause::OffsetCommit);
+
     loop {
         tokio::time::sleep(COMMIT_INTERVAL).await;
         // Only one node commits; otherwise the offsets could go backwards.
@@ -28,6 +29,7 @@ pub async fn commit_durable_offsets(node: &Node) {
             obstacle.clear();
             continue;
         }
+
         let Some(mut durable) = node.durable() else { continue };
         node.sinks.limit_to_delivered(&mut durable).await;
         // Offsets of a partition that has halted may be those of another topic by now.
@@ -36,6 +38,7 @@ pub async fn commit_durable_offsets(node: &Node) {
             obstacle.clear();
             continue;
         }
+
         let log = Arc::clone(&node.log);
         let next = durable.clone();
         match OutagePolicy::Fail.spawn_request(move || log.commit_durable_offsets(&next)).await {

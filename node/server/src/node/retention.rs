@@ -25,7 +25,7 @@ use crate::sinks::NodeSinks;
 /// The search for unused replay marks may read a whole dead-letter topic.
 const MARKS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// `None` keeps the data forever.
+/// How long the embedded log and the dead letters are retained. `None` keeps the data forever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocalRetention {
     pub log: Option<Span>,
@@ -37,7 +37,7 @@ pub(super) struct RetentionTask {
     pub(super) retention: LocalRetention,
     pub(super) services: Arc<NodeServices>,
     pub(super) sinks: Arc<NodeSinks>,
-    /// The file or a topic.
+    /// The dead-letter store in use: the file or a topic.
     pub(super) dead_letters: Arc<dyn DeadLetterStore>,
     pub(super) dead_letter_file: Arc<DeadLetterFile>,
 }
@@ -51,6 +51,7 @@ impl RetentionTask {
         let LocalRetention { log, dead_letters } = self.retention;
         let Some(shortest) = log.into_iter().chain(dead_letters).min() else { return };
         let longest_pause = Duration::from_micros(shortest.0.unsigned_abs() / 10).min(Duration::from_secs(3600));
+
         // The first passes come sooner, so that a node that restarts often still deletes.
         let mut pause = Duration::from_secs(1);
         let mut marks_due = Instant::now();
@@ -63,12 +64,14 @@ impl RetentionTask {
             {
                 tracing::warn!(%error, "cannot delete old dead letters; retrying later");
             }
+
             if dead_letters.is_some() && marks_due <= Instant::now() {
                 match self.delete_replay_marks().await {
                     Ok(()) => marks_due = Instant::now() + MARKS_INTERVAL,
                     Err(error) => tracing::warn!(%error, "cannot delete unused replay marks; retrying later"),
                 }
             }
+
             if let Some(keep) = log
                 && let Err(error) = self.clean_log(keep).await
             {
@@ -94,6 +97,7 @@ impl RetentionTask {
         Ok(background::run_cancellable(delete).await??)
     }
 
+    /// Trims the event partitions of the embedded log, and compacts the partitions that tables read.
     async fn clean_log(&self, keep: Span) -> anyhow::Result<()> {
         let plan = self.services.plans.latest();
         if self.services.log.local().is_none() || plan.backfill().is_some() {
@@ -102,8 +106,9 @@ impl RetentionTask {
         self.services.plans.format_level().require(FormatLevel::FIVE, "--log-keep")?;
 
         let readers = self.services.table_sources.local_topics(&plan)?.readers(&plan);
-        let has_only_events =
-            |source| plan.source(source).is_some_and(|it| !it.has_segments()) && !readers.contains_key(&source);
+        let has_only_events = |source| {
+            plan.source(source).is_some_and(|source_plan| !source_plan.has_segments()) && !readers.contains_key(&source)
+        };
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;
 
         for (holder, tables) in readers {
@@ -115,6 +120,7 @@ impl RetentionTask {
                 );
                 continue;
             }
+
             let services = Arc::clone(&self.services);
             let plan = Arc::clone(&plan);
             let compact =

@@ -73,8 +73,10 @@ use crate::telemetry::NodeMetrics;
 use crate::telemetry::freshness::FreshnessTracker;
 use crate::usage::UsageTracker;
 
-/// The default: batches fill, and cores do not wait for one another.
+/// The default number of shards per core: few enough that batches fill, and enough that cores do not wait for one
+/// another.
 const SHARDS_PER_CORE: usize = 4;
+/// The history settings for the sources that need a history although the event history is disabled.
 const TABLE_HISTORY: HistorySettings = HistorySettings { interval: Span::seconds(300), retention: None };
 
 impl Node {
@@ -84,10 +86,12 @@ impl Node {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
         let stored_log = require_restorable(&objects).await?.map(|cluster| cluster.log);
-        let is_known = stored_log.is_some();
+        let is_existing_cluster = stored_log.is_some();
         let table_sources = table_sources(&settings);
         let table_logs = TableLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
+
+        // Join the cluster and acquire the lease.
         let mut first_tasks = Vec::new();
         let mut tasks = Vec::new();
         if let Some(members) = &settings.cluster_members {
@@ -104,6 +108,7 @@ impl Node {
                 .push(peers::start_heartbeats(Arc::clone(members), ownership_task.ownership().replicas().clone()));
         }
 
+        // Open the log and the dead-letter store.
         let plan = started.plans.latest();
         let opened = LogOpening {
             log: (settings.log)(&plan)?,
@@ -114,9 +119,10 @@ impl Node {
             started_at,
         };
         opened.begin(settings.outage_policy).await?;
-        if !is_known {
+        if !is_existing_cluster {
             history::record_backlog(&*objects, &plan, &opened.progress).await;
         }
+
         let plans = Arc::clone(&started.plans);
         let dead_letter_file =
             Arc::new(DeadLetterFile::open(&settings.data.dead_letters(), move || plans.format_level())?);
@@ -125,6 +131,7 @@ impl Node {
             Arc::new(ErasingLetters::new(dead_letters, Arc::clone(&started.plans), Arc::clone(&objects)));
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
+        // Start the shards and the log readers.
         let parts = actor_parts(&settings, &context, ownership_task.ownership());
         let RunningActors { router, readers, supervisor } = parts.clone().start().await?;
         tasks.push(opened.watch(&parts, readers, settings.kafka.clone(), settings.dead_letters.clone()));
@@ -154,7 +161,11 @@ impl Node {
             metrics: context.metrics,
         });
         let NodeServices { router, objects, plans, cluster_members, .. } = &*services;
-        plan.truncated_sources(clock::wall()).for_each(|source| tracing::warn!("{}", truncation_warning(&source.name)));
+        for source in plan.truncated_sources(clock::wall()) {
+            tracing::warn!("{}", truncation_warning(&source.name));
+        }
+
+        // Build the components that use the shared services.
         let has_effects = settings.sinks.is_enabled;
         let janitor = JanitorTask {
             services: Arc::clone(&services),
@@ -195,6 +206,7 @@ impl Node {
             dead_letter_file: Arc::clone(&dead_letter_file),
         };
         let erasures = ErasureService::new(Arc::clone(&services), Arc::clone(&tables), local_data);
+
         let peer_service: Arc<dyn PeerRequests> = Arc::new(PeerService {
             router: Arc::clone(router),
             readers: parts.listeners.clone(),
@@ -208,6 +220,7 @@ impl Node {
             members.accept(Arc::downgrade(&peer_service));
         }
 
+        // Start the background tasks.
         if has_effects {
             let ownership = parts.ownership.clone();
             first_tasks.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
@@ -232,6 +245,7 @@ impl Node {
             start_log_end_writer(&services),
             services.schemas.start_audit(),
         ]);
+
         let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &services));
         let record = settings.data.definitions_hash();
         let mut node = Self {
@@ -262,6 +276,7 @@ impl Node {
             ownership_task: Some(ownership_task),
             _data: settings.data,
         };
+
         if started.must_backfill_file {
             node.first_tasks
                 .push(super::edited_file::start(Arc::clone(&node.services), settings.definitions, record).await);
@@ -272,7 +287,12 @@ impl Node {
 
 fn table_sources(settings: &NodeSettings) -> Arc<TableSources> {
     Arc::new(TableSources {
-        urls: settings.sinks.connections.iter().map(|(name, it)| (name.clone(), it.url.clone())).collect(),
+        urls: settings
+            .sinks
+            .connections
+            .iter()
+            .map(|(name, connection)| (name.clone(), connection.url.clone()))
+            .collect(),
         s3: settings.s3.clone(),
         kafka: settings.kafka.clone(),
         embedded: Arc::clone(&settings.log),
@@ -300,9 +320,10 @@ async fn acquire_lease(
     replica_commands: mpsc::Sender<ReplicaCommand>,
     stored_log: Option<StoredControlLog>,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
-    let is_known = stored_log.is_some();
+    let is_existing_cluster = stored_log.is_some();
     let cluster_members = settings.cluster_members.as_ref();
-    let [open_log, open_new_log] = [&settings.log; 2].map(Arc::clone);
+    let open_log = Arc::clone(&settings.log);
+    let open_new_log = Arc::clone(&settings.log);
     let outage_policy = settings.outage_policy;
     let arguments = OwnershipSettings {
         node: cluster_members.map_or(NodeId(0), |cluster_members| cluster_members.node()),
@@ -317,7 +338,7 @@ async fn acquire_lease(
             outage_policy.request(|| bounds(&*log, &partitions_of(&*log, plan)?)).map(|(earliest, _)| earliest)
         }),
         newest_deleted: Arc::new(move |plan, earliest| {
-            if is_known || earliest.0.values().all(|first| *first == 0) {
+            if is_existing_cluster || earliest.0.values().all(|first| *first == 0) {
                 return Ok(BTreeMap::new());
             }
             let log = open_new_log(plan)?;
@@ -331,8 +352,9 @@ async fn acquire_lease(
         awaited_log: progress.outage().map(|_| Arc::clone(progress)),
         last_start: LastStart::load(&settings.data.definitions_hash()),
     };
+
     let (started, ownership_task) = ownership::start(Arc::clone(objects), arguments).await?;
-    // Only now, so that a start that crashes before it has applied an edited file is repeated.
+    // The start is recorded last, so that an edited file is applied again after a crash before this point.
     if !started.must_backfill_file {
         LastStart::record_start(&settings.data.definitions_hash(), &settings.definitions, &started.plans);
     }
@@ -363,6 +385,7 @@ fn ingest_context(
     let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters) as _, Arc::clone(&metrics)));
     let writer = DeadLetterWriter::start(counted).map_err(|error| NodeStartError::System("dead letters", error))?;
     let cores = affordable(cores());
+
     Ok(IngestContext {
         me: started.me,
         log: Arc::clone(&opened.log),
@@ -421,7 +444,7 @@ fn start_replicas(
     )
 }
 
-/// Without settings, it is written only for the sources that need it.
+/// Starts the history writer. Without settings, the history is written only for the sources that need it.
 fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> Result<HistoryWriter, NodeStartError> {
     let visible = Arc::clone(&services.visible);
     let context = history::HistoryContext {
@@ -439,7 +462,7 @@ fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> 
         .map_err(|error| NodeStartError::System("event history", error))
 }
 
-/// The owner of the first range writes for the cluster.
+/// Starts the task that stores samples of the log's end offsets. The owner of the first range writes for the cluster.
 fn start_log_end_writer(services: &NodeServices) -> TaskHandle {
     let ownership = services.ownership.clone();
 

@@ -17,13 +17,13 @@ use crate::state::rebuild::RebuildStats;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewStatus {
     pub name: String,
-    /// Records that matched its filter.
+    /// Records that matched the view's filter.
     pub rows: u64,
     /// Rows in the state.
     pub applied: u64,
     /// Rows that repeat the event id of another.
     pub duplicate: u64,
-    /// Records it could not use.
+    /// Records that the view could not use.
     pub rejected: u64,
 }
 
@@ -52,12 +52,12 @@ pub enum RecoverySource {
     Manifest,
     /// The log alone.
     Log,
-    /// There was nothing.
+    /// There was nothing to recover.
     Nothing,
 }
 
 impl RecoverySource {
-    /// As it is printed.
+    /// The name that is shown to users.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -85,27 +85,27 @@ pub struct NodeStatus {
     pub project: String,
     /// The control entry in force.
     pub index: ControlIndex,
-    /// Ascending.
+    /// The partitions in ascending order.
     pub partitions: Vec<PartitionStatus>,
-    /// All partitions together.
+    /// The sum of the counters of all partitions.
     pub totals: PartitionCounters,
-    /// In the plan's order.
+    /// The views in the plan's order.
     pub views: Vec<ViewStatus>,
     /// Number of ranges in the cluster.
     pub ranges: u32,
-    /// How many of them this node holds.
+    /// Number of ranges that this node holds.
     pub held: u32,
     /// Keys that have a page, counted once for each view.
     pub keys: u64,
-    /// Of these, the ones on disk.
+    /// Keys that are evicted to disk.
     pub evicted: u64,
     /// Bytes of entity state in memory.
     pub bytes: u64,
-    /// Bytes of it on disk.
+    /// Bytes of entity state on disk.
     pub evicted_bytes: u64,
     /// How many times an evicted entity was brought back into memory.
     pub reloaded: u64,
-    /// How many times one was read for a snapshot.
+    /// How many times an evicted entity was read for a snapshot.
     pub scanned_evicted: u64,
     /// How many times reads have merged the collections of a closed tile.
     pub merged_tiles: u64,
@@ -115,14 +115,14 @@ pub struct NodeStatus {
     pub memory: MemoryStatus,
     /// Whether reading is paused.
     pub paused: bool,
-    /// Control log, leases, manifests.
+    /// The object store, which holds the control log, leases and manifests.
     pub store: StoreStatus,
     pub durability: SnapshotStats,
     /// `None` if the event history is disabled.
     pub history: Option<history::HistoryStats>,
     pub recovery: RecoveryStatus,
-    /// Whether every accounting equation holds. That of a view's rows is checked only if this node holds all ranges at
-    /// the same positions, as it does once everything is read, and if they were never split.
+    /// Whether every accounting equation holds. The equation for a view's rows is checked only if this node holds all
+    /// ranges at the same positions, as it does once everything is read, and if the ranges were never split.
     pub accounting_holds: bool,
 }
 
@@ -138,30 +138,33 @@ fn recovery(node: &Node) -> RecoveryStatus {
     RecoveryStatus { from, ranges, bytes, rebuild: rebuild.stats(clock::monotonic()) }
 }
 
-/// Queries every shard.
+/// Collects the status of the node by querying every shard.
 pub async fn status(node: &Node) -> NodeStatus {
     let shards = node.router.statuses().await;
     let mut partitions = Vec::new();
     let mut totals = PartitionCounters::default();
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
     // The children of a split cannot tell which of their parent's rows were theirs (PROTOCOLS H3).
-    let mut together = held == node.router.ranges() && !node.plans.has_split();
+    let mut can_check_views = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
     let mut first_loads = BTreeMap::new();
     let ends = plan.with_derived_ends(node.progress.log_ends());
+
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start_position(partition);
         let ranges = || shards.iter().flat_map(|shard| shard.ranges.values());
         let positions = || ranges().map(|at| at.get(&partition).unwrap_or(&start));
         let mut position = positions().min_by_key(|position| position.next).unwrap_or(&start).clone();
-        together &= positions().all(|other| *other == position);
+        can_check_views &= positions().all(|other| *other == position);
+
         if plan.is_table(partition.source()) {
             // No view answers while a backfill loads a new table, but the prepared one takes every row.
             let rows = std::mem::take(&mut position.counters.unmatched);
             position.counters.routed += rows;
             first_loads.insert(partition.source(), rows);
         }
+
         totals += &position.counters;
         partitions.push(PartitionStatus {
             partition,
@@ -170,6 +173,7 @@ pub async fn status(node: &Node) -> NodeStatus {
             halted: node.progress.halted(partition),
         });
     }
+
     let views: Vec<ViewStatus> = plan
         .views
         .iter()
@@ -186,8 +190,9 @@ pub async fn status(node: &Node) -> NodeStatus {
             }
         })
         .collect();
+
     let balanced = partitions.iter().all(|partition| partition.position.counters.balanced());
-    let applied = views.iter().all(|view| view.rows == view.applied + view.duplicate + view.rejected);
+    let are_views_balanced = views.iter().all(|view| view.rows == view.applied + view.duplicate + view.rejected);
     NodeStatus {
         project: plan.project.clone(),
         index: plan.index,
@@ -217,7 +222,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         history: node.history_writer.as_ref().map(HistoryWriter::stats),
         recovery: recovery(node),
         accounting_holds: balanced
-            && (applied || !together)
+            && (are_views_balanced || !can_check_views)
             && node.sinks.statuses().iter().all(|sink| sink.counts.is_balanced()),
     }
 }

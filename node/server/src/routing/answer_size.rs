@@ -1,4 +1,4 @@
-//! The memory of answers, as far as the definitions determine it.
+//! Estimates from the definitions how much memory the answers to a read need.
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_admission::ReplySize;
@@ -7,10 +7,10 @@ use featuregrid_protocol::limits::{TABLE_ROW_BYTES_MAX, TABLE_TEXT_BYTES_MAX, TE
 use featuregrid_protocol::plan::{Plan, ResultType};
 use featuregrid_protocol::value::{PackedReading, Value};
 
-/// The context of one view of an entity, and its entries in the lists of the router.
+/// The overhead per view and entity: the answer's context and its entries in the router's lists.
 const VIEW_BYTES: usize = 128;
 
-/// That of one entity.
+/// The size of the answers for one entity.
 pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s ResultSelection>) -> ReplySize {
     let mut size = ReplySize::default();
     for ResultSelection { view, results } in selections {
@@ -18,11 +18,14 @@ pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s 
         for result in results.iter() {
             size.fixed += size_of::<PackedReading>() + plan.readable(*view).result_type(*result).vector_bytes();
         }
-        let each: usize = results.iter().map(|result| variable_bytes_max(plan, *view, *result)).sum();
-        let length = |of| if let ResultType::List(list) = of { usize::from(list.max) } else { 0 };
+
+        let variable_max: usize = results.iter().map(|result| variable_bytes_max(plan, *view, *result)).sum();
+        let length = |result_type| if let ResultType::List(list) = result_type { usize::from(list.max) } else { 0 };
         let values: usize = results.iter().map(|result| 1 + length(plan.readable(*view).result_type(*result))).sum();
+        // A table also limits the size of a row as a whole.
         let is_table = plan.views.get(*view).is_some_and(|view| view.table.is_some());
-        size.variable_max += if is_table { each.min(TABLE_ROW_BYTES_MAX + values * size_of::<Value>()) } else { each };
+        size.variable_max +=
+            if is_table { variable_max.min(TABLE_ROW_BYTES_MAX + values * size_of::<Value>()) } else { variable_max };
     }
     size
 }

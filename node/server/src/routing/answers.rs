@@ -1,4 +1,4 @@
-//! The answers to a read. They stay in the tables in which shards and other nodes returned them.
+//! The answers to a read. To avoid copies, they stay in the tables in which shards and other nodes returned them.
 
 use featuregrid_actors::host::AnswerCharge;
 use featuregrid_actors::shard::{AnswerTable, ViewAnswer};
@@ -11,7 +11,7 @@ pub struct ReadAnswers {
     entities: usize,
     selections: usize,
     tables: Vec<(AnswerTable, AnswerCharge)>,
-    /// By entity, then by selection.
+    /// The location of each answer in `tables`, ordered by entity and then by selection.
     places: Vec<AnswerPlace>,
 }
 
@@ -31,7 +31,7 @@ impl ReadAnswers {
         Self { entities, selections, tables: Vec::new(), places: vec![AnswerPlace::MISSING; entities * selections] }
     }
 
-    /// Adds the given rows of a table, each with its entity and selection.
+    /// Adds answers from a table. `rows` yields `((entity, selection), row in the table)`.
     pub(super) fn add(
         &mut self,
         table: AnswerTable,
@@ -44,7 +44,8 @@ impl ReadAnswers {
                 AnswerPlace { table: self.tables.len() as u32, row: row as u32 };
             is_used = true;
         }
-        // A read that waits gets a table from each of its attempts.
+
+        // Unused tables are dropped, because a read that waits gets one from each attempt.
         if is_used {
             self.tables.push((table, charge));
         }
@@ -62,7 +63,7 @@ impl ReadAnswers {
         self.tables.extend(subset.tables);
     }
 
-    /// Gives the answers of the only entity to this many.
+    /// Repeats the answers of a single entity for `entities` entities.
     pub(crate) fn repeated(self, entities: usize) -> Self {
         Self { entities, places: self.places.repeat(entities), ..self }
     }
@@ -82,12 +83,12 @@ impl ReadAnswers {
         self.tables[table as usize].0.row(row as usize)
     }
 
-    /// By entity.
+    /// The answers for one selection, in entity order.
     pub fn of_selection(&self, selection: usize) -> impl ExactSizeIterator<Item = ViewAnswer<'_>> + Clone {
         (0..self.entities).map(move |entity| self.at(entity, selection))
     }
 
-    /// By selection.
+    /// The answers for one entity, in selection order.
     pub fn of_entity(&self, entity: usize) -> impl Iterator<Item = ViewAnswer<'_>> {
         (0..self.selections).map(move |selection| self.at(entity, selection))
     }
@@ -97,7 +98,7 @@ impl ReadAnswers {
         (0..self.selections).map(|selection| self.of_selection(selection).collect())
     }
 
-    /// By entity, then by selection.
+    /// All answers, ordered by entity and then by selection.
     pub fn iter(&self) -> impl Iterator<Item = ViewAnswer<'_>> {
         (0..self.entities).flat_map(|entity| self.of_entity(entity))
     }

@@ -11,21 +11,22 @@ use super::remote_reads::{INSPECT_TIMEOUT, holders, send_request};
 use super::{EntityLookup, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead};
 
 impl ReadRouter {
-    /// The node that an explanation of this key would be asked of; `None` if it is this one.
+    /// The node that would be asked to explain this key, or `None` if this node would answer.
     #[must_use]
     pub fn remote_holder(&self, key: &[u8]) -> Option<NodeId> {
         holders(&self.replicas.view(), self.remote_reads.as_ref()?, self.range_of(key)).first().copied()
     }
 
     /// # Errors
-    /// Those of a read.
+    /// The same errors as for a read.
     pub async fn explain(
         &self,
         index: ControlIndex,
         query: ExplainQuery,
         deadline: Instant,
     ) -> Result<EntityExplanation, ReadError> {
-        // A read of no result waits as any other does: for a replica, and for the first load of a table.
+        // First make a read that selects no results. Like any read, it waits for a replica and for the first load of a
+        // table.
         let read = RoutedRead {
             index,
             selections: [ResultSelection { view: query.view, results: Arc::default() }].into(),
@@ -36,11 +37,15 @@ impl ReadRouter {
             ticket: None,
         };
         self.read(read).await?;
-        let remote =
-            self.remote_reads.as_ref().map(|it| (it, holders(&self.replicas.view(), it, self.range_of(&query.key))));
+
+        let remote = self
+            .remote_reads
+            .as_ref()
+            .map(|peers| (peers, holders(&self.replicas.view(), peers, self.range_of(&query.key))));
         let Some((remote_reads, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
             return self.explain_local(index, query).await;
         };
+
         let request = Arc::new(RemoteRequest::Explain { index, query });
         match send_request(Arc::clone(remote_reads), holders, request, deadline).await? {
             RemoteReply::Explanation(explanation) => Ok(*explanation),

@@ -29,13 +29,15 @@ use super::{
 
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
-/// The values in one reply, at their largest (trace T16).
+/// The maximum size of the values in one reply (trace T16).
 const REPLY_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
-/// Those of the replies that one read waits for at a time. They count against its memory only when they have arrived.
+/// The maximum total size of the replies that one read awaits at a time. Replies are charged to the read's memory only
+/// when they arrive.
 const AWAITED_BYTES_MAX: usize = 256 << 20;
-/// After this long, the other node probably waits for offsets, or does not answer.
+/// A read is suspended in admission control after this long, because the other node is probably waiting for offsets or
+/// unresponsive.
 const SUSPEND_AFTER: Duration = Duration::from_millis(250);
-/// What a number takes more when it is decoded.
+/// The additional bytes that a number takes when it is decoded.
 const READING_BYTES: usize = 16;
 /// Timeout of requests that have no deadline.
 pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,6 +83,7 @@ pub(super) async fn send_request(
             reply => Some(reply),
         })
     };
+
     let replied = hedged(holders, remote_reads.unresponsive_nodes(), HEDGE_AFTER, send, |_| true);
     let reply = tokio::time::timeout_at(deadline.into(), replied).await.ok().flatten();
     reply.ok_or(refusal.into_inner())
@@ -112,20 +115,22 @@ impl RoutedRead {
 
 /// Batches rows into requests. Rows with the same replica set share a request, which goes first to the node that owns
 /// most of them.
-fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>, most: usize) -> Vec<(Vec<NodeId>, Vec<usize>)> {
+fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>, rows_max: usize) -> Vec<(Vec<NodeId>, Vec<usize>)> {
     let mut batches: Vec<(Vec<NodeId>, Vec<usize>)> = Vec::new();
     while let Some(largest) = groups.iter().max_by_key(|(_, rows)| rows.len()).map(|(holders, _)| holders.clone()) {
         let mut rows = groups.remove(&largest).unwrap_or_default();
-        let holds =
-            |holders: &[NodeId]| holders.len() == largest.len() && holders.iter().all(|it| largest.contains(it));
-        groups.retain(|holders, others| {
-            let joins = holds(holders) && rows.len() + others.len() <= most;
-            if joins {
-                rows.append(others);
+        let has_same_nodes =
+            |holders: &[NodeId]| holders.len() == largest.len() && holders.iter().all(|node| largest.contains(node));
+
+        // Move the groups that fit into this batch, and retain the others.
+        groups.retain(|holders, other_rows| {
+            let fits = has_same_nodes(holders) && rows.len() + other_rows.len() <= rows_max;
+            if fits {
+                rows.append(other_rows);
             }
-            !joins
+            !fits
         });
-        batches.extend(rows.chunks(most).map(|rows| (largest.clone(), rows.to_vec())));
+        batches.extend(rows.chunks(rows_max).map(|rows| (largest.clone(), rows.to_vec())));
     }
     batches
 }
@@ -142,11 +147,11 @@ impl ReadRouter {
         &self,
         remote_reads: &Arc<dyn RemoteReads>,
         read: &RoutedRead,
-        accepts: ReadConsistency,
+        consistency: ReadConsistency,
     ) -> Result<ReadAnswers, ReadError> {
         loop {
-            // Before the attempt, so that no change during it is missed.
-            let heard = remote_reads.next_heartbeat();
+            // Subscribe before the attempt, so that no change during it is missed.
+            let heartbeat = remote_reads.next_heartbeat();
             let view = self.replicas.view();
             let suspend = async {
                 tokio::time::sleep(SUSPEND_AFTER).await;
@@ -155,20 +160,21 @@ impl ReadRouter {
             };
             let attempt = tokio::select! {
                 biased;
-                attempt = self.try_read_distributed(remote_reads, &view, read, accepts) => attempt,
+                attempt = self.try_read_distributed(remote_reads, &view, read, consistency) => attempt,
                 never = suspend => match never {},
             };
             match attempt {
                 Err(ReadError::NoReplica) => {}
-                // No client would repeat this read.
+                // An internal read has no client that would retry it.
                 Err(ReadError::Overloaded) if read.ticket.is_none() => {}
                 answered => return answered,
             }
+
             read.suspend();
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(read.deadline.into()) => return Err(ReadError::NoReplica),
-                () = heard => {}
+                () = heartbeat => {}
                 () = self.replicas.replaced(&view) => {}
             }
         }
@@ -179,8 +185,9 @@ impl ReadRouter {
         remote_reads: &Arc<dyn RemoteReads>,
         view: &ReplicaView,
         read: &RoutedRead,
-        accepts: ReadConsistency,
+        consistency: ReadConsistency,
     ) -> Result<ReadAnswers, ReadError> {
+        // Group the rows by the nodes to ask. Rows without such nodes are read locally.
         let mut by_range: Vec<(RangeId, usize)> = read
             .entities
             .iter()
@@ -192,12 +199,14 @@ impl ReadRouter {
         for rows in by_range.chunk_by(|one, other| one.0 == other.0) {
             let range = rows[0].0;
             let mut nodes = holders(view, remote_reads, range);
-            if nodes.is_empty() && accepts.max_staleness().is_some() && view.state(range) == ReplicaState::Absent {
+            if nodes.is_empty() && consistency.max_staleness().is_some() && view.state(range) == ReplicaState::Absent {
                 nodes = remote_reads.placed(range);
             }
             groups.entry(nodes).or_default().extend(rows.iter().map(|(_, row)| row));
         }
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
+
+        // Size the requests so that each message, and all awaited replies together, stay within their limits.
         let plan = self.plan();
         let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == read.index));
         let readings: usize = read.selections.iter().map(|selection| selection.results.len()).sum();
@@ -207,18 +216,21 @@ impl ReadRouter {
         let largest = batches.iter().map(|(_, rows)| rows.len() * row_bytes).max().unwrap_or(1);
         let mut in_flight = futures_util::stream::iter(batches)
             .map(|(holders, rows)| {
-                let query = RemoteQuery::of(read, &rows, accepts);
+                let query = RemoteQuery::of(read, &rows, consistency);
                 let request = Arc::new(RemoteRequest::Read { index: read.index, query });
                 let answered = send_request(Arc::clone(remote_reads), holders, request, read.deadline);
                 async move { (rows, answered.await) }
             })
             .buffer_unordered(memory::share(32, AWAITED_BYTES_MAX).div_ceil(largest));
+
         let local_read = async {
             let answers = match local_rows.is_empty() {
                 true => Ok(ReadAnswers::new(0, read.selections.len())),
-                false => self.read_local(&read.subset(&local_rows), accepts).await,
+                false => self.read_local(&read.subset(&local_rows), consistency).await,
             };
-            read.ticket.iter().for_each(|ticket| ticket.end_turn());
+            if let Some(ticket) = &read.ticket {
+                ticket.end_turn();
+            }
             answers
         };
         let mut answers = ReadAnswers::new(read.entities.len(), read.selections.len());
@@ -228,6 +240,7 @@ impl ReadRouter {
             }
             Ok(())
         };
+
         // The first error cancels both: ranges may have moved and must be located again.
         let (local_answers, ()) = tokio::try_join!(local_read, remote_read)?;
         answers.add_subset(&local_rows, local_answers);
@@ -244,6 +257,7 @@ impl ReadRouter {
         if holders.is_empty() {
             return self.inspect_local(index, view, key).await;
         }
+
         let request = Arc::new(RemoteRequest::Inspect { index, view, key: key.to_vec() });
         match send_request(Arc::clone(remote_reads), holders, request, Instant::now() + INSPECT_TIMEOUT).await? {
             RemoteReply::Facts(facts) => Ok(facts),
@@ -256,9 +270,10 @@ impl ReadRouter {
     pub async fn busy(&self) -> BTreeMap<RangeId, Vec<HotKey>> {
         let mut busy = self.busy_local().await;
         let Some(remote_reads) = &self.remote_reads else { return busy };
-        let away = RangeId::split_evenly(self.ranges()).into_iter();
+        let ranges = RangeId::split_evenly(self.ranges()).into_iter();
         let owners: BTreeSet<NodeId> =
-            away.filter_map(|range| holders(&self.replicas.view(), remote_reads, range).first().copied()).collect();
+            ranges.filter_map(|range| holders(&self.replicas.view(), remote_reads, range).first().copied()).collect();
+
         let request = Arc::new(RemoteRequest::Busy);
         let deadline = Instant::now() + INSPECT_TIMEOUT;
         let in_flight = owners.iter().map(|owner| remote_reads.send_request(*owner, Arc::clone(&request), deadline));
@@ -283,6 +298,7 @@ impl ReadRouter {
         let Some((remote_reads, holders)) = holders.filter(|(_, holders)| !holders.is_empty()) else {
             return self.shard_of(range).pages(view, range).await.ok()?;
         };
+
         let mut all: Option<RangePages> = None;
         loop {
             let skip = all.as_ref().map_or(0, |all| all.pages.len());
@@ -290,11 +306,11 @@ impl ReadRouter {
             let reply =
                 send_request(Arc::clone(remote_reads), holders.clone(), request, Instant::now() + INSPECT_TIMEOUT)
                     .await;
-            let Ok(RemoteReply::Pages(shown, has_more)) = reply else { return None };
+            let Ok(RemoteReply::Pages(received, has_more)) = reply else { return None };
             match &mut all {
-                Some(all) if all.positions != shown.positions => return None,
-                Some(all) => all.pages.extend(shown.pages),
-                None => all = Some(shown),
+                Some(all) if all.positions != received.positions => return None,
+                Some(all) => all.pages.extend(received.pages),
+                None => all = Some(received),
             }
             if !has_more {
                 return all;

@@ -31,8 +31,10 @@ const PAGES_BYTES_MAX: usize = 1 << 20;
 /// The wire form of a read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RemoteQuery {
+    /// Each view with the indexes of its selected results.
     selections: Vec<(usize, Vec<usize>)>,
     sent: Vec<TypedRequestColumns>,
+    /// The key and evaluation time of each entity.
     entities: Vec<(Vec<u8>, AsOf)>,
     at_least: OffsetVector,
     max_staleness: Option<Span>,
@@ -76,18 +78,18 @@ pub enum RemoteRequest {
         index: ControlIndex,
         query: ExplainQuery,
     },
-    /// From format level 4 on.
+    /// The stored records of some row keys. Requires format level 4.
     TableRecords(RecordQuery),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum RemoteReply {
-    /// By entity, then by view.
+    /// The answers, ordered by entity and then by view.
     Readings(AnswerTable),
     Facts(ActorFacts),
     /// Some pages, and whether there are more.
     Pages(RangePages, bool),
-    /// By range; ranges without any are left out.
+    /// The busiest keys of each range; ranges without any are left out.
     Busy(BTreeMap<RangeId, Vec<HotKey>>),
     Refused(ReadError),
     /// Some rows, and whether there are more.
@@ -115,15 +117,15 @@ impl StoredRecord for RemoteReply {
 
 impl RemoteQuery {
     /// The part of a read that covers the given entities.
-    pub(super) fn of(read: &RoutedRead, rows: &[usize], accepts: ReadConsistency) -> Self {
-        let selection = |it: &ResultSelection| (it.view, it.results.to_vec());
+    pub(super) fn of(read: &RoutedRead, rows: &[usize], consistency: ReadConsistency) -> Self {
+        let selection = |selected: &ResultSelection| (selected.view, selected.results.to_vec());
         let entity = |row: &usize| (read.entities[*row].key.to_vec(), read.entities[*row].as_of);
         Self {
             selections: read.selections.iter().map(selection).collect(),
             sent: read.sent.iter().map(|sent| sent.rows(rows)).collect(),
             entities: rows.iter().map(entity).collect(),
             at_least: read.at_least.clone(),
-            max_staleness: accepts.max_staleness(),
+            max_staleness: consistency.max_staleness(),
             timeout: Span(read.deadline.saturating_duration_since(Instant::now()).as_micros() as i64),
         }
     }
@@ -147,11 +149,14 @@ impl RemoteReply {
     fn readings(answers: &ReadAnswers, level: FormatLevel) -> Self {
         let readings = answers.iter().map(|answer| answer.readings.iter().len()).sum();
         let mut table = AnswerTable::with_capacity(answers.iter().count(), readings);
-        answers.iter().for_each(|answer| table.push_answer(answer));
+        for answer in answers.iter() {
+            table.push_answer(answer);
+        }
         if level >= FormatLevel::FOUR { Self::Packed(PackedAnswers(table)) } else { Self::Readings(table) }
     }
 
-    /// Adds the reply to a request for these entities of a read with this many views.
+    /// Adds this reply to `answers`. `entities` are the indexes of the requested entities in the read, and `views` is
+    /// the number of its views.
     pub(super) fn add_to(
         self,
         answers: &mut ReadAnswers,
@@ -163,7 +168,8 @@ impl RemoteReply {
             Self::Readings(table) | Self::Packed(PackedAnswers(table))
                 if table.row_count() == entities.len() * views =>
             {
-                if !charge.raise_to(table.bytes()) {
+                let is_charged = charge.raise_to(table.bytes());
+                if !is_charged {
                     return Err(ReadError::Overloaded);
                 }
                 answers.add(
@@ -193,9 +199,10 @@ impl ReadRouter {
             RemoteRequest::Inspect { index, view, key } => {
                 self.inspect_local(index, view, key.into()).await.map(RemoteReply::Facts)
             }
-            RemoteRequest::Explain { index, query } => {
-                self.explain_local(index, query).await.map(|it| RemoteReply::Explanation(Box::new(it)))
-            }
+            RemoteRequest::Explain { index, query } => self
+                .explain_local(index, query)
+                .await
+                .map(|explanation| RemoteReply::Explanation(Box::new(explanation))),
             RemoteRequest::Pages { view, range, skip } => self.some_pages(view, range, skip).await,
             RemoteRequest::Busy => Ok(RemoteReply::Busy(self.busy_local().await)),
             RemoteRequest::TableKeys { view, range, end, skip } => {
@@ -211,16 +218,17 @@ impl ReadRouter {
     }
 
     async fn read_for_peer(&self, index: ControlIndex, query: RemoteQuery) -> Result<ReadAnswers, ReadError> {
-        let (mut read, accepts) = query.read(index);
+        let (mut read, consistency) = query.read(index);
         let ticket = self.admission.ticket(ReadClass::Peer, read.deadline.saturating_duration_since(Instant::now()));
         read.ticket = Some(Arc::clone(&ticket));
         ticket.receive(read.entities.iter().map(|entity| entity.key.len() + size_of::<u32>()).sum())?;
+
         // Under other definitions, the shards will refuse the read.
         let plan = self.plan();
         let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == index));
         let attempt = || async {
             ticket.reserve(read.entities.len(), size)?;
-            self.read_local(&read, accepts).await
+            self.read_local(&read, consistency).await
         };
         ticket.run(attempt).await
     }
@@ -229,17 +237,19 @@ impl ReadRouter {
         self.statuses().await.into_iter().flat_map(|status| status.busy).collect()
     }
 
+    /// Returns as many pages after the first `skip` as fit into one reply.
     async fn some_pages(&self, view: ViewId, range: RangeId, skip: usize) -> Result<RemoteReply, ReadError> {
-        let shown = self.shard_of(range).pages(view, range).await.map_err(|_| ReadError::Rebuilding)?;
-        let RangePages { positions, pages } = shown.ok_or(ReadError::NoReplica)?;
+        let found = self.shard_of(range).pages(view, range).await.map_err(|_| ReadError::Rebuilding)?;
+        let RangePages { positions, pages } = found.ok_or(ReadError::NoReplica)?;
+
         let mut bytes = 0;
-        let mut left = pages.into_iter().skip(skip).peekable();
+        let mut remaining = pages.into_iter().skip(skip).peekable();
         let mut pages: Vec<OwnedPage> = Vec::new();
-        while let Some(page) = left.next_if(|_| bytes < PAGES_BYTES_MAX) {
+        while let Some(page) = remaining.next_if(|_| bytes < PAGES_BYTES_MAX) {
             bytes += page.key.len() + page.bytes.len();
             pages.push(page);
         }
-        Ok(RemoteReply::Pages(RangePages { positions, pages }, left.peek().is_some()))
+        Ok(RemoteReply::Pages(RangePages { positions, pages }, remaining.peek().is_some()))
     }
 }
 

@@ -1,4 +1,7 @@
-//! The requests between nodes that concern tables, and what a read of a table must wait for.
+//! The requests between nodes that concern tables, and the wait of a read for the first load of a table.
+//!
+//! One node runs the *loader* of a table, which copies its source to the table log. Other nodes send commands to the
+//! loader, and the loader fetches the stored rows from whichever nodes hold them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,14 +21,14 @@ use serde::{Deserialize, Serialize};
 use super::remote_reads::{holders, send_request};
 use super::{ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead};
 
-/// The keys of one reply.
+/// The size limit of the keys in one reply.
 const KEYS_BYTES_MAX: usize = 1 << 20;
 const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The rest of a section that the loader on another node is fetching. A node holds at most one for each table.
 pub(super) struct UnsentKeys {
     section: TableSection,
-    /// The number of rows before them.
+    /// The number of rows that were already sent.
     skip: usize,
     keys: VecDeque<StoredKey>,
 }
@@ -39,10 +42,11 @@ pub enum TableRequest {
     Reach(SourceId, Offset),
     /// Answered when the loader has prepared an erasure, and waits. From format level 4 on.
     Hold(SourceId, Box<LoaderHold>),
-    /// From format level 4 on.
+    /// Ends a hold. From format level 4 on.
     Release(LoaderHolder),
 }
 
+/// A request to pause a loader, so that an erasure can be activated at the end of its log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoaderHold {
     pub holder: LoaderHolder,
@@ -54,15 +58,15 @@ pub struct LoaderHold {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LoaderHolder {
     pub node: String,
-    /// That of the plan which the erasure is to follow.
+    /// The index of the plan that the erasure is to follow.
     pub index: ControlIndex,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableReply {
-    /// Those of the loaders that the node runs.
+    /// The statuses of the loaders that the node runs.
     Statuses(Vec<LoaderStatus>),
-    /// With the end of the table log.
+    /// The outcome of a load, with the end offset of the table log.
     Loaded(Result<Offset, LoadError>),
     Reached,
     /// The node does not run the loader, or cannot answer now.
@@ -74,7 +78,7 @@ pub enum TableReply {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoaderStatus {
     pub table: String,
-    /// The outcome of its last load; `None` during the first one.
+    /// The outcome of the last load; `None` during the first one.
     pub outcome: Option<Result<(), LoadError>>,
     pub lag: Span,
 }
@@ -95,22 +99,27 @@ impl LoaderStatus {
 }
 
 impl ReadRouter {
-    /// Raises `at_least` to the first load of each table of the read (PROTOCOLS T R4). Returns the error for a read that
-    /// then does not get there, unless its caller has asked for offsets too. Those of a parent also hold for its
-    /// derived sources.
+    /// Raises `at_least` to the end of the first load of each table in the read (PROTOCOLS T R4), and applies the
+    /// requested offsets of a parent to its derived sources.
+    ///
+    /// Returns the error to report instead of `Behind` if the read does not reach these offsets. There is none if the
+    /// caller requested offsets too.
     pub(super) fn require_first_loads(&self, read: &mut RoutedRead) -> Result<Option<ReadError>, ReadError> {
         let plan = self.plan();
         if plan.index != read.index {
             return Ok(None);
         }
-        let is_plain = read.at_least.0.is_empty();
-        for view in read.selections.iter().filter(|_| !is_plain).filter_map(|it| plan.views.get(it.view)) {
-            plan.follow_parent(view.source, &mut read.at_least);
+
+        let has_requested_offsets = !read.at_least.0.is_empty();
+        let views = read.selections.iter().filter_map(|selection| plan.views.get(selection.view));
+        if has_requested_offsets {
+            for view in views.clone() {
+                plan.follow_parent(view.source, &mut read.at_least);
+            }
         }
+
         let mut behind = None;
-        for table in
-            read.selections.iter().filter_map(|it| plan.views.get(it.view)).filter(|it| plan.is_table(it.source))
-        {
+        for table in views.filter(|view| plan.is_table(view.source)) {
             let partition = PartitionId::of_table(table.source);
             let loading = || ReadError::Loading {
                 table: plan.source_of(table).name.clone(),
@@ -119,7 +128,9 @@ impl ReadRouter {
             let end = self.progress.first_loads.read().get(&table.source).copied().ok_or_else(loading)?;
             let next = read.at_least.0.entry(partition).or_default();
             *next = end.max(*next);
-            behind = is_plain.then(loading);
+            if !has_requested_offsets {
+                behind = Some(loading());
+            }
         }
         Ok(behind)
     }
@@ -130,6 +141,7 @@ impl ReadRouter {
         let Some((remote, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
             return self.shard_of(range).stored_keys(TableSection { view, range, end }).await.ok()?;
         };
+
         let mut all = Vec::new();
         loop {
             let request = Arc::new(RemoteRequest::TableKeys { view, range, end, skip: all.len() });
@@ -142,7 +154,7 @@ impl ReadRouter {
         }
     }
 
-    /// With one request for each node. `None` if a replica that was asked is behind.
+    /// Fetches the stored records of some row keys, with one request per node. Returns `None` if a replica is behind.
     pub async fn stored_records(&self, query: RecordQuery) -> Option<Vec<StoredRow>> {
         let Some(remote) = &self.remote_reads else { return self.local_records(query).await };
         let replicas = self.replicas.view();
@@ -170,29 +182,35 @@ impl ReadRouter {
         concatenate(join_all(replies).await)
     }
 
-    /// The rows of one reply. The others wait for the next request, so that a section is read only once.
+    /// Returns as many rows after the first `skip` as fit into one reply. The rest is cached for the next request, so
+    /// that a section is read only once.
     pub(super) async fn some_keys(&self, section: TableSection, skip: usize) -> Result<RemoteReply, ReadError> {
         let unsent = self.unsent_keys.lock().remove(&section.view);
-        let mut left = match unsent.filter(|unsent| (unsent.section, unsent.skip) == (section, skip)) {
+        let mut remaining = match unsent.filter(|unsent| (unsent.section, unsent.skip) == (section, skip)) {
             Some(unsent) => unsent.keys,
             None => {
                 let all = self.shard_of(section.range).stored_keys(section).await.ok().flatten();
                 all.ok_or(ReadError::Behind)?.into_iter().skip(skip).collect()
             }
         };
+
         let mut bytes = 0;
         let mut keys = Vec::new();
-        while let Some(row) = left.pop_front_if(|_| bytes < KEYS_BYTES_MAX) {
+        while let Some(row) = remaining.pop_front_if(|_| bytes < KEYS_BYTES_MAX) {
             bytes += size_of::<StoredKey>() + row.key.len();
             keys.push(row);
         }
-        let has_more = !left.is_empty();
-        let unsent = UnsentKeys { section, skip: skip + keys.len(), keys: left };
-        self.unsent_keys.lock().extend(has_more.then_some((section.view, unsent)));
+
+        let has_more = !remaining.is_empty();
+        if has_more {
+            let unsent = UnsentKeys { section, skip: skip + keys.len(), keys: remaining };
+            self.unsent_keys.lock().insert(section.view, unsent);
+        }
         Ok(RemoteReply::TableKeys(keys, has_more))
     }
 }
 
+/// Splits a query into one query for each place that holds some of its keys.
 fn split<P: Ord>(query: &RecordQuery, place: impl Fn(KeyHash) -> P) -> BTreeMap<P, RecordQuery> {
     let mut parts = BTreeMap::new();
     for hash in &query.hashes {

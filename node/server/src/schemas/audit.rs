@@ -18,7 +18,7 @@ use featuregrid_protocol::schema::SchemaId;
 use super::SchemaCatalog;
 
 const INTERVAL: Duration = Duration::from_secs(3600);
-/// No caller waits for the result, and each attempt may ask the registry for hundreds of schemas.
+/// Retries are slow, because no caller waits for the result and each attempt may request hundreds of schemas.
 const RETRIES: RetryPolicy = RetryPolicy { first: Duration::from_secs(1), max: INTERVAL };
 
 /// The stored ids that this node has used or audited, at most [`SCHEMAS_CACHED_MAX`].
@@ -63,6 +63,7 @@ impl SchemaCatalog {
 async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::Result<()> {
     let mut objects = list(&*catalog.store, ObjectPrefix::Schemas).await?;
     objects.sort_by_key(|listed| listed.age);
+
     let mut conflicts = BTreeSet::new();
     for listed in objects.iter().take(SCHEMAS_CACHED_MAX) {
         let (ObjectKey::Schema(id) | ObjectKey::TopicSchema(id, _)) = listed.key else { continue };
@@ -70,6 +71,7 @@ async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::
             continue;
         };
         catalog.census.lock().add(id, stored.document.is_some());
+
         let current = registry.fetch(id, subject.as_ref()).await.map_err(|why| anyhow!(why))?;
         // A deleted schema is harmless until its id is assigned again.
         if current.document.is_some() && !current.is_equivalent(&stored) {
@@ -81,6 +83,7 @@ async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::
             );
         }
     }
+
     catalog.census.lock().conflicts = conflicts;
     Ok(())
 }

@@ -19,11 +19,11 @@ use tokio::runtime::Handle;
 
 use super::SchemaCensus;
 
-/// How often a lookup and its callers look at its state. It sends no request: `SchemaLookup` times those.
+/// How often a lookup and its callers check its state. `SchemaLookup` schedules the actual requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A lookup ends when its schema has not been requested for this long.
 const ABANDON_AFTER: Duration = Duration::from_secs(2);
-/// Concurrent lookups for clients. Those for the log are bounded by the number of partitions.
+/// Maximum concurrent lookups for clients. Lookups for the log are bounded by the number of partitions.
 const CLIENT_LOOKUPS_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -52,9 +52,9 @@ impl PendingSchema {
 
 #[derive(Debug, Default)]
 struct CatalogState {
-    /// Oldest first. Decoders have their own cache, so this one is not searched per record.
+    /// The parsed schemas, oldest first. Decoders have their own cache, so this one is not searched per record.
     parsed: VecDeque<((SourceId, SchemaId), Arc<ParsedSchema>)>,
-    /// With the time of the latest request.
+    /// The running lookups, each with the time at which its schema was last requested.
     lookups: BTreeMap<LookupKey, (PendingSchema, Instant)>,
 }
 
@@ -86,11 +86,13 @@ impl SchemaCatalog {
         if let Some((_, schema)) = state.parsed.iter().find(|(key, _)| *key == (source, id)) {
             return Ok(Arc::clone(schema));
         }
+
         let key = LookupKey { source, id, level, is_for_client: logged_at.is_none() };
         if let Some((pending, requested_at)) = state.lookups.get_mut(&key) {
             *requested_at = Instant::now();
             return Err(pending.clone());
         }
+
         if !key.is_for_client || state.lookups.keys().filter(|key| key.is_for_client).count() < CLIENT_LOOKUPS_MAX {
             state.lookups.insert(key, (PendingSchema::default(), Instant::now()));
             let _context = self.runtime.enter();
@@ -163,6 +165,7 @@ impl SchemaCatalog {
             state.parsed.push_back(((source, id), Arc::clone(schema)));
             self.census.lock().add(id, **schema != ParsedSchema::Unknown);
         }
+
         let Some((pending, requested_at)) = state.lookups.get_mut(&key) else { return false };
         *pending = PendingSchema { delay: lookup.delay().cloned(), was_absent: lookup.was_absent() };
         let continues = !lookup.is_finished() && (lookup.result().is_some() || requested_at.elapsed() < ABANDON_AFTER);

@@ -1,4 +1,5 @@
-//! Asks the live nodes of the cluster. A single node is a cluster of one member.
+//! Sends a request to all live nodes of the cluster and collects their replies. A single node is a cluster of one
+//! member.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,12 +12,12 @@ use futures_util::future::join_all;
 use super::NodeServices;
 use crate::cluster::peers::{PeerCalls, SupportedLevel};
 
-/// For a question that a node answers from its memory.
+/// The timeout of a request that a node answers from memory.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct LiveMember {
     pub(crate) name: String,
-    /// `None` for this node.
+    /// The connection to the member; `None` for this node.
     pub(crate) peer: Option<PeerCalls>,
 }
 
@@ -39,8 +40,10 @@ impl NodeServices {
         let Some(members) = &self.cluster_members else {
             return vec![LiveMember { name: "this node".to_owned(), peer: None }];
         };
-        let peers = members.all().into_iter().filter(|it| it.is_up() && it.member.node() != self.me.node);
-        let peers = peers.map(|it| LiveMember { peer: Some(members.calls_to(it.member.incarnation)), name: it.name });
+
+        let peers = members.all().into_iter().filter(|peer| peer.is_up() && peer.member.node() != self.me.node);
+        let peers =
+            peers.map(|other| LiveMember { peer: Some(members.calls_to(other.member.incarnation)), name: other.name });
         let mut all: Vec<_> = peers.chain([LiveMember { name: members.name().to_owned(), peer: None }]).collect();
         all.sort_by(|one, other| one.name.cmp(&other.name));
         all
@@ -60,7 +63,9 @@ impl NodeServices {
         let deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
         for MemberReply { name, reply } in self.ask_members(own, deadline, PeerCalls::level).await {
             match reply {
-                Ok(level) if level.newest >= needed => levels.confirmed.extend([level.incarnation]),
+                Ok(level) if level.newest >= needed => {
+                    levels.confirmed.insert(level.incarnation);
+                }
                 Ok(_) => levels.too_old.push(name),
                 Err(error) => levels.unreachable.push(format!("{name} ({error})")),
             }
@@ -76,6 +81,7 @@ impl NodeServices {
         ask: impl Fn(PeerCalls) -> F,
     ) -> Vec<MemberReply<T>> {
         let request = |LiveMember { name, peer }| {
+            // `Ok` holds the pending request to a peer, and `Err` the reply of this node.
             let asked = peer.map(&ask).ok_or_else(|| own.clone());
             async move {
                 let reply = match asked {
@@ -87,6 +93,7 @@ impl NodeServices {
                 MemberReply { name, reply }
             }
         };
+
         let requests: Vec<_> = self.live_members().into_iter().map(request).collect();
         join_all(requests).await
     }

@@ -1,4 +1,5 @@
-//! A start without brokers. The node cannot know which offsets were served before, so it has only stale state to offer.
+//! Describes a start while the brokers are unreachable. The node cannot determine which offsets were served before, so
+//! it can only answer reads that accept stale state.
 
 use featuregrid_protocol::time::Span;
 

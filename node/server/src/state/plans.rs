@@ -36,7 +36,7 @@ impl PlanRegistry {
         }
     }
 
-    /// Starts with the log that a start has read.
+    /// Starts with the control log that was read at startup.
     pub(crate) fn of_log(log: &StoredControlLog) -> Self {
         Self {
             history: watch::Sender::new(Arc::new(log.history.clone())),
@@ -47,7 +47,8 @@ impl PlanRegistry {
         }
     }
 
-    /// No range of this node is restored under an earlier plan, so none has to switch to one.
+    /// The control index at startup. No range of this node is restored under an earlier plan, so none has to switch to
+    /// one.
     pub(crate) fn index_at_start(&self) -> ControlIndex {
         self.index_at_start
     }
@@ -92,10 +93,10 @@ impl PlanRegistry {
     }
 
     pub fn has_split(&self) -> bool {
-        self.entries.lock().values().any(|it| matches!(it.entry.change, ControlChange::Split { .. }))
+        self.entries.lock().values().any(|active| matches!(active.entry.change, ControlChange::Split { .. }))
     }
 
-    /// Must precede the activation.
+    /// Records a control entry. Must be called before the entry is activated.
     pub(crate) fn add_entry(&self, active: ActiveEntry) {
         self.entries.lock().insert(active.entry.index, Arc::new(active));
     }
@@ -103,7 +104,7 @@ impl PlanRegistry {
     /// The offset at which a partition begins, if an entry lists it.
     #[must_use]
     pub fn start_offset(&self, partition: PartitionId) -> Option<Offset> {
-        self.entries.lock().values().find_map(|it| it.entry.change.start_offsets().0.get(&partition).copied())
+        self.entries.lock().values().find_map(|active| active.entry.change.start_offsets().0.get(&partition).copied())
     }
 
     /// Waits until `index` is activated here, which may be later than on other nodes, and returns all activations.
@@ -117,12 +118,13 @@ impl PlanRegistry {
     /// Waits for an activation or an amendment after `plan`.
     pub(crate) async fn wait_for_change(&self, plan: &Plan) {
         // `self` holds the sender, so the channel stays open.
-        let _ = self.history.subscribe().wait_for(|it| it.latest().plan.revision() > plan.revision()).await;
+        let _ = self.history.subscribe().wait_for(|history| history.latest().plan.revision() > plan.revision()).await;
     }
 
+    /// Records an amendment, which changes only the metadata of the definitions.
     pub(crate) fn amend(&self, index: ControlIndex, text: &Arc<str>) {
         self.texts.lock().insert(index, Arc::clone(text));
-        // Reads must not wait while the text is parsed.
+        // A copy is amended, so that reads do not wait while the text is parsed.
         let mut history = ActivationHistory::clone(&self.history());
         history.amend(index, text);
         self.history.send_replace(Arc::new(history));

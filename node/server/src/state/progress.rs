@@ -53,15 +53,15 @@ struct KnownPartitions {
 struct PartitionProgress {
     /// The first offset that belongs to the state.
     start_offset: Offset,
-    /// Its index in `order`.
+    /// The partition's index in `order`.
     discovery_index: usize,
     log_end: AtomicU64,
     /// An earlier end of the log, including open transactions.
     uncommitted_end: AtomicU64,
-    /// Another node reads it, and sends the rows.
+    /// Whether another node reads the partition and sends its rows to this one.
     is_fed_remotely: AtomicBool,
     feeds_others: AtomicBool,
-    /// Of the rows in its ring buffer.
+    /// The size of the rows in the partition's ring buffer.
     frame_bytes: AtomicUsize,
     halted: Mutex<Option<String>>,
 }
@@ -77,7 +77,7 @@ impl IngestProgress {
         progress
     }
 
-    /// That of a starting node, without partitions.
+    /// Creates the progress of a starting node, which has no partitions yet.
     #[must_use]
     pub fn of_node(first_loads: Arc<FirstLoads>, outage: Option<LogOutage>) -> Self {
         Self { first_loads, outage, ..Self::default() }
@@ -95,6 +95,7 @@ impl IngestProgress {
         if known.partitions.contains_key(&partition) {
             return None;
         }
+
         let discovery_index = known.order.len();
         let progress = PartitionProgress { start_offset, discovery_index, ..PartitionProgress::default() };
         known.partitions.insert(partition, Arc::new(progress));
@@ -117,7 +118,12 @@ impl IngestProgress {
     #[must_use]
     pub fn running_partitions(&self) -> Vec<PartitionId> {
         let known = self.known.read();
-        known.partitions.iter().filter(|(_, it)| it.halted.lock().is_none()).map(|(partition, _)| *partition).collect()
+        known
+            .partitions
+            .iter()
+            .filter(|(_, progress)| progress.halted.lock().is_none())
+            .map(|(partition, _)| *partition)
+            .collect()
     }
 
     /// The discovery index of a partition.
@@ -174,15 +180,16 @@ impl IngestProgress {
     /// Like [`Self::record_log_ends`]. A derived source is as stale as it is behind its parent (PROTOCOLS L R9).
     pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
         ends.0.extend(self.unreachable_ends());
-        ends.0.retain(|it, _| !plan.is_removed_derived(it.source()));
+        ends.0.retain(|partition, _| !plan.is_removed_derived(partition.source()));
         self.record_log_ends(LogEndSample { at, ends: plan.with_derived_ends(ends) });
     }
 
     fn unreachable_ends(&self) -> impl Iterator<Item = (PartitionId, Offset)> {
-        self.partitions().into_iter().filter(|it| self.halted(*it).is_some()).map(|partition| (partition, Offset::MAX))
+        let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
+        halted.map(|partition| (partition, Offset::MAX))
     }
 
-    /// About the earliest time at which the log is known to have had this offset.
+    /// The approximate arrival time of a record: that of the first sample in which the log had this offset.
     pub fn arrival(&self, partition: PartitionId, offset: Offset) -> Option<MonotonicTime> {
         let ends = self.ends.read();
         let samples = ends.samples();
@@ -229,7 +236,7 @@ impl IngestProgress {
         }
     }
 
-    /// How many records cannot be read until a transaction ends, including its own.
+    /// How many records cannot be read until an open transaction ends, including the records of that transaction.
     #[must_use]
     pub fn behind_transaction(&self, partition: PartitionId) -> u64 {
         let end = self.of(partition).map_or(0, |progress| progress.uncommitted_end.load(Ordering::Relaxed));
@@ -252,7 +259,7 @@ impl IngestProgress {
     /// The size of the rows in all ring buffers.
     #[must_use]
     pub fn frame_bytes(&self) -> usize {
-        self.known.read().partitions.values().map(|it| it.frame_bytes.load(Ordering::Relaxed)).sum()
+        self.known.read().partitions.values().map(|progress| progress.frame_bytes.load(Ordering::Relaxed)).sum()
     }
 
     /// Whether another node reads the partition for this one.
@@ -265,7 +272,10 @@ impl IngestProgress {
     #[must_use]
     pub fn feeds_others(&self) -> bool {
         let known = self.known.read();
-        known.partitions.values().any(|it| it.feeds_others.load(Ordering::Relaxed) && it.halted.lock().is_none())
+        known
+            .partitions
+            .values()
+            .any(|progress| progress.feeds_others.load(Ordering::Relaxed) && progress.halted.lock().is_none())
     }
 
     /// The last known end offsets.
@@ -283,7 +293,8 @@ impl IngestProgress {
     #[must_use]
     pub fn reachable(&self, mut target: OffsetVector) -> OffsetVector {
         target.0.retain(|partition, next| {
-            self.of(*partition).is_some_and(|it| *next > it.start_offset && it.halted.lock().is_none())
+            self.of(*partition)
+                .is_some_and(|progress| *next > progress.start_offset && progress.halted.lock().is_none())
         });
         target
     }

@@ -27,7 +27,7 @@ pub struct RebuildProgress {
 pub struct RebuildStats {
     /// Records of the log that were read.
     pub records: u64,
-    /// How long it took, or has taken so far.
+    /// How long the replay took, or has taken so far.
     pub took: Span,
     /// Whether everything that the log held is applied.
     pub is_done: bool,
@@ -87,7 +87,7 @@ impl RebuildProgress {
         self.stopped.notify_waiters();
     }
 
-    /// The offsets that an earlier process may have served: the log ends at the start, lowered to those stops.
+    /// The offsets that an earlier process may have served: the log ends at the start, lowered by `stop_at`.
     #[must_use]
     pub fn target(&self) -> OffsetVector {
         let mut target = self.ends();

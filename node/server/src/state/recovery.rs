@@ -1,4 +1,5 @@
-//! The order of restores, their totals, and the failure that ends a node. Ranges with waiting reads go first.
+//! Tracks the restore of ranges from their snapshots: the order, the totals, and a failure that stops the node. Ranges
+//! with waiting reads are restored first.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,7 @@ pub struct RecoveryTracker {
 }
 
 impl RecoveryTracker {
-    /// A read waits for this range.
+    /// Prioritizes a range because a read is waiting for it.
     pub(crate) fn prefer(&self, range: RangeId) {
         self.requested.lock().insert(range);
     }
@@ -25,8 +26,14 @@ impl RecoveryTracker {
     /// Removes and returns the next range to restore from `left`.
     pub(crate) fn next_of(&self, left: &mut Vec<RangeId>) -> Option<RangeId> {
         let mut requested = self.requested.lock();
-        let preferred = left.iter().position(|range| requested.remove(range));
-        (!left.is_empty()).then(|| left.remove(preferred.unwrap_or(0)))
+        if left.is_empty() {
+            return None;
+        }
+
+        let index = left.iter().position(|range| requested.contains(range)).unwrap_or(0);
+        let range = left.remove(index);
+        requested.remove(&range);
+        Some(range)
     }
 
     /// Counts a range that was restored from `bytes` bytes of parts.
@@ -35,13 +42,13 @@ impl RecoveryTracker {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Ranges that had parts, those of restarted shards included.
+    /// The number of ranges restored from snapshot parts, including the ranges of restarted shards.
     #[must_use]
     pub fn ranges(&self) -> u64 {
         self.ranges.load(Ordering::Relaxed)
     }
 
-    /// Bytes of their parts.
+    /// The total size of the restored parts.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)

@@ -1,4 +1,5 @@
-//! The current view of the replica table. Only the ownership task replaces it.
+//! Publishes an immutable view of the replica table, which has the state of each range on this node. Only the ownership
+//! task replaces the view.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ impl PublishedReplicas {
         self.0.borrow().rights.is_leased(clock::monotonic())
     }
 
-    /// The current view counts as a change.
+    /// Subscribes to new views. The current view counts as a change, so the first wait returns immediately.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Arc<ReplicaView>> {
         let mut views = self.0.subscribe();

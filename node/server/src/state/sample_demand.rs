@@ -13,11 +13,14 @@ pub struct SampleDemand {
 }
 
 impl SampleDemand {
-    /// Every read calls this, so it rarely writes.
+    /// Records that a sample was used. Every read calls this, so the flag is written only if it changes.
     pub(super) fn raise(&self) {
         if !self.is_wanted.load(Ordering::Relaxed) {
             self.is_wanted.store(true, Ordering::Relaxed);
-            self.resting.lock().take().inspect(Thread::unpark);
+            let mut resting = self.resting.lock();
+            if let Some(thread) = resting.take() {
+                thread.unpark();
+            }
         }
     }
 

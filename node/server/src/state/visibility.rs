@@ -1,4 +1,5 @@
-//! What reads of this node can see. A frame is visible once every shard has taken it, because later reads queue behind it.
+//! Tracks the offsets that are visible to reads on this node. A frame (a batch of rows) is visible once every shard has
+//! accepted it, because later reads queue behind it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -33,7 +34,8 @@ impl VisibleState {
         self.offsets.lock().raise(restored);
     }
 
-    /// Returns whether the frame has new offsets, unlike one that is replayed for lagging ranges.
+    /// Records a visible frame, and returns whether it has new offsets. A frame that is replayed for lagging ranges has
+    /// none.
     pub fn advance(&self, Frame { partition, chunk, .. }: &Frame) -> bool {
         let mut offsets = self.offsets.lock();
         let next = offsets.0.entry(*partition).or_default();
@@ -43,6 +45,7 @@ impl VisibleState {
             self.records.fetch_add(chunk.to - chunk.from, Ordering::Relaxed);
         }
         drop(offsets);
+
         self.changed.notify_waiters();
         is_new
     }

@@ -26,10 +26,13 @@ impl DerivedMeters {
         }
     }
 
-    /// The series of a removed source disappear, so that its alerts end.
+    /// Replaces all series, so that those of a removed source disappear and its alerts end.
     pub fn set(&self, sources: &[TableSummary]) {
-        [&self.records, &self.marked_lookups, &self.needs_repair].into_iter().for_each(Family::clear);
+        self.records.clear();
+        self.marked_lookups.clear();
+        self.needs_repair.clear();
         self.lag.clear();
+
         for source in sources {
             let TableSummary { name, lag_micros, derived: Some(derived), .. } = source else { continue };
             for (outcome, records) in [("copied", derived.copied), ("refused", derived.refused)] {

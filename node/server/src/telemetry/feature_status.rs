@@ -35,6 +35,7 @@ impl FeatureStatusMeter {
         if index == plan.index {
             return known;
         }
+
         let counters = counters(&self.series, plan);
         if index < plan.index {
             let mut known = self.of_views.write();

@@ -14,7 +14,7 @@ use crate::telemetry::AtomicHistogram;
 
 /// Older events are backlog and are not counted.
 const AGE_MAX: Span = Span::seconds(60);
-/// Quarter powers of two up to that age in microseconds.
+/// Four buckets for each power of two, up to `AGE_MAX` in microseconds.
 const BUCKETS: usize = 4 * 27;
 
 /// Ages of events as they became visible.
@@ -43,7 +43,7 @@ impl FreshnessTracker {
         }
     }
 
-    /// An event became visible at this age.
+    /// Records the age at which one event became visible.
     pub fn add(&self, age: Span) {
         if age <= AGE_MAX {
             self.buckets[bucket(age)].fetch_add(1, Ordering::Relaxed);
@@ -64,18 +64,21 @@ impl FreshnessTracker {
         }
     }
 
-    /// The age that `percent` of the events did not exceed; `None` before there was one.
+    /// The age that `percent` of the events did not exceed; `None` if no event was recorded.
     #[must_use]
     pub fn percentile(&self, percent: u64) -> Option<Span> {
         let counts: Vec<u64> = self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).collect();
         let total: u64 = counts.iter().sum();
         let wanted = (total * percent).div_ceil(100).max(1);
+
         let mut passed = 0;
-        let at = counts.iter().position(|count| {
+        for (index, count) in counts.iter().enumerate() {
             passed += count;
-            passed >= wanted
-        })?;
-        Some(upper(at))
+            if passed >= wanted {
+                return Some(upper(index));
+            }
+        }
+        None
     }
 }
 

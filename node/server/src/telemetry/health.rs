@@ -25,17 +25,20 @@ impl HealthMeters {
         }
     }
 
-    /// The series of features without a figure disappear, so that alerts end.
+    /// Replaces all series, so that those of features without a value disappear and their alerts end.
     pub fn set(&self, features: &[FeatureHealth], dropped: u64) {
         raise(&self.dropped, dropped);
         self.drift.clear();
         self.missing.clear();
+
         for FeatureHealth { view, feature, psi, served, .. } in features {
             let missing = served.as_ref().and_then(|served| served.missing_ratio);
             for (gauges, name, value) in
                 [(&self.drift, &names::FEATURE_DRIFT, *psi), (&self.missing, &names::FEATURE_MISSING, missing)]
             {
-                value.into_iter().for_each(|value| _ = of(gauges, name, &[view, feature]).set(value));
+                if let Some(value) = value {
+                    of(gauges, name, &[view, feature]).set(value);
+                }
             }
         }
     }

@@ -12,7 +12,7 @@ use prometheus_client::metrics::{MetricType, TypedMetric};
 
 /// The maximum number of edges, which sizes the batch on the stack.
 const EDGES_MAX: usize = 24;
-/// The last bucket.
+/// The upper edge of the last bucket.
 const INFINITY: i64 = i64::MAX;
 
 /// Upper edges, ascending. The latency objectives are edges: 5 ms and 10 ms for reads, 1 s for freshness.
@@ -33,7 +33,7 @@ pub(super) const READ_EDGES: [Span; 14] = [
     Span::seconds(1),
 ];
 
-/// From an event to its features.
+/// The edges for the time from an event until its features are visible.
 pub(super) const FRESHNESS_EDGES: [Span; 15] = [
     Span::millis(1),
     Span(2500),
@@ -52,7 +52,7 @@ pub(super) const FRESHNESS_EDGES: [Span; 15] = [
     Span::seconds(30),
 ];
 
-/// Stages of a batch are as short as a few microseconds.
+/// The edges for the pipeline stages of a batch, which can be as short as a few microseconds.
 pub(super) const STAGE_EDGES: [Span; 14] = [
     Span(10),
     Span(50),
@@ -106,6 +106,7 @@ impl AtomicHistogram {
             counts[self.0.edges.partition_point(|edge| *edge < value)] += 1;
             micros = micros.saturating_add(value.0.max(0).unsigned_abs());
         }
+
         for (bucket, count) in self.0.buckets.iter().zip(counts).filter(|(_, count)| *count > 0) {
             bucket.fetch_add(count, Ordering::Relaxed);
         }
@@ -132,11 +133,13 @@ pub struct HistogramCounts {
 }
 
 impl HistogramCounts {
-    /// All histograms must have these edges.
+    /// Adds up histograms, which must all have these edges.
     pub(super) fn sum<'h>(edges: &'static [Span], histograms: impl IntoIterator<Item = &'h AtomicHistogram>) -> Self {
         let mut buckets = [0; EDGES_MAX + 1];
         for histogram in histograms {
-            buckets.iter_mut().zip(&histogram.0.buckets).for_each(|(sum, it)| *sum += it.load(Ordering::Relaxed));
+            for (sum, bucket) in buckets.iter_mut().zip(&histogram.0.buckets) {
+                *sum += bucket.load(Ordering::Relaxed);
+            }
         }
         Self { edges, buckets }
     }
@@ -157,10 +160,13 @@ impl HistogramCounts {
     pub fn percentile(&self, percent: u64) -> Option<Span> {
         let rank = (self.total() * percent).div_ceil(100).max(1);
         let mut below = 0;
-        self.edges.iter().zip(self.buckets).find_map(|(edge, count)| {
+        for (edge, count) in self.edges.iter().zip(self.buckets) {
             below += count;
-            (below >= rank).then_some(*edge)
-        })
+            if below >= rank {
+                return Some(*edge);
+            }
+        }
+        None
     }
 }
 

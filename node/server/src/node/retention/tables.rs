@@ -14,10 +14,11 @@ use featuregrid_protocol::time::Span;
 
 use crate::services::NodeServices;
 
-/// The records that one transaction deletes. Pushes wait for it.
+/// The number of records that one transaction deletes. Pushes wait for the transaction.
 const BATCH_RECORDS: usize = 1024;
 
-/// Deletes the records of `holder` that were replaced more than `keep` ago in all `tables` that read it. Blocks.
+/// Deletes the records that were replaced more than `keep` ago in all `tables` that read them. `holder` is the source
+/// in whose partitions the records are stored. This function blocks.
 pub(super) fn compact(
     services: &NodeServices,
     plan: &Arc<Plan>,
@@ -28,6 +29,7 @@ pub(super) fn compact(
 ) -> anyhow::Result<()> {
     let Some(log) = services.log.local() else { return Ok(()) };
     let Some(loaded) = loaded_offsets(services, holder, tables) else { return Ok(()) };
+
     let mut compactor = TopicCompactor::new(plan, tables, loaded, clock::wall() - keep);
     let mut schemas = OfflineSchemas::new(Some(Arc::clone(&services.objects)), None);
     log.for_each(holder, &mut |partition, record| {
@@ -42,7 +44,8 @@ pub(super) fn compact(
             if services.plans.latest().index != plan.index || is_cancelled.load(Ordering::Relaxed) {
                 return Ok(());
             }
-            services.metrics.local_log_deleted.inc_by(log.compact(partition, batch, keep)?);
+            let deleted = log.compact(partition, batch, keep)?;
+            services.metrics.local_log_deleted.inc_by(deleted);
         }
     }
     Ok(())

@@ -156,7 +156,7 @@ impl CachedSegment {
                 cloned = 1;
                 (first..first + 1, collections[first].clone())
             });
-            let core = self.core.insert(complete(known.start, known, core));
+            let core = self.core.insert(complete(known.start, known.clone(), core));
             (known.start..range.end, core.collections.clone())
         });
         self.whole = Some(complete(range.start, known, whole));

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use featuregrid_protocol::derived::RecordLookups;
 use featuregrid_protocol::frame::DecodedChunk;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::lookups::RecordLookups;
 use featuregrid_protocol::plan::{BackfillLog, DoubtCounters, Measure, MissingPolicy, Plan, ViewBackfill, ViewPlan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};

@@ -11,7 +11,7 @@
 //! - `condition`: filters. `derived`: derived features.
 
 mod condition;
-mod derived;
+mod derived_feature;
 mod exact;
 mod float;
 mod timestamp;
@@ -27,8 +27,8 @@ mod text_edits;
 use std::fmt;
 use std::sync::Arc;
 
-pub use self::derived::DerivedEvaluators;
-pub(crate) use self::derived::{DerivedEvaluator, of_result};
+pub use self::derived_feature::DerivedEvaluators;
+pub(crate) use self::derived_feature::{DerivedEvaluator, of_result};
 pub use self::list::CompiledList;
 pub use self::tally::EvaluationTally;
 

@@ -14,7 +14,7 @@
 //! - [`sinks`]: which records leave the cluster.
 //! - [`joins`]: computes joined views from the results of other views.
 //! - [`tables`] copies topics and files to table logs, and [`listing`] selects the data files of a folder.
-//! - [`lookups`]: produces the records of derived sources.
+//! - [`derived`]: produces the records of derived sources.
 //! - [`explain`] replays the events behind a value, and [`health`] profiles served values.
 //! - [`memory`]: divides the memory limit of a node.
 //! - [`erasure`]: orders the steps that remove a key.
@@ -33,7 +33,7 @@ pub mod aggregate;
 pub mod joins;
 pub mod listing;
 pub mod tables;
-pub mod lookups;
+pub mod derived;
 pub mod history;
 pub mod training;
 pub mod backfill;

@@ -47,7 +47,7 @@ pub mod lease;
 pub mod lifetime_limits;
 pub mod limits;
 pub mod log_ends;
-pub mod lookups;
+pub mod derived;
 pub mod manifest;
 pub mod node_record;
 pub mod number;

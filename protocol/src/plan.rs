@@ -14,7 +14,7 @@
 mod backfill;
 mod calendar;
 mod coverage;
-mod derived;
+mod derived_feature;
 mod derived_source;
 mod doubts;
 mod entity_size;
@@ -47,7 +47,7 @@ pub use backfill::{BackfillLog, BackfillPlan, ViewBackfill};
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
 pub use coverage::CoverageStart;
 pub(crate) use coverage::first_whole_time;
-pub use derived::{DerivedFeature, FormulaInput, RequestValue};
+pub use derived_feature::{DerivedFeature, FormulaInput, RequestValue};
 pub use derived_source::{DerivedPast, DerivedPlan, LookupInput, LookupPlan};
 pub use doubts::DoubtCounters;
 pub use entity_size::{LargestEntity, LargestPage};

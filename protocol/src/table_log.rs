@@ -25,9 +25,9 @@ pub use self::ledger::{
 };
 pub use self::version::RecordVersion;
 use crate::codec::{self, CodecError, StoredRecord};
+use crate::derived::{DerivedCursor, RecordPlace};
 use crate::format_level::FormatLevel;
 use crate::ids::{Offset, TopicId};
-use crate::lookups::{DerivedCursor, RecordPlace};
 use crate::position::RecordFingerprint;
 use crate::time::{Span, Timestamp};
 use crate::varint::{ByteReader, CorruptState, put, put_signed};

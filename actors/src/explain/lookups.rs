@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::lookups::{LookupMark, LookupValue};
+use featuregrid_protocol::derived::{LookupMark, LookupValue};
 use featuregrid_protocol::plan::{SourcePlan, ViewPlan};
 use featuregrid_protocol::value::Value;
 

@@ -1,8 +1,8 @@
 //! Each way in which an event can fail to count is told apart from the others.
 
 use featuregrid_protocol::definition::compile;
+use featuregrid_protocol::derived::{LookupMark, LookupValue};
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::lookups::{LookupMark, LookupValue};
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use serde_json::{Value as Json, json};

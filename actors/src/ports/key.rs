@@ -36,11 +36,11 @@
 
 use std::fmt;
 
+use featuregrid_protocol::derived::BlockId;
 use featuregrid_protocol::history::{HistoryFileName, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::ImportId;
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
-use featuregrid_protocol::lookups::BlockId;
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::SchemaId;

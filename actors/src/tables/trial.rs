@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
-use featuregrid_protocol::lookups::RecordPlace;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;

@@ -14,8 +14,8 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::get;
 use featuregrid_protocol::codec::{self, CodecError};
+use featuregrid_protocol::derived::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
-use featuregrid_protocol::lookups::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
 use featuregrid_protocol::plan::SourcePlan;
 use tokio::runtime::Handle;
 

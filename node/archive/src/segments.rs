@@ -36,7 +36,7 @@ const PREFETCHED_OFFSETS_MAX: Offset = 4096;
 pub type FirstLoads = RwLock<BTreeMap<SourceId, Offset>>;
 
 #[derive(Debug)]
-pub struct TableLog {
+pub struct SegmentLog {
     pub partition: PartitionId,
     is_derived: bool,
     /// The end offset of the parent partition. Only used for derived logs.
@@ -65,7 +65,7 @@ struct KnownSegments {
     damage: Option<ClassifiedError>,
 }
 
-impl TableLog {
+impl SegmentLog {
     /// Creates the view of a table's log, which is empty until [`Self::refresh`].
     pub fn new(store: Arc<dyn ObjectStore>, source: SourceId) -> Self {
         Self { is_derived: false, ..Self::derived(store, PartitionId::of_table(source)) }
@@ -381,7 +381,7 @@ mod tests {
 
     #[tokio::test]
     async fn end_after_a_lost_segment_is_found_in_an_unordered_listing() {
-        let log = TableLog::new(Arc::new(ReversedListings::default()), SourceId(0));
+        let log = SegmentLog::new(Arc::new(ReversedListings::default()), SourceId(0));
         for first in [0, 2, 3] {
             let head = SegmentHead { first, end: first + 1, ..SegmentHead::default() };
             let bytes = TableSegment { head, ..TableSegment::default() }.encode(FormatLevel::FOUR).unwrap();

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_protocol::codec;
+use featuregrid_protocol::derived::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
 use featuregrid_protocol::erasure::rewritten;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
-use featuregrid_protocol::lookups::{BlockId, BlockPlace, FillIndex, LookupBlock, RecordSequence};
 
 use crate::mentions::MentionSearch;
 use crate::store::{ObjectReport, PassStore};

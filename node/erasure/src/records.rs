@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedField, RawRecord, RecordDecoder};
 use featuregrid_files::event_files::{FileRecord, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_protocol::derived::{RecordLookups, RecordSequence};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::lookups::{RecordLookups, RecordSequence};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::table_log::TableRecord;

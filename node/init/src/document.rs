@@ -7,7 +7,7 @@ use featuregrid_protocol::time::Span;
 use crate::case;
 use crate::column::{ColumnType, TypedColumn, text};
 use crate::names::{self, identifier, scalar};
-use crate::roles::{InferredField, InferredSource, InferredTime, SKEW_DEFAULT, SourceKind};
+use crate::roles::{InferredField, InferredSource, InferredTime, KindRoles, SKEW_DEFAULT};
 use crate::sample::SampledColumn;
 
 const WINDOWS: &str = "[24h, 30d]";
@@ -162,9 +162,9 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         view: InferredView {
             name: view,
             kind: match source.kind {
-                SourceKind::Events(_) => InferredKind::Events,
-                SourceKind::Table { .. } => InferredKind::Table,
-                SourceKind::ChangingRows { .. } => InferredKind::ChangingRows,
+                KindRoles::Events(_) => InferredKind::Events,
+                KindRoles::Table { .. } => InferredKind::Table,
+                KindRoles::ChangingRows { .. } => InferredKind::ChangingRows,
             },
             keys: keys.iter().map(example).collect(),
             as_of_column: as_of_column.map(|time| time.column.sampled.label()),
@@ -193,7 +193,7 @@ fn place(column: &SampledColumn) -> String {
 }
 
 fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &mut Vec<String>) {
-    let is_table = matches!(source.kind, SourceKind::Table { .. });
+    let is_table = matches!(source.kind, KindRoles::Table { .. });
     if !source.nulls.is_empty() {
         let nulls: Vec<String> = source.nulls.iter().map(|null| scalar(null)).collect();
         lines.add_commented(

@@ -45,7 +45,7 @@ pub(crate) struct InferredTime {
     pub(crate) has_undated: bool,
 }
 
-pub(crate) enum SourceKind {
+pub(crate) enum KindRoles {
     Events(Box<InferredTime>),
     Table {
         op: Vec<String>,
@@ -58,7 +58,7 @@ pub(crate) enum SourceKind {
     },
 }
 
-impl SourceKind {
+impl KindRoles {
     pub(crate) fn time(&self) -> Option<&InferredTime> {
         match self {
             Self::Events(time) | Self::ChangingRows { time, .. } => Some(time),
@@ -80,7 +80,7 @@ impl SourceKind {
 }
 
 pub(crate) struct InferredSource {
-    pub(crate) kind: SourceKind,
+    pub(crate) kind: KindRoles,
     pub(crate) format: String,
     pub(crate) rows: usize,
     pub(crate) has_records: bool,
@@ -95,8 +95,8 @@ impl InferredSource {
     /// The number of records that should have a key and a time.
     pub(crate) fn expected_rows(&self) -> usize {
         match &self.kind {
-            SourceKind::ChangingRows { time, rowless, .. } => time.present.max(self.rows - rowless),
-            SourceKind::Events(_) | SourceKind::Table { .. } => self.rows,
+            KindRoles::ChangingRows { time, rowless, .. } => time.present.max(self.rows - rowless),
+            KindRoles::Events(_) | KindRoles::Table { .. } => self.rows,
         }
     }
 
@@ -168,15 +168,15 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
             "its records are changes of Debezium without a key; add a primary key to the table"
         );
         match changes::choose(&columns, &row_key, &sample, options).context(AGGREGATES_OR_TABLE)? {
-            Some(RowRoles { time, keys }) => (SourceKind::ChangingRows { op, time: Box::new(time), rowless }, keys),
-            None => (SourceKind::Table { op }, row_key.clone()),
+            Some(RowRoles { time, keys }) => (KindRoles::ChangingRows { op, time: Box::new(time), rowless }, keys),
+            None => (KindRoles::Table { op }, row_key.clone()),
         }
     } else {
         ensure!(!options.wants_table, "its records are no changes of Debezium; omit `--table`");
         let time = take_time(&mut columns, &sample, options);
         let keys = choose_keys(&columns, options);
         match (time, keys) {
-            (Ok(time), Ok(keys)) => (SourceKind::Events(Box::new(time)), keys),
+            (Ok(time), Ok(keys)) => (KindRoles::Events(Box::new(time)), keys),
             (time, keys) => {
                 let open = [time.err(), keys.err()].into_iter().flatten().map(|error| format!("{error:#}"));
                 bail!(open.chain(sample.questions).collect::<Vec<_>>().join("\n"))

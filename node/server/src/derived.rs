@@ -1,4 +1,4 @@
-//! Runs derived sources (PROTOCOLS L). The decision logic is in `featuregrid_actors::lookups`.
+//! Runs derived sources (PROTOCOLS L). The decision logic is in `featuregrid_actors::derived`.
 //!
 //! A derived source consists of the events of another source, its *parent*, enriched with fields that are looked up in
 //! tables or views. Each lookup is made once and written to a *derived log* in the object store, so that all replicas
@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::tables::LoadError;
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskHandle, TaskKind, ThreadHandle};
 use featuregrid_files::schemas::RegistryClient;
@@ -70,7 +70,7 @@ impl DerivedSources {
     /// Keeps one loader thread running for each derived source. Also tells each derived log the end of its parent, so
     /// that the log polls for new segments while it is behind.
     async fn run_loaders(self: &Arc<Self>) {
-        let NodeServices { plans, progress, table_logs, .. } = &*self.services;
+        let NodeServices { plans, progress, segment_logs, .. } = &*self.services;
         let mut loaders: BTreeMap<SourceId, ThreadHandle> = BTreeMap::new();
         loop {
             let plan = plans.latest();
@@ -82,7 +82,7 @@ impl DerivedSources {
             }
 
             for source in plan.loaded_derived() {
-                table_logs.set_pause(source, every(&plan, source));
+                segment_logs.set_pause(source, every(&plan, source));
                 for log in self.logs(source) {
                     log.expected_end.store(progress.log_end(plan.root_partition(log.partition)), Ordering::Relaxed);
                 }
@@ -107,12 +107,12 @@ impl DerivedSources {
         view.rights.epoch_if_leased(range).is_some() && replicas.is_leased()
     }
 
-    fn logs(&self, source: SourceId) -> Vec<Arc<TableLog>> {
+    fn logs(&self, source: SourceId) -> Vec<Arc<SegmentLog>> {
         self.services
             .progress
             .partitions_of(source)
             .into_iter()
-            .map(|partition| self.services.table_logs.of_derived(partition))
+            .map(|partition| self.services.segment_logs.of_derived(partition))
             .collect()
     }
 
@@ -144,8 +144,8 @@ impl DerivedSources {
         offset: Offset,
         deadline: Instant,
     ) -> Option<RowBatch> {
-        let NodeServices { visible, table_logs, schemas, .. } = &*self.services;
-        let log = table_logs.of_derived(partition);
+        let NodeServices { visible, segment_logs, schemas, .. } = &*self.services;
+        let log = segment_logs.of_derived(partition);
         let attempt = async || {
             if log.end() <= offset {
                 // Ask the store only if this node has already applied the record.

@@ -4,7 +4,7 @@
 //! `barrier` stops the workers for a definitions change, `watch` monitors topics and their `transactions`, and
 //! `dead_letters` stores rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the
 //! object store. Sinks get rows through `sink_gate`. The `combined` log has the topics and the
-//! `table_logs`, whose records `segments` delivers.
+//! `segment_logs`, whose records `segments` delivers.
 //!
 //! An error that does not halt its partition is retried (`retrying_consumer`). `waits` holds the reasons for which a
 //! partition is not fetched.
@@ -13,7 +13,7 @@ pub mod barrier;
 pub mod start_offsets;
 pub mod combined;
 mod segments;
-pub mod table_logs;
+pub mod segment_logs;
 pub mod dead_letters;
 pub mod embedded;
 mod rejection;

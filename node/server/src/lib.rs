@@ -18,7 +18,7 @@
 //! | [`tables`] | the loaders of tables |
 //! | `explain` | reads the past records behind a value |
 //! | [`backfill`] | reads past events for new features |
-//! | [`changes`] | plans changes of definitions, and imports |
+//! | [`planning`] | plans changes of definitions, and imports |
 //! | `past` | passes on the records of imports, of the event history and of intervals of the log |
 //! | [`history`] | writes the event history |
 //! | [`health`] | samples served values, and compares their distributions |
@@ -34,7 +34,7 @@
 //! | [`telemetry`], [`tls`] | metrics, logs and traces; certificates |
 
 pub mod backfill;
-pub mod changes;
+pub mod planning;
 pub mod client;
 pub mod cluster;
 pub mod config;

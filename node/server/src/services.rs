@@ -29,7 +29,7 @@ pub(crate) use self::members::{LiveMember, MemberLevels, MemberReply, REPLY_TIME
 use crate::cluster::ownership::{ActivationDeadline, AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::snapshots::offsets::durable;
-use crate::ingest::table_logs::TableLogs;
+use crate::ingest::segment_logs::SegmentLogs;
 use crate::routing::ReadRouter;
 use crate::schemas::SchemaCatalog;
 use crate::state::plans::PlanRegistry;
@@ -61,7 +61,7 @@ pub struct NodeServices {
     pub progress: Arc<IngestProgress>,
     pub schemas: Arc<SchemaCatalog>,
     pub table_sources: Arc<TableSources>,
-    pub table_logs: Arc<TableLogs>,
+    pub segment_logs: Arc<SegmentLogs>,
     /// False if the node writes the history only for the sources that need one.
     pub has_history: bool,
     /// Makes this node write the event history of all partitions now.

@@ -1,9 +1,9 @@
 //! The object store as a whole: what a start requires of it (`restorable`), the check of all its objects (`verify`),
-//! and copies (`copy`). `table_logs` has the checks of table logs.
+//! and copies (`copy`). `segment_logs` has the checks of table logs.
 
 mod copy;
 mod restorable;
-mod table_logs;
+mod segment_logs;
 mod verify;
 
 pub use self::copy::{CopyProgress, CopyReport, copy_store};

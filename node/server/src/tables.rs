@@ -76,7 +76,7 @@ impl NodeTables {
 
     /// The records of past loads for the tables whose loaders this node runs, by table name.
     pub fn ledgers(&self) -> BTreeMap<String, TableLedger> {
-        let ledger = |source: SourceId| self.services.table_logs.of(source).last().cursor.ledger;
+        let ledger = |source: SourceId| self.services.segment_logs.of(source).last().cursor.ledger;
         self.loaders.lock().iter().map(|(source, loader)| (loader.status().table, ledger(*source))).collect()
     }
 
@@ -130,7 +130,7 @@ impl NodeTables {
                 loaders.remove(&table.source);
                 let plan = staging.and(served.backfill()).map_or(served, |backfill| &backfill.target);
                 let table = plan.view(&table.name).unwrap_or(table);
-                let log = || self.services.table_logs.of(table.source);
+                let log = || self.services.segment_logs.of(table.source);
                 let started = RunningLoader::start(&self.services, log, served.index, plan, table, staging);
                 if let Some(loader) = started {
                     loaders.insert(table.source, loader);
@@ -150,7 +150,7 @@ impl NodeTables {
     /// so staging is normally the last step of a backfill.
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
-            let has_begun = || self.services.table_logs.of(table.source).stage(staging.index).is_some();
+            let has_begun = || self.services.segment_logs.of(table.source).stage(staging.index).is_some();
             // The past of a derived source is read after its fill, which needs the new rows.
             let is_looked_up = |backfill: &BackfillPlan| {
                 backfill.fills.keys().any(|source| backfill.target.looked_up(*source).any(|view| view.id == table.id))
@@ -198,7 +198,7 @@ impl NodeTables {
     /// Waits until the replicas of this node have applied the table log up to `end`. Returns false if the log is
     /// shorter, or the replicas are not restored yet.
     async fn reach(&self, table: SourceId, end: Offset) -> bool {
-        let log = self.services.table_logs.of(table);
+        let log = self.services.segment_logs.of(table);
         if log.end() < end && !log.refresh().await.is_ok_and(|last| last.end >= end) {
             return false;
         }

@@ -12,8 +12,8 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
     DurabilityStatus, GetStatusRequest, GetStatusResponse, HistoryStatus, Obstacle, RecoveryStatus, StoreStatus,
 };
-use featuregrid_server::changes::truncation_warning;
 use featuregrid_server::client;
+use featuregrid_server::planning::truncation_warning;
 use serde_json::json;
 
 use super::backfill;

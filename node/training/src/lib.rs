@@ -14,14 +14,14 @@
 //! - [`report`], [`summary`] and `warnings` describe the input.
 //! - [`progress`] counts the work, `parallel` spreads it over threads, and `spill` moves events to disk.
 //! - [`steps`] splits the same work into tasks for Spark.
-//! - [`lookups`] computes the lookups of derived sources, for training sets and for the fills of a cluster.
+//! - [`derived`] computes the lookups of derived sources, for training sets and for the fills of a cluster.
 
 pub mod checks;
 pub mod compare;
 pub mod completeness;
 pub mod events;
 mod joins;
-pub mod lookups;
+pub mod derived;
 pub mod output;
 mod parallel;
 pub mod progress;
@@ -51,9 +51,9 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::request::TypedRequestColumns;
 use parking_lot::Mutex;
 
+use self::derived::LookupSources;
 use self::events::{EventInput, EventSink, EventTotals};
 use self::joins::SpineJoins;
-use self::lookups::LookupSources;
 use self::progress::TrainingProgress;
 use self::queries::QueryRound;
 use self::report::{TrainingReport, TrainingTotals};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use anyhow::ensure;
 use featuregrid_actors::training::{TrainingMode, VisibilityCutoff};
 use featuregrid_archive::HistoryReader;
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::table_log::LoaderCursor;
@@ -46,7 +46,7 @@ impl TableLoads {
                 "the history of `{name}` was written with another `row_key` or `delete_if`; use those of the cluster, or add --events {name}=PATH"
             );
             if plan.table_of(local_id).is_some() {
-                cursors.insert(local_id, runtime.block_on(TableLog::new(Arc::clone(store), id).refresh())?.cursor);
+                cursors.insert(local_id, runtime.block_on(SegmentLog::new(Arc::clone(store), id).refresh())?.cursor);
             }
         }
         Ok(Self(cursors))

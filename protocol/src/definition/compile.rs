@@ -9,7 +9,7 @@
 
 mod canonical;
 mod constant;
-mod derived;
+mod derived_feature;
 mod derived_source;
 mod fields;
 mod joined;

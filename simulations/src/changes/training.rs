@@ -23,7 +23,7 @@ const TIMES: usize = 12;
 
 #[derive(Clone, Copy, Debug)]
 enum TrainingInput {
-    TableLog,
+    SegmentLog,
     /// All records of the topic, which no loader has seen.
     File,
 }
@@ -35,7 +35,7 @@ impl OrderWorld {
         plan.sources[0].past.first_load_end = Some(first_load.end);
         let plan = Arc::new(plan);
         self.check_as_known(Arc::clone(&plan)).map_err(|found| self.run.violation("training_equals_served", found))?;
-        self.check_as_happened(plan, TrainingInput::TableLog, first_load.time)
+        self.check_as_happened(plan, TrainingInput::SegmentLog, first_load.time)
             .and_then(|()| self.check_as_happened(first_plan(&self.parts), TrainingInput::File, Timestamp::MIN))
             .map_err(|found| self.run.violation("training_equals_reference", found))
     }
@@ -47,7 +47,7 @@ impl OrderWorld {
             let token = OffsetVector([(PartitionId::of_table(ORDERS), *end)].into());
             queries.push(query.view, &query.key, query.as_of, &VisibilityCutoff::Token(token));
         }
-        let found = self.evaluate(queries, TrainingInput::TableLog)?;
+        let found = self.evaluate(queries, TrainingInput::SegmentLog)?;
         served.iter().enumerate().try_for_each(|(number, read)| {
             self.compare_with_served(read, &found[&number]).map_err(|found| format!("offset {}: {found}", read.end))
         })
@@ -71,7 +71,7 @@ impl OrderWorld {
     /// The input is complete from the time `start` on.
     fn check_as_happened(&mut self, plan: Arc<Plan>, input: TrainingInput, start: Timestamp) -> Result<(), String> {
         let versions = match input {
-            TrainingInput::TableLog => self.versions.clone(),
+            TrainingInput::SegmentLog => self.versions.clone(),
             TrainingInput::File => OrderVersions::of_file(&self.database.sent),
         };
         let mut queries = TrainingQueries::new(plan, TrainingMode::AsHappened);
@@ -111,7 +111,7 @@ impl OrderWorld {
             history.record(PartitionId::of_table(ORDERS), &record, applied_at).map(drop)
         };
         let added = match input {
-            TrainingInput::TableLog => {
+            TrainingInput::SegmentLog => {
                 records(&self.segments, 0..Offset::MAX).try_for_each(|record| add(record, Some(record.log_timestamp)))
             }
             TrainingInput::File => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::backfill::fills::outdated_views;
-use featuregrid_actors::lookups::DueRepair;
+use featuregrid_actors::derived::DueRepair;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
 use featuregrid_protocol::control::{ActivationPoint, ControlChange};

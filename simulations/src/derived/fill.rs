@@ -5,14 +5,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
-use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
+use featuregrid_actors::derived::{EventLookups, LookupEvaluator};
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_actors::training::{
     HistoryFacts, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries, VisibilityCutoff,
 };
 use featuregrid_protocol::definition::compile;
+use featuregrid_protocol::derived::RecordLookups;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
-use featuregrid_protocol::lookups::RecordLookups;
 use featuregrid_protocol::plan::{BackfillPlan, Plan};
 use featuregrid_protocol::position::PartitionPosition;
 

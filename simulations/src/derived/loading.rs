@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use featuregrid_actors::lookups::DerivedLoader;
+use featuregrid_actors::derived::DerivedLoader;
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{ResultSelection, ViewReading};
 use featuregrid_actors::window::AsOf;
+use featuregrid_protocol::derived::RecordLookups;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::lookups::RecordLookups;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::TableSegment;
 

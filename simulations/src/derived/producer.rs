@@ -1,8 +1,8 @@
 //! Appends payments to their topic, and rows to the table logs.
 
 use featuregrid_actors::decode::RecordHeaders;
+use featuregrid_protocol::derived::RecordPlace;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::lookups::RecordPlace;
 use featuregrid_protocol::table_log::TableRecord;
 use featuregrid_protocol::time::Span;
 use serde_json::json;

@@ -7,10 +7,10 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use featuregrid_protocol::derived::LookupValue;
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{ControlIndex, LookupId, SourceId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::lookups::LookupValue;
 use featuregrid_protocol::plan::{FallbackKey, FieldSlot, JoinKey, NamedKey, Plan, SourcePlan};
 use featuregrid_protocol::row::RowPlace;
 

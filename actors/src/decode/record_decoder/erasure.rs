@@ -10,11 +10,11 @@
 
 use std::sync::Arc;
 
+use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::RECORD_ROWS_MAX;
-use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
 use featuregrid_protocol::plan::{Plan, RecordKeys};
 use featuregrid_protocol::table_log::{TableRecord, TimeRange};
 use featuregrid_protocol::time::Timestamp;

@@ -5,9 +5,9 @@
 //! marked value decides which entity an event belongs to, the event is counted as a *doubt*, which flags reads of the
 //! view.
 
+use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue, RecordLookups};
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::LOOKUP_BYTES_MAX;
-use featuregrid_protocol::lookups::{LookupId, LookupMark, LookupValue, RecordLookups};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{DerivedPast, DoubtCounters, LookupInput, Plan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters};

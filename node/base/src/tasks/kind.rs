@@ -96,7 +96,7 @@ task_kinds! {
     Tables = "tables", Normal, Restart;
     TableLoader = "table_loader", Low, Restart;
     /// Follows the segments of one table, or of a derived partition, in the store.
-    TableLog = "table_log", Low, Restart;
+    SegmentLog = "table_log", Low, Restart;
     /// Starts and stops the loaders of derived sources, and runs their fills.
     DerivedSources = "derived_sources", Normal, Restart;
     /// Reads with a token wait for it.

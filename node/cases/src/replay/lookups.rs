@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{RawRecord, RecordDecoder};
-use featuregrid_actors::lookups::{EventLookups, LookupEvaluator, LookupRead};
+use featuregrid_actors::derived::{EventLookups, LookupEvaluator, LookupRead};
 use featuregrid_actors::training::TrainingHistoryError;
+use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::limits::LOOKUP_WAIT_MAX;
-use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::value::EdgePrecision;
 

@@ -17,7 +17,7 @@ use featuregrid_protocol::plan::{BackfillPlan, ViewPlan};
 
 use super::sender::{PAUSE, ReaderState};
 use super::{NodeBackfills, RETRY_INTERVAL, reader};
-use crate::changes::ChangePlanner;
+use crate::planning::ChangePlanner;
 use crate::services::NodeServices;
 
 pub(super) async fn run(backfills: Arc<NodeBackfills>) {
@@ -149,5 +149,5 @@ fn staged_end(services: &NodeServices, backfill: &BackfillPlan, table: &ViewPlan
     if backfill.target.source_of(table).level < FormatLevel::FOUR {
         return services.progress.first_loads.read().get(&table.source).copied();
     }
-    services.table_logs.of(table.source).stage(backfill.index)?.end
+    services.segment_logs.of(table.source).stage(backfill.index)?.end
 }

@@ -21,7 +21,7 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::plan::{BackfillPlan, Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_training::lookups::FillJob;
+use featuregrid_training::derived::FillJob;
 use featuregrid_training::progress::TrainingProgress;
 
 use super::{CHECK_INTERVAL, DerivedSources};
@@ -140,7 +140,7 @@ impl RunningFill<'_> {
         }
 
         // The backfill itself loads this table, so the fill needs the end of that load.
-        let log = self.services.table_logs.of(view.source);
+        let log = self.services.segment_logs.of(view.source);
         let table = self.backfill.target.table_of(view.source);
         let end = match table.and_then(|table_view| TableStaging::of(self.served, &table_view.name)) {
             Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::lookups::DerivedLoader;
+use featuregrid_actors::derived::DerivedLoader;
 use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::tables::LoadError;
 use featuregrid_base::clock;
@@ -114,7 +114,7 @@ impl LoaderThread<'_> {
         self.follow_cluster()?;
 
         let is_unwritten = |partition: &PartitionId| {
-            Some(self.services.table_logs.of_derived(*partition).end()) < self.loader.next_offset(*partition)
+            Some(self.services.segment_logs.of_derived(*partition).end()) < self.loader.next_offset(*partition)
         };
         if !self.parent.is_ahead(&self.loader, &self.partitions) && !self.partitions.iter().any(is_unwritten) {
             if self.partitions.is_empty() {
@@ -149,7 +149,7 @@ impl LoaderThread<'_> {
 
     /// Restarts the loader after a definitions change, and starts or stops partitions as range ownership moves.
     fn follow_cluster(&mut self) -> Result<(), String> {
-        let NodeServices { plans, progress, table_logs, runtime, .. } = self.services;
+        let NodeServices { plans, progress, segment_logs, runtime, .. } = self.services;
         let history = plans.history();
         if history.latest().index != self.loader.plan().index {
             self.loader = DerivedLoader::new(history, self.source);
@@ -175,8 +175,9 @@ impl LoaderThread<'_> {
 
         for &partition in &self.partitions {
             if self.loader.next_offset(partition).is_none() {
-                let head =
-                    runtime.block_on(table_logs.of_derived(partition).refresh()).map_err(|error| error.to_string())?;
+                let head = runtime
+                    .block_on(segment_logs.of_derived(partition).refresh())
+                    .map_err(|error| error.to_string())?;
                 self.loader.start(partition, &head, progress.start_offset(plan.root_partition(partition)));
                 self.parent.reassign();
             }
@@ -223,7 +224,7 @@ impl LoaderThread<'_> {
 /// Creates the segment in the object store. Returns `false` if another loader has written a segment at this offset
 /// first.
 async fn append(services: &NodeServices, partition: PartitionId, segment: &TableSegment) -> Result<bool, String> {
-    let log = services.table_logs.of_derived(partition);
+    let log = services.segment_logs.of_derived(partition);
     let first = segment.head.first;
     let body: Arc<[u8]> = segment.encode(services.plans.format_level()).map_err(|error| error.to_string())?.into();
 

@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::{LogEndSample, RawRecord};
-use featuregrid_actors::lookups::DerivedLoader;
+use featuregrid_actors::derived::DerivedLoader;
 use featuregrid_archive::PastError;
 use featuregrid_archive::catalog::SourceHistory;
 use featuregrid_archive::reader::{HistoryPiece, ScanLength};
@@ -98,7 +98,7 @@ impl<'a> ParentReader<'a> {
             return;
         }
         for (partition, offset) in visible.0 {
-            if self.services.table_logs.of_derived(partition).end() >= offset
+            if self.services.segment_logs.of_derived(partition).end() >= offset
                 && loader.next_offset(partition) > Some(offset)
             {
                 loader.stop(partition);

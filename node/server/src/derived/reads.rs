@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::lookups::{DerivedLoader, LookupBatch, LookupRead};
+use featuregrid_actors::derived::{DerivedLoader, LookupBatch, LookupRead};
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{ViewAnswer, ViewReading};
 use featuregrid_actors::window::AsOf;
@@ -82,7 +82,7 @@ impl DerivedSources {
         view: &ViewPlan,
         loads_files: bool,
     ) -> Result<OffsetVector, String> {
-        let NodeServices { progress, table_logs, .. } = &*self.services;
+        let NodeServices { progress, segment_logs, .. } = &*self.services;
         let partitions = progress.partitions_of(view.source);
         if let Some(why) = partitions.iter().find_map(|partition| progress.halted(*partition)) {
             return Err(format!("a partition of `{}` is halted: {why}", plan.source_of(view).name));
@@ -106,7 +106,7 @@ impl DerivedSources {
             Err(_) if has_files => 0,
             loaded => loaded.map_err(|why| format!("table `{}` is {why}", plan.source_of(view).name))?,
         };
-        Ok(OffsetVector([(PartitionId::of_table(view.source), end.max(table_logs.of(view.source).end()))].into()))
+        Ok(OffsetVector([(PartitionId::of_table(view.source), end.max(segment_logs.of(view.source).end()))].into()))
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::lookups::{DueRepair, RepairSchedule};
+use featuregrid_actors::derived::{DueRepair, RepairSchedule};
 use featuregrid_actors::tables::LoadError;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
@@ -19,7 +19,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::DerivedSources;
-use crate::changes::{ChangePlanner, ChangeRequest, PlannedChange};
+use crate::planning::{ChangePlanner, ChangeRequest, PlannedChange};
 use crate::services::DEFAULT_ACTIVATION;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

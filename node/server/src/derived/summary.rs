@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use featuregrid_actors::lookups::DueRepair;
+use featuregrid_actors::derived::DueRepair;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::tables::LoadError;
 use featuregrid_archive::StoredFills;
+use featuregrid_protocol::derived::LoaderCounts;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
-use featuregrid_protocol::lookups::LoaderCounts;
 use featuregrid_protocol::table_log::SegmentHead;
 use featuregrid_protocol::wire::v1;
 use futures_util::future::join_all;

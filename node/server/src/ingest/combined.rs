@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::log::{
     EventLog, LastRecords, LocalLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, PartitionBounds,
     TopicIdentity,
@@ -19,21 +19,21 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use parking_lot::Mutex;
 
+use super::segment_logs::SegmentLogs;
 use super::segments::SegmentReader;
-use super::table_logs::TableLogs;
 
 /// A table or a derived source.
 struct SegmentedSource {
     log_name: String,
     /// The parent of a derived source, whose partitions it mirrors. `None` for a table, which has one partition.
     parent: Option<SourceId>,
-    logs: Mutex<BTreeMap<PartitionId, Arc<TableLog>>>,
+    logs: Mutex<BTreeMap<PartitionId, Arc<SegmentLog>>>,
 }
 
 #[derive(Clone)]
 pub struct CombinedLog {
     topics: Arc<dyn EventLog>,
-    logs: Arc<TableLogs>,
+    logs: Arc<SegmentLogs>,
     /// The segmented sources, indexed by source id. The entry of a source that is read from a topic stays unset.
     tables: Arc<[OnceLock<SegmentedSource>; SOURCES_MAX]>,
 }
@@ -49,7 +49,7 @@ struct CombinedConsumer {
 impl CombinedLog {
     /// Adds the table logs to each log that `topics` opens.
     #[must_use]
-    pub fn for_plans(topics: Arc<OpenLog>, logs: Arc<TableLogs>) -> Arc<OpenLog> {
+    pub fn for_plans(topics: Arc<OpenLog>, logs: Arc<SegmentLogs>) -> Arc<OpenLog> {
         Arc::new(move |plan| {
             let log = Self {
                 topics: topics(plan)?,
@@ -76,7 +76,7 @@ impl CombinedLog {
     }
 
     /// The segment log of `partition`, or `None` if the partition belongs to a topic.
-    fn log(&self, partition: PartitionId) -> Option<Arc<TableLog>> {
+    fn log(&self, partition: PartitionId) -> Option<Arc<SegmentLog>> {
         let source = self.table(partition)?;
         let open = || match source.parent {
             Some(_) => self.logs.of_derived(partition),

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::background;
 use featuregrid_base::log::{LogError, LogEvent, POLL_RECORDS_MAX, PartitionBounds};
 use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 pub(super) struct SegmentReader {
-    log: Arc<TableLog>,
+    log: Arc<SegmentLog>,
     name: String,
     pub(super) next: Offset,
     /// The segment that contains `next`, and those that were prefetched after it.
@@ -30,7 +30,7 @@ pub(super) struct SegmentReader {
 }
 
 impl SegmentReader {
-    pub(super) fn new(log: Arc<TableLog>, name: &str, next: Offset) -> Self {
+    pub(super) fn new(log: Arc<SegmentLog>, name: &str, next: Offset) -> Self {
         Self {
             log,
             name: name.to_owned(),

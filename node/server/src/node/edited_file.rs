@@ -11,8 +11,8 @@ use featuregrid_protocol::definition::{DefinitionSet, is_backfill_within, visibl
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{ObjectScope, Plan};
 
-use crate::changes::{ChangePlanner, ChangeRequest};
 use crate::cluster::ownership::{ApplyError, LastStart, apply_advice};
+use crate::planning::{ChangePlanner, ChangeRequest};
 use crate::services::{DEFAULT_ACTIVATION, NodeServices};
 
 /// After this time the node starts with the earlier definitions, and the backfill continues.

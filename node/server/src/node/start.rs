@@ -30,7 +30,6 @@ use super::peer_service::PeerService;
 use super::retention::RetentionTask;
 use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
 use crate::backfill::NodeBackfills;
-use crate::changes::truncation_warning;
 use crate::cluster::ownership::{
     ClusterView, LastStart, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode,
     StartedIncarnation,
@@ -57,10 +56,11 @@ use crate::ingest::dead_letters::writer::DeadLetterWriter;
 use crate::ingest::log_ends;
 use crate::ingest::log_start::{newest_deleted, partitions_of};
 use crate::ingest::reader::ReaderChannels;
+use crate::ingest::segment_logs::SegmentLogs;
 use crate::ingest::sink_gate::SinkGate;
-use crate::ingest::table_logs::TableLogs;
 use crate::janitor::JanitorTask;
 use crate::machine::{affordable, cores};
+use crate::planning::truncation_warning;
 use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::SchemaCatalog;
 use crate::services::NodeServices;
@@ -88,8 +88,8 @@ impl Node {
         let stored_log = require_restorable(&objects).await?.map(|cluster| cluster.log);
         let is_existing_cluster = stored_log.is_some();
         let table_sources = table_sources(&settings);
-        let table_logs = TableLogs::new(Arc::clone(&objects));
-        settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&table_logs));
+        let segment_logs = SegmentLogs::new(Arc::clone(&objects));
+        settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&segment_logs));
 
         // Join the cluster and acquire the lease.
         let mut first_tasks = Vec::new();
@@ -99,7 +99,7 @@ impl Node {
         }
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
-        let progress = Arc::new(IngestProgress::of_node(Arc::clone(&table_logs.first_loads), settings.outage.take()));
+        let progress = Arc::new(IngestProgress::of_node(Arc::clone(&segment_logs.first_loads), settings.outage.take()));
         let (started, ownership_task) =
             acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_log).await?;
         if let Some(members) = &settings.cluster_members {
@@ -150,7 +150,7 @@ impl Node {
             progress: context.progress,
             schemas: context.schemas,
             table_sources,
-            table_logs,
+            segment_logs,
             has_history: settings.history.is_some(),
             history_flush: Arc::default(),
             router,

@@ -23,9 +23,9 @@ use tonic::{Code, Request, Status};
 
 use super::rights::{CallerRights, SEEING};
 use super::service::unbounded_deadline;
-use crate::changes::{ChangePlanner, ChangeRequest, PlannedChange};
 use crate::cluster::ownership::{ActivationDeadline, AppliedDefinitions};
 use crate::node::Node;
+use crate::planning::{ChangePlanner, ChangeRequest, PlannedChange};
 use crate::services::DEFAULT_ACTIVATION;
 
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);

@@ -130,7 +130,7 @@ async fn has_broken_hold(node: &Node, index: ControlIndex) -> Result<bool, Class
     let history = node.plans.wait_for(index).await;
     let Some(erasure) = history.plan(index).and_then(|plan| plan.erasures.all().last()) else { return Ok(false) };
     for (table, held) in &erasure.request.tables {
-        let log = node.table_logs.of(*table);
+        let log = node.segment_logs.of(*table);
         if log.refresh().await?.end > held.log_end
             && log.segment_with(held.log_end).await?.is_none_or(|next| next.head.cursor.ledger.last_erasure < index)
         {

@@ -25,9 +25,9 @@ pub(super) use self::upload::put;
 use super::apply::{carry_out, has_repaired_since, in_force, redacted};
 use super::rights::{CallerRights, SEEING};
 use super::service::event_micros;
-use crate::changes::{ChangePlanner, PlannedImport};
 use crate::cluster::ownership::ActivationDeadline;
 use crate::node::Node;
+use crate::planning::{ChangePlanner, PlannedImport};
 use crate::services::DEFAULT_ACTIVATION;
 
 pub(super) async fn import(

@@ -9,7 +9,7 @@ use featuregrid_object_store::object::ObjectStore;
 use futures_util::future::join_all;
 use thiserror::Error;
 
-use super::table_logs::{NeededRecords, lost_end};
+use super::segment_logs::{NeededRecords, lost_end};
 
 /// The maximum number of reads of a store that keeps changing. The last read is accepted as it is.
 const READS_MAX: usize = 4;

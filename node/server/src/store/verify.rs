@@ -18,7 +18,7 @@ use featuregrid_protocol::sinks::SinkPositions;
 use featuregrid_protocol::topics::KnownTopic;
 
 use super::restorable::read_with_losses;
-use super::table_logs::{NeededRecords, verify_segments};
+use super::segment_logs::{NeededRecords, verify_segments};
 use crate::cluster::snapshots::inventory::InventoryError;
 use crate::cluster::snapshots::inventory::verify::{self as snapshots, SnapshotVerification};
 

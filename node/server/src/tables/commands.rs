@@ -71,7 +71,7 @@ impl NodeTables {
         let statuses = self.all_statuses().await;
         let summaries = plan.loaded_tables().map(|(plan, table)| {
             let source = plan.source_of(table);
-            let log = self.services.table_logs.of(table.source);
+            let log = self.services.segment_logs.of(table.source);
             let last = log.last();
             let loader = statuses.iter().find(|(_, status)| status.table == source.name);
             let halted = self.halted(table.source);
@@ -140,7 +140,7 @@ impl NodeTables {
             // A refused file does not block other files, so a refused load may have appended rows too.
             let end = match &loaded {
                 Ok(end) => *end,
-                Err(_) => self.services.table_logs.of(table).refresh().await.map_or(0, |last| last.end),
+                Err(_) => self.services.segment_logs.of(table).refresh().await.map_or(0, |last| last.end),
             };
 
             let is_reached = |(_, reply)| ready(reply == TableReply::Reached);
@@ -172,7 +172,7 @@ impl NodeTables {
         let why = format!("not all nodes serve what the source has yet; the table is {state}");
         // Damage is reported only after the timeout, because the table continues as soon as the segment is restored.
         let is_damaged =
-            self.services.table_logs.of(table).obstacle().is_some_and(|error| error.kind() == ErrorKind::Damaged);
+            self.services.segment_logs.of(table).obstacle().is_some_and(|error| error.kind() == ErrorKind::Damaged);
         Err(if is_damaged { ClassifiedError::damaged(why) } else { ClassifiedError::timed_out(why) })
     }
 

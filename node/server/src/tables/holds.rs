@@ -56,7 +56,7 @@ impl NodeTables {
     pub async fn erasure_warnings(&self) -> Vec<String> {
         let plan = self.services.plans.latest();
         let warnings = plan.tables().filter_map(|table| {
-            let warning = self.services.table_logs.of(table.source).last().cursor.ledger.erasure_warning()?;
+            let warning = self.services.segment_logs.of(table.source).last().cursor.ledger.erasure_warning()?;
             Some(format!("table `{}`: {warning}", table.name))
         });
         warnings.collect()

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::tables::{LoadError, LoadMode, TableLoader, TableStaging};
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::background;
 use featuregrid_base::tasks::{self, TaskKind, ThreadHandle};
 use featuregrid_protocol::erasure::{ErasureRequest, HeldTable};
@@ -77,7 +77,7 @@ impl RunningLoader {
     /// With `staging`, `plan` is the plan that a backfill is preparing.
     pub(super) fn start(
         services: &Arc<NodeServices>,
-        log: impl FnOnce() -> Arc<TableLog>,
+        log: impl FnOnce() -> Arc<SegmentLog>,
         index: ControlIndex,
         plan: &Plan,
         table: &ViewPlan,

@@ -8,7 +8,7 @@ use featuregrid_actors::decode::{RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::tables::LoadError;
 use featuregrid_archive::PastError;
 use featuregrid_archive::reader::{HistoryPiece, ScanLength};
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::background;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -22,7 +22,7 @@ use crate::services::NodeServices;
 pub(super) struct LoggedRows<'a> {
     pub(super) services: &'a NodeServices,
     pub(super) plan: &'a Plan,
-    pub(super) log: &'a TableLog,
+    pub(super) log: &'a SegmentLog,
     pub(super) partition: PartitionId,
     pub(super) is_cancelled: &'a AtomicBool,
     pub(super) take: &'a mut dyn FnMut(TableRecord) -> Result<(), LoadError>,

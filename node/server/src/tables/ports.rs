@@ -14,7 +14,7 @@ use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_actors::shard::{RecordQuery, StoredKey, StoredRow};
 use featuregrid_actors::tables::{FileShape, LoadError, LoaderPorts, TopicFingerprints, TopicOffsets, TopicState};
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::crash::{self, CrashPoint};
 use featuregrid_base::{background, clock};
 use featuregrid_files::import::DiskSort;
@@ -82,7 +82,7 @@ fn leased_epoch(services: &NodeServices, range: RangeId) -> Option<Epoch> {
 pub(super) struct NodePorts<'a> {
     pub(super) services: &'a NodeServices,
     grant: &'a LoaderGrant,
-    pub(super) log: &'a TableLog,
+    pub(super) log: &'a SegmentLog,
     pub(super) plan: &'a Arc<Plan>,
     source: SourceId,
     /// The view that stores the rows of the table.
@@ -95,7 +95,7 @@ impl<'a> NodePorts<'a> {
     pub(super) fn new(
         services: &'a NodeServices,
         grant: &'a LoaderGrant,
-        log: &'a TableLog,
+        log: &'a SegmentLog,
         plan: &'a Arc<Plan>,
         source: SourceId,
         rows: ViewId,

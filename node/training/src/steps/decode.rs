@@ -10,8 +10,8 @@ use featuregrid_actors::training::{EventOrder, KeyBuckets, KeyFilter, QueryScope
 use super::StepTask;
 use super::lookups::{ReadSender, ReceivedAnswers};
 use super::messages::{GroupTask, StepInbox, StepMessage, StepOutbox, misrouted};
+use crate::derived::{LookedUpFacts, LookupSources};
 use crate::events::{self, EventSink, FileGroup};
-use crate::lookups::{LookedUpFacts, LookupSources};
 use crate::progress::TrainingProgress;
 use crate::report::TrainingTotals;
 use crate::spill::TemporaryFile;

@@ -18,8 +18,8 @@ use super::StepTask;
 use super::clocks::ProgressIndex;
 use super::messages::{GroupTask, StepInbox, StepMessage, StepOutbox, misrouted};
 use crate::checks::HistoryFindings;
+use crate::derived::{LookedUpFacts, looked_up_scope};
 use crate::events::EventTotals;
-use crate::lookups::{LookedUpFacts, looked_up_scope};
 use crate::report::{TrainingReport, TrainingTotals};
 use crate::{StoredPast, events};
 

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
+use featuregrid_actors::derived::{EventLookups, LookupEvaluator};
 use featuregrid_actors::training::{KeyBuckets, RowBuckets, SpillFile as _};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::SourceId;
@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::StepTask;
 use super::messages::{ItemSender, StepInbox, StepMessage, StepOutbox, misrouted};
-use crate::lookups::{LookedUpFacts, PastAnswer, PastRead};
+use crate::derived::{LookedUpFacts, PastAnswer, PastRead};
 use crate::spill::TemporaryFile;
 
 /// A task holds the answers for this many events at a time.

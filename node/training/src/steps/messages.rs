@@ -30,8 +30,8 @@ use super::clocks::ProgressIndex;
 use super::lookups::ReadId;
 use crate::StoredPast;
 use crate::checks::HistoryFindings;
+use crate::derived::{LookedUpFacts, PastAnswer, PastRead};
 use crate::events::{EventTotals, FileGroup};
-use crate::lookups::{LookedUpFacts, PastAnswer, PastRead};
 use crate::report::TrainingTotals;
 
 const MESSAGE: &str = "message between the steps of a training set";

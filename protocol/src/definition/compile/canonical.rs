@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::fields::FieldResolver;
+use crate::derived::LookupId;
 use crate::expression::{Expression, canonical};
 use crate::ids::{ColumnId, ControlIndex, ViewId};
-use crate::lookups::LookupId;
 use crate::number::NumericDomain;
 use crate::plan::{
     DatedRows, FieldPlan, FieldRules, FieldSlot, JoinKey, LookupPlan, Measure, MeasureType, PathStep, ReadingVersion,

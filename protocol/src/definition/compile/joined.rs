@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::derived::{DerivedResolver, FormulaScope};
+use super::derived_feature::{DerivedResolver, FormulaScope};
 use crate::definition::draft::DefinitionsDraft;
 use crate::definition::draft::joined::{JoinDraft, JoinedViewDraft};
 use crate::definition::shape::reject;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::constant::{self, ConstantError};
 use super::fields::FieldResolver;
-use super::{canonical, derived, sequence, wide};
+use super::{canonical, derived_feature, sequence, wide};
 use crate::definition::draft::{DefinitionsDraft, FeatureDraft, NamedWindow, ViewDraft};
 use crate::definition::shape::{reject, truth};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -83,7 +83,7 @@ pub(super) fn resolve(
             })
         })
         .collect();
-    let derived = derived::resolve(view, result_types, errors);
+    let derived = derived_feature::resolve(view, result_types, errors);
     let request = request(draft, view, errors);
 
     let project = draft.project.as_ref()?;

@@ -55,7 +55,7 @@ pub(super) fn compact(
 fn loaded_offsets(services: &NodeServices, holder: SourceId, tables: &[SourceId]) -> Option<OffsetVector> {
     let mut loaded = OffsetVector::default();
     for table in tables {
-        let SourcePosition::Topic { next, .. } = services.table_logs.of(*table).last().cursor.position else {
+        let SourcePosition::Topic { next, .. } = services.segment_logs.of(*table).last().cursor.position else {
             return None;
         };
         for (number, next) in next {

@@ -3,7 +3,7 @@
 //! Each lookup reads a table or view, and produces one or more *inputs*. An input that is approximate or was found late
 //! has a *mark*. A *fill*, which recomputes the lookups of past events, starts from the values recorded earlier.
 
-use featuregrid_protocol::lookups::{LookupId, LookupMark, LookupValue};
+use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue};
 use featuregrid_protocol::plan::FillPlan;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::Value;

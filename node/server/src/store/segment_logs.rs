@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_archive::reader::ReadAhead;
-use featuregrid_archive::segments::TableLog;
+use featuregrid_archive::segments::SegmentLog;
 use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_files::stored::control_log::StoredCluster;
 use featuregrid_object_store::object::ObjectStore;
@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 /// How far the snapshots and the history have read the log of a table, or of one partition of a derived source.
 #[derive(Debug)]
 pub(super) struct NeededRecords {
-    log: TableLog,
+    log: SegmentLog,
     log_name: String,
     /// The lowest offset at which a snapshot or the history continues.
     from: Offset,
@@ -43,10 +43,10 @@ impl NeededRecords {
             let mut add = |log| logs.push(Self::of(&**store, cluster, log, source.log_name()));
             if let Some(derived) = &source.derived {
                 for parent in roots.iter().filter(|partition| partition.source() == derived.parent) {
-                    add(TableLog::derived(Arc::clone(store), parent.in_source(id)));
+                    add(SegmentLog::derived(Arc::clone(store), parent.in_source(id)));
                 }
             } else if source.table.is_some() {
-                add(TableLog::new(Arc::clone(store), id));
+                add(SegmentLog::new(Arc::clone(store), id));
             }
         }
         try_join_all(logs).await
@@ -55,7 +55,7 @@ impl NeededRecords {
     async fn of(
         store: &dyn ObjectStore,
         cluster: &StoredCluster,
-        log: TableLog,
+        log: SegmentLog,
         log_name: String,
     ) -> Result<Self, StoreTimeoutError> {
         let bookmark = get(store, &ObjectKey::Bookmark(log.partition), None).await?;

@@ -9,8 +9,8 @@ mod repair;
 use std::sync::Arc;
 
 use featuregrid_protocol::definition::compile;
+use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue, RecordLookups};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
-use featuregrid_protocol::lookups::{LookupId, LookupMark, LookupValue, RecordLookups};
 use featuregrid_protocol::plan::{FillPlan, Plan};
 use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeId;

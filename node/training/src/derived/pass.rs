@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
+use featuregrid_actors::derived::{EventLookups, LookupEvaluator};
 use featuregrid_archive::FilledLookups;
 use featuregrid_files::event_files::{FileRecord, InputPiece, RecordVisitor, RowOfBlock, SharedSchemas};
+use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::lookups::{LookupValue, RecordLookups};
 use featuregrid_protocol::plan::{FillPlan, SourcePlan};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use featuregrid_archive::segments::{FirstLoads, TableLog};
+use featuregrid_archive::segments::{FirstLoads, SegmentLog};
 use featuregrid_base::clock;
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_object_store::object::ObjectStore;
@@ -20,33 +20,33 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The table logs of a cluster. Each is followed while it is in use.
 #[derive(Debug)]
-pub struct TableLogs {
+pub struct SegmentLogs {
     store: Arc<dyn ObjectStore>,
     pub first_loads: Arc<FirstLoads>,
-    open: Mutex<BTreeMap<PartitionId, Weak<TableLog>>>,
+    open: Mutex<BTreeMap<PartitionId, Weak<SegmentLog>>>,
     /// The write interval (`every`) of each derived source.
     pauses: Mutex<BTreeMap<SourceId, Duration>>,
 }
 
-impl TableLogs {
+impl SegmentLogs {
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>) -> Arc<Self> {
         Arc::new(Self { store, first_loads: Arc::default(), open: Mutex::default(), pauses: Mutex::default() })
     }
 
-    pub fn of(&self, source: SourceId) -> Arc<TableLog> {
+    pub fn of(&self, source: SourceId) -> Arc<SegmentLog> {
         self.find_or_open(PartitionId::of_table(source), || {
-            let log = Arc::new(TableLog::new(Arc::clone(&self.store), source).noting(Arc::clone(&self.first_loads)));
-            tasks::spawn(TaskKind::TableLog, Arc::downgrade(&log), follow).detach();
+            let log = Arc::new(SegmentLog::new(Arc::clone(&self.store), source).noting(Arc::clone(&self.first_loads)));
+            tasks::spawn(TaskKind::SegmentLog, Arc::downgrade(&log), follow).detach();
             log
         })
     }
 
-    pub fn of_derived(self: &Arc<Self>, partition: PartitionId) -> Arc<TableLog> {
+    pub fn of_derived(self: &Arc<Self>, partition: PartitionId) -> Arc<SegmentLog> {
         self.find_or_open(partition, || {
-            let log = Arc::new(TableLog::derived(Arc::clone(&self.store), partition));
+            let log = Arc::new(SegmentLog::derived(Arc::clone(&self.store), partition));
             let logs = Arc::clone(self);
-            tasks::spawn(TaskKind::TableLog, Arc::downgrade(&log), move |log| follow_derived(Arc::clone(&logs), log))
+            tasks::spawn(TaskKind::SegmentLog, Arc::downgrade(&log), move |log| follow_derived(Arc::clone(&logs), log))
                 .detach();
             log
         })
@@ -56,7 +56,7 @@ impl TableLogs {
         self.pauses.lock().insert(source, every);
     }
 
-    fn find_or_open(&self, partition: PartitionId, start: impl FnOnce() -> Arc<TableLog>) -> Arc<TableLog> {
+    fn find_or_open(&self, partition: PartitionId, start: impl FnOnce() -> Arc<SegmentLog>) -> Arc<SegmentLog> {
         let mut open = self.open.lock();
         if let Some(log) = open.get(&partition).and_then(Weak::upgrade) {
             return log;
@@ -68,7 +68,7 @@ impl TableLogs {
     }
 }
 
-async fn follow(log: Weak<TableLog>) {
+async fn follow(log: Weak<SegmentLog>) {
     while let Some(log) = log.upgrade() {
         log.poll().await;
         drop(log);
@@ -76,7 +76,7 @@ async fn follow(log: Weak<TableLog>) {
     }
 }
 
-async fn follow_derived(logs: Arc<TableLogs>, log: Weak<TableLog>) {
+async fn follow_derived(logs: Arc<SegmentLogs>, log: Weak<SegmentLog>) {
     let mut polled: Option<Instant> = None;
     while let Some(log) = log.upgrade() {
         let pause = logs

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::bail;
-use featuregrid_actors::lookups::{EventLookups, LookupEvaluator};
+use featuregrid_actors::derived::{EventLookups, LookupEvaluator};
 use featuregrid_actors::training::{
     KeyBuckets, KeyFilter, QueryHandler, QueryScope, ResultBatch, RowBuckets, TrainingHistory, TrainingMode,
     TrainingQueries, TrainingReplay, VisibilityCutoff,

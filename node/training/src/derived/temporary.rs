@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use featuregrid_actors::training::SpillFile as _;
 use featuregrid_archive::{BlockStore, PastError};
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_protocol::lookups::{BlockId, LookupBlock};
+use featuregrid_protocol::derived::{BlockId, LookupBlock};
 use parking_lot::Mutex;
 
 use crate::spill::TemporaryFile;

@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use featuregrid_protocol::derived::{DerivedCursor, LookupMark, LookupValue, RecordLookups, RecordPlace};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::limits::SEGMENT_BYTES;
-use featuregrid_protocol::lookups::{DerivedCursor, LookupMark, LookupValue, RecordLookups, RecordPlace};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{LogCursor, PartitionPosition};

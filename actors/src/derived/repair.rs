@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use featuregrid_protocol::derived::DerivedCursor;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, SourceId};
-use featuregrid_protocol::lookups::DerivedCursor;
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{LookupInput, ViewPlan};
 use featuregrid_protocol::table_log::SegmentHead;

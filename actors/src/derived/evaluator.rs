@@ -11,9 +11,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_protocol::definition::result_meaning;
+use featuregrid_protocol::derived::{LoaderCounts, LookupMark};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
-use featuregrid_protocol::lookups::{LoaderCounts, LookupMark};
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::plan::{DerivedPlan, FieldSlot, Plan, ViewPlan};
 use featuregrid_protocol::request::TypedRequestColumns;

@@ -13,9 +13,9 @@ use featuregrid_archive::HistoryReader;
 use featuregrid_files::input::TableNotation;
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_protocol::definition;
+use featuregrid_protocol::derived::{FillIndex, RecordSequence};
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::lookups::{FillIndex, RecordSequence};
 use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::time::Timestamp;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest};
 use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
 use featuregrid_protocol::definition::next_plan;
+use featuregrid_protocol::derived::DerivedCursor;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, Nonce};
-use featuregrid_protocol::lookups::DerivedCursor;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::table_log::{LoaderCursor, SourcePosition};
 

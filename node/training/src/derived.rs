@@ -17,7 +17,7 @@ use std::sync::Arc;
 use anyhow::bail;
 use featuregrid_actors::training::QueryScope;
 use featuregrid_archive::FilledLookups;
-use featuregrid_protocol::lookups::FillIndex;
+use featuregrid_protocol::derived::FillIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 

@@ -106,7 +106,7 @@ impl TableLoader {
         staging: Option<TableStaging>,
     ) -> Self {
         let source = plan.source_of(table);
-        let rules = if source.level >= FormatLevel::FOUR { source.loading_rules() } else { source.origin() };
+        let rules = if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
         let rules = xxh3_64_with_seed(rules.as_bytes(), table.measures[0].id.0);
 
         let cursor = &mut head.cursor;
@@ -154,7 +154,7 @@ impl TableLoader {
 
     /// Whether the table log may use the features of format level 4: ledgers, file names, withdrawals and staged loads.
     fn has_ledger(&self) -> bool {
-        self.source_plan().level >= FormatLevel::FOUR
+        self.source_plan().level >= FormatLevel::TABLE_LEDGERS
     }
 
     /// Whether a backfill waits for this load.

@@ -424,7 +424,7 @@ async fn shutdown_signal() {
 /// Parses a duration such as `20s` or `5m`.
 fn duration(text: &str) -> Result<Duration, String> {
     let span = Span::parse(text).map_err(|error| error.to_string())?;
-    Ok(Duration::from_micros(span.0.unsigned_abs()))
+    Ok(span.to_duration())
 }
 
 /// Parses a duration that may be in milliseconds, such as `250ms` or `1s`.

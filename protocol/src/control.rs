@@ -111,7 +111,7 @@ impl ControlChange {
                     import: import.map(Box::new),
                 };
             }
-            Some(import) if level >= FormatLevel::FOUR => {
+            Some(import) if level >= FormatLevel::IMPORT_INTERVALS => {
                 return Self::Import { definitions, request: Box::new(request), import: Box::new(import) };
             }
             Some(import) => {

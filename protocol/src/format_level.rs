@@ -3,6 +3,8 @@
 //! A release reads and writes its own level and all before it. Nothing above the level in force is written, so nodes
 //! of several releases work in one cluster, and each can go back until `featuregrid upgrade` raises the level.
 
+mod abilities;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};

@@ -149,7 +149,7 @@ impl RecordFingerprint {
         level: FormatLevel,
     ) -> Self {
         let hash = |seed| parts.into_iter().flatten().fold(seed, |seed, part| xxh3_64_with_seed(part, seed)) as u32;
-        let of_content = if level >= FormatLevel::FOUR { hash(0).max(1) } else { 0 };
+        let of_content = if level >= FormatLevel::CONTENT_FINGERPRINTS { hash(0).max(1) } else { 0 };
         Self { offset, leader_epoch, checksum: u64::from(of_content) << 32 | u64::from(hash(timestamp.0 as u64)) }
     }
 

@@ -226,7 +226,7 @@ impl TableSegment {
         let records = zstd::bulk::compress(&records, 1).map_err(|_| CodecError::Body(SealedHead::NAME))?;
 
         let sealed = SealedHead(self.head.clone(), crc32c::crc32c(&records));
-        let head = match level >= FormatLevel::FOUR {
+        let head = match level >= FormatLevel::TABLE_LEDGERS {
             true => codec::encode(&HeadWithLedger(sealed, self.head.cursor.ledger.clone()))?,
             false => codec::encode(&sealed)?,
         };

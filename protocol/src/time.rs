@@ -9,6 +9,7 @@ pub mod zone;
 
 use std::fmt;
 use std::ops::{Add, Sub};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -103,6 +104,12 @@ impl Span {
         Self(millis * 1_000)
     }
 
+    /// The length of the span without its sign.
+    #[must_use]
+    pub const fn to_duration(self) -> Duration {
+        Duration::from_micros(self.0.unsigned_abs())
+    }
+
     /// Parses `5m`, `250ms`, `30d`.
     ///
     /// # Errors
@@ -122,6 +129,13 @@ impl Span {
         };
         let count: i64 = number.parse().map_err(|_| wrong())?;
         count.checked_mul(micros).map(Self).ok_or_else(wrong)
+    }
+}
+
+impl From<Duration> for Span {
+    /// Saturates at the longest span.
+    fn from(duration: Duration) -> Self {
+        Self(duration.as_micros().try_into().unwrap_or(i64::MAX))
     }
 }
 

@@ -38,7 +38,7 @@ impl ConnectDecimals {
             .collect();
 
         let schema = JsonDecoder::new([Some(&[PathStep::Name("schema".to_owned())][..])], source.reading);
-        (source.level >= FormatLevel::THREE && !slots.is_empty()).then(|| Self {
+        (source.level >= FormatLevel::CONNECT_SCHEMAS && !slots.is_empty()).then(|| Self {
             slots,
             schema,
             last: Mutex::default(),

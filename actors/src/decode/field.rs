@@ -242,12 +242,12 @@ impl<'a> DecodedField<'a> {
     #[inline]
     fn time_at_level(&self, rules: &FieldRules, has_unit: bool, level: FormatLevel) -> Option<Timestamp> {
         let time = self.time(rules, has_unit).or_else(|| self.exported_time(rules, level));
-        time.filter(|time| *time <= Timestamp::LATEST_OF_LEVEL_THREE || level >= FormatLevel::FOUR)
+        time.filter(|time| *time <= Timestamp::LATEST_OF_LEVEL_THREE || level >= FormatLevel::LATEST_TIMESTAMPS)
     }
 
     #[cold]
     fn exported_time(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
-        civil::parse_exported(&self.text().filter(|_| level >= FormatLevel::THREE && rules.pattern.is_none())?)
+        civil::parse_exported(&self.text().filter(|_| level >= FormatLevel::EXPORTED_TIMES && rules.pattern.is_none())?)
     }
 
     /// Parses the value as a time. `has_unit` is set if the unit of a number is declared or may be inferred from its

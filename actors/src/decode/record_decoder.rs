@@ -347,7 +347,7 @@ impl RecordDecoder {
         let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
 
         if let Some(epoch) = record.leader_epoch
-            && self.source_plan().level >= FormatLevel::THREE
+            && self.source_plan().level >= FormatLevel::RECORD_FINGERPRINTS
         {
             self.last_record.set(record, epoch);
         }

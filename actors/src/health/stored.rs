@@ -14,7 +14,7 @@ pub trait ProfileRecord: StoredRecord + Clone {
 
     /// Encodes the record for `level`. Returns `None` if the record is too large for one object.
     fn encode(&self, level: FormatLevel) -> Option<Vec<u8>> {
-        if level < FormatLevel::FOUR {
+        if level < FormatLevel::HEALTH_DETAILS {
             return codec::encode(self).ok();
         }
 

@@ -54,7 +54,7 @@ impl StoredSchema {
 
     pub(super) fn encode(needed: &NeededSchema, known: KnownSchema) -> Result<Vec<u8>, CodecError> {
         // GUIDs and Apicurio's global ids are unique in a registry.
-        if needed.level >= FormatLevel::THREE && matches!(needed.id, SchemaId::Number(_)) {
+        if needed.level >= FormatLevel::SCHEMA_SUBJECTS && matches!(needed.id, SchemaId::Number(_)) {
             return codec::encode(&SubjectSchema { subject: needed.subject.clone(), known });
         }
         codec::encode(&known)

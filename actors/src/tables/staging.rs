@@ -39,7 +39,7 @@ impl TableStaging {
     #[must_use]
     pub fn is_possible(before: &SourcePlan, after: &SourcePlan) -> bool {
         let has_same_schemas = before.topic == after.topic || !matches!(after.format, RecordFormat::Binary(_));
-        before.level >= FormatLevel::FOUR && before.format == after.format && has_same_schemas
+        before.level >= FormatLevel::STAGED_TABLES && before.format == after.format && has_same_schemas
     }
 }
 

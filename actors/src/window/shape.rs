@@ -185,7 +185,7 @@ impl LadderShape {
             row,
             is_dated: dated.is_some(),
             is_row_view: view.is_row_view(),
-            keeps_rows_ahead: dated.is_some() && source.level >= FormatLevel::FOUR,
+            keeps_rows_ahead: dated.is_some() && source.level >= FormatLevel::FUTURE_TABLE_ROWS,
             ttl: dated.and_then(|dated| dated.ttl),
         });
         let mut shape = Self {

@@ -287,7 +287,7 @@ impl<'a> ObjectExaminer<'a> {
             let records =
                 segment.records_from(0).map(|(at, old)| new.remove(&at.offset).unwrap_or_else(|| old.clone()));
             segment.records = records.collect();
-            Ok(segment.encode(FormatLevel::FOUR)?)
+            Ok(segment.encode(FormatLevel::ERASURES)?)
         })
     }
 

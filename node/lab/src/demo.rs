@@ -74,7 +74,7 @@ impl DemoSettings {
 
     /// The time at which the drift begins: `drift_after` from now.
     fn drift_start(&self) -> Timestamp {
-        clock::wall() + Span(self.drift_after.as_micros().try_into().unwrap_or(i64::MAX))
+        clock::wall() + Span::from(self.drift_after)
     }
 
     fn definitions(&self) -> String {

@@ -81,7 +81,7 @@ impl ObjectStore for LocalStore {
         let timeout = request_timeout(&request, timeout);
         if let StoreRequest::List { id, prefix } = &request {
             let id = *id;
-            let listing = self.list(prefix.clone(), Span(timeout.as_micros() as i64));
+            let listing = self.list(prefix.clone(), Span::from(timeout));
             return Box::pin(async move {
                 StoreReply::List { id, outcome: listing.await.map_or(ListOutcome::Unavailable, ListOutcome::Objects) }
             });

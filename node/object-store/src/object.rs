@@ -57,7 +57,7 @@ pub trait ObjectStore: Send + Sync + Debug {
 /// The timeout that [`ObjectStore::perform_within`] applies to a request.
 #[must_use]
 pub fn request_timeout(request: &StoreRequest, at_least: Duration) -> Duration {
-    at_least.max(Duration::from_micros(request.deadline().0.unsigned_abs()))
+    at_least.max(request.deadline().to_duration())
 }
 
 /// A request id allocator for a caller that awaits each reply, so that no reply has to be routed to a state machine.

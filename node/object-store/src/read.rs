@@ -112,6 +112,6 @@ pub(super) async fn answer<T, A: Future<Output = Option<T>>>(
         if Instant::now() >= deadline {
             return Err(timed_out(store, what, RETRY_TIMEOUT));
         }
-        tokio::time::sleep(Duration::from_micros(STORE_RETRY_AFTER.0.unsigned_abs())).await;
+        tokio::time::sleep(STORE_RETRY_AFTER.to_duration()).await;
     }
 }

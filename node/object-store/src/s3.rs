@@ -75,7 +75,7 @@ impl S3Store {
                 StoreReply::Get { id: *id, outcome }
             }
             StoreRequest::List { id, prefix } => {
-                let page_deadline = Span(timeout.as_micros() as i64);
+                let page_deadline = Span::from(timeout);
                 StoreReply::List { id: *id, outcome: self.list(prefix, page_deadline).await }
             }
             StoreRequest::Delete { id, key } => {

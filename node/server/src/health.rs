@@ -108,7 +108,7 @@ impl HealthMonitor {
 
     /// Whether the cluster's format level allows storing profiles.
     fn is_stored(&self) -> bool {
-        self.plans.format_level() >= FormatLevel::THREE
+        self.plans.format_level() >= FormatLevel::HEALTH_PROFILES
     }
 
     /// The series of the definitions with this control index, or `None` if the index was never in force.
@@ -177,7 +177,7 @@ impl HealthMonitor {
                     self.write().await;
                 }
                 self.read(Duration::ZERO).await;
-                tokio::time::sleep(Duration::from_micros(self.settings.interval.0.unsigned_abs())).await;
+                tokio::time::sleep(self.settings.interval.to_duration()).await;
             }
         };
         tokio::join!(draining, exchanging);

@@ -39,7 +39,7 @@ impl JanitorTask {
     }
 
     async fn repeat(&self, kind: SweepKind) {
-        let interval = Duration::from_micros(self.interval.0.unsigned_abs());
+        let interval = self.interval.to_duration();
         let meters = self.services.metrics.janitor.of(kind.name());
         let mut pause = if kind.follows_setting() { FIRST_PAUSE } else { interval };
 

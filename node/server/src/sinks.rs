@@ -152,5 +152,5 @@ fn excerpt(text: &str) -> String {
 }
 
 fn duration(span: Span) -> std::time::Duration {
-    std::time::Duration::from_micros(span.0.unsigned_abs())
+    std::time::span.to_duration()
 }

@@ -138,7 +138,7 @@ impl UsageTracker {
 
     /// Whether the cluster's format level allows nodes to exchange and store their usage.
     pub(crate) fn is_shared(&self) -> bool {
-        self.services.plans.format_level() >= FormatLevel::FOUR
+        self.services.plans.format_level() >= FormatLevel::USAGE_RECORDS
     }
 
     pub(crate) async fn of_cluster(&self) -> ClusterUsage {

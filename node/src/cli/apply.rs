@@ -88,7 +88,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let request = match &definitions {
         Some(definitions) => change.request(definitions, level)?,
         None => {
-            level.require(FormatLevel::THREE, "a backfill")?;
+            level.require(FormatLevel::BACKFILLS, "a backfill")?;
             ApplyRequest { cancel, ..ApplyRequest::default() }
         }
     };
@@ -97,7 +97,9 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let mut backfills = false;
     // Below level 4, only a node that reports imports supports a dry run with `--from-now`.
     let needs_dry_run = request.backfill
-        || !cancel && confirm.would_ask() && (level >= FormatLevel::FOUR || is_importing(&mut client).await);
+        || !cancel
+            && confirm.would_ask()
+            && (level >= FormatLevel::FROM_NOW_DRY_RUNS || is_importing(&mut client).await);
     let mut shown_warnings = Vec::new();
     if needs_dry_run {
         let planned = client

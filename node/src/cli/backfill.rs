@@ -56,23 +56,23 @@ impl ChangeArguments {
     /// Builds the request for a cluster at format `level`. Below level 3, some nodes may ignore the backfill fields.
     pub(super) fn request(&self, definitions: &LoadedDefinitions, level: FormatLevel) -> anyhow::Result<ApplyRequest> {
         if definitions.set.owner().is_some() {
-            level.require(FormatLevel::FOUR, "--only")?;
+            level.require(FormatLevel::DEFINITION_FOLDERS, "--only")?;
         }
         if !self.rebuild.is_empty() {
-            level.require(FormatLevel::THREE, "--rebuild")?;
+            level.require(FormatLevel::BACKFILLS, "--rebuild")?;
         }
         if !self.refill.is_empty() {
-            level.require(FormatLevel::FOUR, "--refill")?;
+            level.require(FormatLevel::DERIVED_SOURCES, "--refill")?;
         }
 
         let request = definitions.request();
         // Compile locally, because a node of an earlier release would report errors with line numbers of the merged
         // text.
-        if level < FormatLevel::FOUR && !request.files.is_empty() {
+        if level < FormatLevel::DEFINITION_FOLDERS && !request.files.is_empty() {
             definitions.set.plan_at(level)?;
         }
 
-        let backfill = level >= FormatLevel::THREE && !self.from_now;
+        let backfill = level >= FormatLevel::BACKFILLS && !self.from_now;
         let allow_gap = backfill && self.allow_gap;
         Ok(ApplyRequest { backfill, rebuild: self.rebuild.clone(), refill: self.refill.clone(), allow_gap, ..request })
     }

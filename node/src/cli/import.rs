@@ -224,7 +224,7 @@ fn start_of_interval(
     until: Timestamp,
 ) -> anyhow::Result<Timestamp> {
     if arguments.append || arguments.from.is_some() {
-        level.require(FormatLevel::FOUR, "an import with --append or --from")?;
+        level.require(FormatLevel::IMPORT_INTERVALS, "an import with --append or --from")?;
     }
     let from = match &arguments.from {
         Some(text) => Timestamp::parse(text).context("--from")?,

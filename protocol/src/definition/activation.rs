@@ -90,7 +90,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     for source in &mut target.sources {
         source.level = level;
     }
-    if level >= FormatLevel::FOUR
+    if level >= FormatLevel::IMPORT_INTERVALS
         && let Some(import) = &request.import
     {
         let past = &mut target.sources[usize::from(import.source.0)].past;

@@ -19,7 +19,7 @@ pub(super) fn check_new_sources(
     errors: &mut ErrorCollector,
 ) {
     let is_empty = |table: &ViewPlan| table.ladders[0].columns[0].since == plan.index;
-    let advice = match level < FormatLevel::THREE {
+    let advice = match level < FormatLevel::BACKFILLS {
         true => "stop all nodes, then start them with this file; or run `featuregrid upgrade` first",
         false => ADVICE,
     };

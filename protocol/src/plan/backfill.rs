@@ -61,7 +61,7 @@ impl BackfillLog {
     /// About how many more backfills can begin at this format level.
     #[must_use]
     pub fn remaining(&self, level: FormatLevel) -> u64 {
-        let offsets = if level >= FormatLevel::FOUR { SPARE_OFFSETS } else { FIXED_OFFSETS };
+        let offsets = if level >= FormatLevel::COMPACT_BACKFILL_OFFSETS { SPARE_OFFSETS } else { FIXED_OFFSETS };
         OFFSETS_END.saturating_sub(self.next_offset.max(FIXED_OFFSETS)).div_ceil(offsets)
     }
 
@@ -69,7 +69,8 @@ impl BackfillLog {
     /// partition that the backfill reads.
     pub(crate) fn begin(&mut self, level: FormatLevel, longest: Offset) -> RangeInclusive<Offset> {
         let first = self.next_offset.max(FIXED_OFFSETS);
-        let offsets = if level >= FormatLevel::FOUR { longest + SPARE_OFFSETS } else { FIXED_OFFSETS };
+        let offsets =
+            if level >= FormatLevel::COMPACT_BACKFILL_OFFSETS { longest + SPARE_OFFSETS } else { FIXED_OFFSETS };
         self.count += 1;
         self.next_offset = first + offsets;
         first..=self.next_offset - 1

@@ -34,7 +34,7 @@ impl Plan {
             source.level = level;
         }
 
-        if level >= FormatLevel::FOUR {
+        if level >= FormatLevel::IMPORT_INTERVALS {
             // Imports made at level 3 have no cutover offsets, so they get the offsets of the upgrade.
             for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut self.sources) {
                 let cutover = || LogCutover::new(id, at, &OffsetVector::default());
@@ -42,12 +42,13 @@ impl Plan {
             }
         }
 
-        if level >= FormatLevel::TWO && self.index > ControlIndex(0) {
+        if level >= FormatLevel::COVERAGE_STARTS && self.index > ControlIndex(0) {
             let since = self.index;
             let start = |(source, plan): (SourceId, &SourcePlan)| {
                 let newest = at.max_event_time(source)?.max(plan.past.newest_deleted).max(plan.past.clock_floor);
                 // The gap of an import can end after the newest event. Nodes of level 3 do not flag that.
-                let gap = if level >= FormatLevel::FOUR { plan.newest_missing(Timestamp::MIN) } else { newest };
+                let gap =
+                    if level >= FormatLevel::IMPORT_INTERVALS { plan.newest_missing(Timestamp::MIN) } else { newest };
                 Some(CoverageStart { since, source, newest_missing: newest.max(gap) })
             };
             self.coverage.extend((0..).map(SourceId).zip(&self.sources).filter_map(start));

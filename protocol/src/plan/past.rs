@@ -140,7 +140,7 @@ impl SourcePlan {
     pub fn id_rules(&self, partition: PartitionId) -> IdRules<'_> {
         let anchor = match self.dedup_window {
             Some(_) => IdAnchor::Arrival,
-            None if self.level >= FormatLevel::THREE => IdAnchor::ArrivalIfExpired,
+            None if self.level >= FormatLevel::LATE_EVENT_IDS => IdAnchor::ArrivalIfExpired,
             None => IdAnchor::EventTime,
         };
         IdRules { partition, retention: self.id_retention(), anchor, earlier: &self.past.earlier_rules }

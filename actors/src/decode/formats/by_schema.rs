@@ -89,7 +89,7 @@ impl SchemaDecoder {
     }
 
     fn bind(&self, schema: Arc<ParsedSchema>) -> BoundSchema {
-        let schema = if self.level < FormatLevel::THREE { Arc::new(schema.at_level_two()) } else { schema };
+        let schema = if self.level < FormatLevel::CORRECTED_SCHEMAS { Arc::new(schema.at_level_two()) } else { schema };
         let (names, default_message) = match &*schema {
             ParsedSchema::Avro(avro) => (&avro.field_names[..], None),
             ParsedSchema::Protobuf(protobuf) => (&protobuf.field_names[..], protobuf.message(self.message.as_deref())),

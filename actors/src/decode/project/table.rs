@@ -141,7 +141,7 @@ impl ViewProjector {
 
     /// Rejects a key that is declared as a number but is not one, because no read would find its row.
     fn check_key_types(&self, cells: &mut RecordCells<'_>, event: &ProjectionInput<'_>) -> Result<(), WrongType> {
-        if event.source.level < FormatLevel::FOUR {
+        if event.source.level < FormatLevel::TYPED_TABLE_KEYS {
             return Ok(());
         }
 

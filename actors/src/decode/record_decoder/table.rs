@@ -117,7 +117,7 @@ impl RecordDecoder {
         };
         self.last_event_time = time;
         let source = source_of(&self.plan, self.partition);
-        if time - event.log_timestamp > source.max_skew && source.level < FormatLevel::FOUR {
+        if time - event.log_timestamp > source.max_skew && source.level < FormatLevel::FUTURE_TABLE_ROWS {
             return RecordOutcome::Dead(DeadReason::Future);
         }
 

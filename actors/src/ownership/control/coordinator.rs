@@ -346,7 +346,7 @@ impl ControlCoordinator {
     fn are_reports_trusted(&self) -> bool {
         let ControlProposal { level, entry, upgraded_nodes, .. } = &self.proposal;
         let is_upgraded = |node: &Incarnation| *node == entry.coordinator || upgraded_nodes.contains(node);
-        *level >= FormatLevel::FIVE || (self.has_many_ranges() && self.reports.keys().all(is_upgraded))
+        *level >= FormatLevel::TRUSTED_REPORTS || (self.has_many_ranges() && self.reports.keys().all(is_upgraded))
     }
 
     fn has_owner_reported(&self, range: &RangeId) -> bool {

@@ -272,11 +272,9 @@ impl OwnershipEngine {
     fn advance(&mut self, now: MonotonicTime, sweep: RangeSweep, out: &mut Vec<OwnershipEffect>) {
         self.advance_boot(now, out);
         if let Some(lease) = &mut self.lease {
-            if self
-                .participant
-                .as_ref()
-                .is_some_and(|participant| participant.active().is_some() && participant.level() >= FormatLevel::THREE)
-            {
+            if self.participant.as_ref().is_some_and(|participant| {
+                participant.active().is_some() && participant.level() >= FormatLevel::NODE_RECORDS
+            }) {
                 lease.renew_by_reading();
             }
             lease.advance(now, out);

@@ -43,7 +43,7 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
         files.retain(|file| new_starts.get(&file.name.partition).is_some_and(|start| file.name.start() < *start));
 
         // Record the new starts first, or readers would report the deleted files as lost.
-        if sweep.level >= FormatLevel::FOUR && !files.is_empty() {
+        if sweep.level >= FormatLevel::HISTORY_STARTS && !files.is_empty() {
             let has_import = plan.imported_until(id) > Timestamp::MIN;
             let replays = if has_import { replayed_events(store, &files).await? } else { Vec::new() };
             let raise = |starts: &mut HistoryStarts| {

@@ -113,7 +113,7 @@ impl PreparedImport {
 
 /// The source with this name, if a cluster at `level` can import into it.
 pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<SourceId, ClassifiedError> {
-    level.require(FormatLevel::THREE, "an import")?;
+    level.require(FormatLevel::IMPORTS, "an import")?;
     find_event_source(plan, name)
 }
 

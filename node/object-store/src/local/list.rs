@@ -37,7 +37,7 @@ impl LocalStore {
         let mut thread = tokio::task::spawn_blocking(move || read(&running));
 
         loop {
-            match tokio::time::timeout(Duration::from_micros(deadline.0.unsigned_abs()), &mut thread).await {
+            match tokio::time::timeout(deadline.to_duration(), &mut thread).await {
                 Ok(Ok(Ok(listed))) => return Some(listed),
                 Ok(Ok(Err(error))) => {
                     tracing::error!(prefix = scan.prefix.path(), %error, "cannot list the object store");
@@ -129,7 +129,7 @@ impl FolderScan {
                     metadata => metadata?,
                 };
                 let age = now.duration_since(metadata.modified()?).unwrap_or_default();
-                listed.push(ListedObject { key, bytes: metadata.len(), age: Span(age.as_micros() as i64) });
+                listed.push(ListedObject { key, bytes: metadata.len(), age: Span::from(age) });
             }
         }
         Ok(())

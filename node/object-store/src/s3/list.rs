@@ -57,7 +57,7 @@ impl S3Store {
     }
 
     async fn page_with_retries(&self, request: ListObjectsV2FluentBuilder, deadline: Span) -> Option<TimedPage> {
-        let until = Instant::now() + Duration::from_micros(deadline.0.unsigned_abs());
+        let until = Instant::now() + deadline.to_duration();
         let page = retry::until(until, || self.send_listing(request.clone())).await;
         if let Err(failure) = &page {
             self.failure_log.log(&self.location(), failure, "the object store does not answer");

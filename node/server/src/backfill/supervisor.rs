@@ -146,7 +146,7 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
 
 /// The end offset of the table's load for this backfill, or `None` until that load has finished.
 fn staged_end(services: &NodeServices, backfill: &BackfillPlan, table: &ViewPlan) -> Option<Offset> {
-    if backfill.target.source_of(table).level < FormatLevel::FOUR {
+    if backfill.target.source_of(table).level < FormatLevel::STAGED_TABLES {
         return services.progress.first_loads.read().get(&table.source).copied();
     }
     services.segment_logs.of(table.source).stage(backfill.index)?.end

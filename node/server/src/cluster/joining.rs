@@ -94,7 +94,9 @@ pub fn store_name(members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: 
     let key = ObjectKey::NodeName(members.node());
     let name = NodeName(members.name().to_owned());
     tasks::spawn(TaskKind::ClusterJoin, (store, plans, key, name), |(store, plans, key, name)| async move {
-        while plans.format_level() < FormatLevel::THREE || get_or_create(&*store, key.clone(), &name).await.is_err() {
+        while plans.format_level() < FormatLevel::NODE_NAMES
+            || get_or_create(&*store, key.clone(), &name).await.is_err()
+        {
             tokio::time::sleep(LISTING_INTERVAL).await;
         }
     })

@@ -462,7 +462,7 @@ impl FeedPeers for ClusterMembers {
     }
 
     fn send_feed(&self, FeedBundle { to, messages }: FeedBundle, level: FormatLevel) {
-        if level >= FormatLevel::FOUR {
+        if level >= FormatLevel::FEED_BUNDLES {
             self.feeds.send(to, PeerMessage::FeedBundle(messages));
         } else {
             for message in messages {

@@ -78,7 +78,7 @@ impl ErasureService {
                 states.send_replace(state);
             }
 
-            let pause = Duration::from_micros(poll_pause(clock::monotonic() - last_step).0.unsigned_abs());
+            let pause = poll_pause(clock::monotonic() - last_step).to_duration();
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = self.services.plans.wait_for_change(&plan) => {}

@@ -109,7 +109,7 @@ impl HealthMonitor {
                     && !(served.has_details() && reference.has_details())
                 {
                     let advice = match kind {
-                        _ if self.plans.format_level() < FormatLevel::FOUR => "run `featuregrid upgrade`",
+                        _ if self.plans.format_level() < FormatLevel::HEALTH_DETAILS => "run `featuregrid upgrade`",
                         _ if reference.has_details() => "this ends two hours after the upgrade",
                         "stored" => "store the reference again",
                         _ => "this ends 26 hours after the upgrade",

@@ -260,7 +260,7 @@ enum ScanItem<'r, 'a> {
 
 impl WriterThread<'_> {
     fn run(mut self) {
-        let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
+        let every = self.settings.interval.to_duration();
         // The goals of the last two rounds, oldest first. A partition is left to another node as long as that node has
         // reached the older goal.
         let mut earlier_goals = <[OffsetVector; 2]>::default();
@@ -376,7 +376,7 @@ impl WriterThread<'_> {
             }
         }
 
-        if plans.format_level() >= FormatLevel::TWO
+        if plans.format_level() >= FormatLevel::HISTORY_COVERAGE
             && let Err(error) = self.runtime.block_on(coverage::publish(&**store, &covered))
         {
             tracing::warn!(%error, "cannot record how far the event history is complete");
@@ -417,7 +417,7 @@ impl WriterThread<'_> {
     }
 
     fn records_starts(&self) -> bool {
-        self.context.plans.format_level() >= FormatLevel::FOUR
+        self.context.plans.format_level() >= FormatLevel::HISTORY_STARTS
     }
 
     /// Builds and uploads the next file of the chain. Returns false if nothing can be written now.

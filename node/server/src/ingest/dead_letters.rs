@@ -81,7 +81,7 @@ impl DeadLetter {
         // Without a timestamp, the record could be rejected again.
         let timestamp = if self.timestamp == Timestamp::MAX { now } else { self.timestamp };
         // At level 1 the embedded log must stay without headers.
-        if level >= FormatLevel::TWO {
+        if level >= FormatLevel::RECORD_HEADERS {
             self.add_replay_headers(timestamp);
         }
         NewRecord {

@@ -29,7 +29,7 @@ use crate::state::progress::IngestProgress;
 
 /// A node is idle after this long in which no record arrived and nothing used the samples of the log's end offsets.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-const IDLE_INTERVAL: Duration = Duration::from_micros(LOG_POLL_INTERVAL_MAX.0.unsigned_abs());
+const IDLE_INTERVAL: Duration = LOG_POLL_INTERVAL_MAX.to_duration();
 
 #[derive(Debug, thiserror::Error)]
 enum WatchError {

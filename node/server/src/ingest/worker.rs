@@ -360,7 +360,7 @@ impl IngestWorker {
 
         let wait = self.poll_wait();
         if let Some(pause) = self.outbox.pause(now()).filter(|_| !self.has_backlog) {
-            return std::thread::park_timeout(wait.min(Duration::from_micros(pause.0.unsigned_abs())));
+            return std::thread::park_timeout(wait.min(pause.to_duration()));
         }
 
         // Other threads cannot interrupt a poll of the embedded log, so the thread parks instead when it waits for

@@ -57,7 +57,7 @@ impl ClockCheck {
                 } else {
                     obstacle.clear();
                     if let Some(peers) = members
-                        && plans.format_level() >= FormatLevel::THREE
+                        && plans.format_level() >= FormatLevel::PEER_CLOCKS
                     {
                         peers.announce_verified_time(clock::wall(), &mut rotation);
                     }

@@ -103,7 +103,7 @@ impl RetentionTask {
         if self.services.log.local().is_none() || plan.backfill().is_some() {
             return Ok(());
         }
-        self.services.plans.format_level().require(FormatLevel::FIVE, "--log-keep")?;
+        self.services.plans.format_level().require(FormatLevel::LOCAL_LOG_RETENTION, "--log-keep")?;
 
         let readers = self.services.table_sources.local_topics(&plan)?.readers(&plan);
         let has_only_events = |source| {

@@ -196,7 +196,7 @@ impl ChangePlanner {
         change: &ChangeRequest,
     ) -> Result<(PlannedChange, BTreeSet<String>), ClassifiedError> {
         let level = self.services.plans.format_level();
-        level.require(FormatLevel::THREE, "a backfill")?;
+        level.require(FormatLevel::BACKFILLS, "a backfill")?;
 
         let request = BackfillRequest {
             definitions: change.definitions.text().into(),
@@ -312,7 +312,7 @@ impl BackfillDraft<'_> {
                 continue;
             }
 
-            let why = if before.level < FormatLevel::FOUR {
+            let why = if before.level < FormatLevel::STAGED_TABLES {
                 "until `featuregrid upgrade`"
             } else {
                 "with another format or other schemas"

@@ -126,7 +126,7 @@ impl RemoteQuery {
             entities: rows.iter().map(entity).collect(),
             at_least: read.at_least.clone(),
             max_staleness: consistency.max_staleness(),
-            timeout: Span(read.deadline.saturating_duration_since(Instant::now()).as_micros() as i64),
+            timeout: Span::from(read.deadline.saturating_duration_since(Instant::now())),
         }
     }
 
@@ -152,7 +152,7 @@ impl RemoteReply {
         for answer in answers.iter() {
             table.push_answer(answer);
         }
-        if level >= FormatLevel::FOUR { Self::Packed(PackedAnswers(table)) } else { Self::Readings(table) }
+        if level >= FormatLevel::PACKED_PEER_READS { Self::Packed(PackedAnswers(table)) } else { Self::Readings(table) }
     }
 
     /// Adds this reply to `answers`. `entities` are the indexes of the requested entities in the read, and `views` is
@@ -192,7 +192,7 @@ impl ReadRouter {
             RemoteRequest::Read { index, query } => {
                 let level = self.plans.format_level();
                 match self.read_for_peer(index, query).await {
-                    Err(ReadError::Overloaded) if level < FormatLevel::FOUR => Err(ReadError::NoReplica),
+                    Err(ReadError::Overloaded) if level < FormatLevel::PACKED_PEER_READS => Err(ReadError::NoReplica),
                     answers => answers.map(|answers| RemoteReply::readings(&answers, level)),
                 }
             }

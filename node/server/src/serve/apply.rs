@@ -233,7 +233,7 @@ impl ApplyAttempt<'_> {
     fn files(self) -> Result<DefinitionSet, ClassifiedError> {
         let v1::ApplyRequest { definitions, file, files, variables, only, .. } = self.request.clone();
         if only {
-            self.node.plans.format_level().require(FormatLevel::FOUR, "--only")?;
+            self.node.plans.format_level().require(FormatLevel::DEFINITION_FOLDERS, "--only")?;
         }
 
         let single = files.is_empty().then(|| DefinitionFile { name: file.clone(), text: definitions });

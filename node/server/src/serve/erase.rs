@@ -92,7 +92,7 @@ pub(super) async fn verify(
 }
 
 fn require_level(node: &Node) -> Result<(), ClassifiedError> {
-    if node.plans.format_level() < FormatLevel::FOUR {
+    if node.plans.format_level() < FormatLevel::ERASURES {
         return Err(ClassifiedError::refused("erasures need format level 4; run `featuregrid upgrade` first"));
     }
     Ok(())

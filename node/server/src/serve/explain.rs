@@ -233,8 +233,11 @@ impl Explainer<'_> {
             None => return Err(Status::aborted("the definitions have changed; try again")),
         };
 
-        let holder =
-            self.node.router.remote_holder(&query.key).filter(|_| self.node.plans.format_level() < FormatLevel::THREE);
+        let holder = self
+            .node
+            .router
+            .remote_holder(&query.key)
+            .filter(|_| self.node.plans.format_level() < FormatLevel::REMOTE_EXPLAIN);
         if let Some((holder, members)) = holder.zip(self.node.cluster_members.as_ref()) {
             let name = members
                 .all()

@@ -40,7 +40,10 @@ pub(super) async fn get(
 }
 
 pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceRequest) -> Result<(), Status> {
-    node.plans.format_level().require(FormatLevel::THREE, "a health reference").map_err(ClassifiedError::from)?;
+    node.plans
+        .format_level()
+        .require(FormatLevel::HEALTH_PROFILES, "a health reference")
+        .map_err(ClassifiedError::from)?;
 
     let reference = (!request.clear).then(|| {
         let decoded = ReferenceProfiles::decode(&request.profiles).ok();

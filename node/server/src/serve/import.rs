@@ -144,7 +144,7 @@ async fn check_or_begin(
 
 fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, ClassifiedError> {
     if request.append || request.from_micros.is_some() {
-        node.plans.format_level().require(FormatLevel::FOUR, "an import with --append or --from")?;
+        node.plans.format_level().require(FormatLevel::IMPORT_INTERVALS, "an import with --append or --from")?;
     }
 
     let time = |micros: Option<i64>| micros.map_or(Timestamp::MIN, Timestamp);

@@ -25,7 +25,7 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
 
     let mut paused_micros = 0;
     if ranges > previous_ranges {
-        if node.plans.format_level() < FormatLevel::THREE {
+        if node.plans.format_level() < FormatLevel::SPLITS {
             return Err(Status::failed_precondition("a split needs format level 3; run `featuregrid upgrade` first"));
         }
         if plan.requested_backfill().is_some() {

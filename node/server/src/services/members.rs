@@ -51,10 +51,12 @@ impl NodeServices {
 
     /// The members that run release 0.4.0 or later. Empty if an activation does not need to know (PROTOCOLS B R12).
     pub(crate) async fn upgraded_nodes(&self) -> BTreeSet<Incarnation> {
-        if self.plans.format_level() >= FormatLevel::FIVE || self.router.ranges() as usize <= MANIFESTS_IN_HOLD_MAX {
+        if self.plans.format_level() >= FormatLevel::TRUSTED_REPORTS
+            || self.router.ranges() as usize <= MANIFESTS_IN_HOLD_MAX
+        {
             return BTreeSet::new();
         }
-        self.member_levels(FormatLevel::FIVE, Instant::now() + REPLY_TIMEOUT).await.confirmed
+        self.member_levels(FormatLevel::TRUSTED_REPORTS, Instant::now() + REPLY_TIMEOUT).await.confirmed
     }
 
     pub(crate) async fn member_levels(&self, needed: FormatLevel, deadline: Instant) -> MemberLevels {

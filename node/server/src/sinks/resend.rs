@@ -55,7 +55,7 @@ pub(super) struct KnownResends {
 impl NodeSinks {
     #[must_use]
     pub fn stores_resends(&self) -> bool {
-        self.context.services.plans.format_level() >= FormatLevel::THREE
+        self.context.services.plans.format_level() >= FormatLevel::STORED_RESENDS
     }
 
     /// Stores a request to resend all ranges, replacing any earlier request.

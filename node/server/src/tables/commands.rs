@@ -132,7 +132,7 @@ impl NodeTables {
     ) -> Result<v1::TableSummary, ClassifiedError> {
         let table = find(&self.services.plans.latest(), name)?;
         if mode == LoadMode::Prune {
-            self.services.plans.format_level().require(FormatLevel::FOUR, "pruning a table")?;
+            self.services.plans.format_level().require(FormatLevel::TABLE_LEDGERS, "pruning a table")?;
         }
 
         let synced = async {

@@ -128,7 +128,7 @@ impl RunningLoader {
     pub(super) fn status(&self) -> LoaderStatus {
         let SharedLoader { table, check, grant, state, .. } = &*self.shared;
         let state = state.lock();
-        let lag = Span(state.at_end.elapsed().saturating_sub(*check).as_micros() as i64);
+        let lag = Span::from(state.at_end.elapsed().saturating_sub(*check));
         let held = (!state.holds.is_empty()).then(|| "an erasure has paused its loader".to_owned());
         let paused = grant.waiting_for.lock().clone().or(held).map(|why| Err(LoadError::Waiting(why)));
         LoaderStatus { table: table.clone(), outcome: paused.or_else(|| state.outcome.clone()), lag }

@@ -157,7 +157,7 @@ impl LoaderPorts for NodePorts<'_> {
     }
 
     fn pause(&self, span: Span) -> Result<(), LoadError> {
-        let end = Instant::now() + Duration::from_micros(span.0.unsigned_abs());
+        let end = Instant::now() + span.to_duration();
         while let Some(left) = end.checked_duration_since(Instant::now()) {
             self.grant.check(self.services)?;
             std::thread::park_timeout(left.min(PAUSE));

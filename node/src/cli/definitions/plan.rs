@@ -83,7 +83,7 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
     // Without a backfill, the changes can be computed locally, and the cluster only adds usage information.
     let local = new.as_ref().filter(|_| !request.backfill).map(|new| differences(&served.plan, new));
     let reply = match &local {
-        Some(local) if served.level < FormatLevel::FOUR => Ok(local.clone()),
+        Some(local) if served.level < FormatLevel::FROM_NOW_DRY_RUNS => Ok(local.clone()),
         _ => client::admin(address, Duration::ZERO).await?.apply(request).await.map(tonic::Response::into_inner),
     };
 

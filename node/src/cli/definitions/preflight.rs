@@ -71,7 +71,7 @@ async fn refusal(files: &LoadedDefinitions, address: &str) -> anyhow::Result<Opt
         Ok(request) => ApplyRequest { dry_run: true, ..request },
         Err(why) => return Ok(Some(why.to_string())),
     };
-    if level < FormatLevel::THREE {
+    if level < FormatLevel::BACKFILLS {
         return Ok(files.set.plan_from_now(&served, level).err().map(|why| why.to_string()));
     }
 

@@ -110,7 +110,7 @@ impl FileSource {
 
         let input = InputFile::new(path, &file.name);
         let mut converter = RowConverter::new(&input, source);
-        converter.has_binary_vectors = source.level >= FormatLevel::FOUR;
+        converter.has_binary_vectors = source.level >= FormatLevel::BINARY_VECTORS;
         let read = || converter.read(converter.open()?, &TableNotation::default(), &mut |_, row| Ok(take(row)?));
         // The Parquet library panics on some damaged files.
         let read = catch_unwind(AssertUnwindSafe(read))

@@ -32,7 +32,7 @@ impl LocalTopics {
     #[must_use]
     pub fn holder(&self, plan: &Plan, source: SourceId) -> SourceId {
         let declared = &plan.sources[usize::from(source.0)];
-        if declared.table.is_none() || declared.level < FormatLevel::FOUR || self.has_records(source) {
+        if declared.table.is_none() || declared.level < FormatLevel::SHARED_LOCAL_TOPICS || self.has_records(source) {
             return source;
         }
 

@@ -21,7 +21,7 @@ use futures_util::future::join_all;
 
 /// The maximum age of a lease that is being rewritten, as listed by a store that reports whole seconds.
 const REWRITTEN_AGE: Span = Span::seconds(2);
-const ANSWER_TIMEOUT: Duration = Duration::from_micros(LEASE_HOLDER.0.unsigned_abs());
+const ANSWER_TIMEOUT: Duration = LEASE_HOLDER.to_duration();
 /// Each poll is a billed request, and the holder needs up to one renewal to answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -136,7 +136,7 @@ impl PendingApply {
     /// Whether the deadline has passed or the caller has gone. `stalled` is how long the proposal has made no progress,
     /// or `None` if the proposal has ended and this node has yet to read the decision.
     pub(super) fn is_expired(&self, stalled: Option<Span>) -> bool {
-        let stalled = stalled.map_or(self.attempted.elapsed(), |span| Duration::from_micros(span.0.unsigned_abs()));
+        let stalled = stalled.map_or(self.attempted.elapsed(), |span| span.to_duration());
         self.done.is_closed() || stalled >= self.deadline.stall || self.deadline.remaining().is_zero()
     }
 

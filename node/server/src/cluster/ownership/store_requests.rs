@@ -48,7 +48,7 @@ impl StoreRequests {
         let requests = Arc::clone(self);
         #[expect(clippy::disallowed_methods, reason = "one request, for which the engine has a deadline")]
         self.runtime.spawn(async move {
-            let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
+            let deadline = request.deadline().to_duration();
             let unanswered = request.unanswered();
             let reply = match request {
                 // The store applies the deadline to each page.

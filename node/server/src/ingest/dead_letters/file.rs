@@ -175,7 +175,9 @@ fn insert(
     merged.sort_by_key(|dead_letter| dead_letter.offset);
     merged.dedup_by_key(|dead_letter| dead_letter.offset);
 
-    let len_of = |remaining: &[&DeadLetter]| if level >= FormatLevel::FOUR { entry::batch_len(remaining) } else { 1 };
+    let len_of = |remaining: &[&DeadLetter]| {
+        if level >= FormatLevel::DEAD_LETTER_BATCHES { entry::batch_len(remaining) } else { 1 }
+    };
     let mut remaining = merged.as_slice();
     let mut bytes = Vec::new();
     let mut entries = 0;

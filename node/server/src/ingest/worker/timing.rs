@@ -25,7 +25,7 @@ const POLLING_WAIT: Duration = Duration::from_millis(20);
 impl IngestWorker {
     /// The time until the next periodic tick of the feeds.
     pub(super) fn until_tick(&self) -> Duration {
-        Duration::from_micros(IDLE_FRAME_EVERY.0.unsigned_abs()).saturating_sub(self.ticked.elapsed())
+        IDLE_FRAME_EVERY.to_duration().saturating_sub(self.ticked.elapsed())
     }
 
     /// The longest time for which the next poll of the log may block.

@@ -42,7 +42,7 @@ use crate::telemetry::{ClientLibrary, RequestOutcome, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
 const DEPRECATIONS_HEADER: HeaderName = HeaderName::from_static("featuregrid-deprecated");
-const TIMEOUT: Duration = Duration::from_micros(FEAST_REQUEST_TIME_MAX.0.unsigned_abs());
+const TIMEOUT: Duration = FEAST_REQUEST_TIME_MAX.to_duration();
 /// The read times out this much earlier than the request, so that the client gets the specific error.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 

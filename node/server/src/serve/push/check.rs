@@ -28,7 +28,10 @@ pub(super) fn new_record(
     event: v1::PushedEvent,
 ) -> Result<NewRecord, Status> {
     if !event.headers.is_empty() {
-        node.plans.format_level().require(FormatLevel::TWO, "a record with headers").map_err(ClassifiedError::from)?;
+        node.plans
+            .format_level()
+            .require(FormatLevel::RECORD_HEADERS, "a record with headers")
+            .map_err(ClassifiedError::from)?;
     }
 
     let now = clock::wall();

@@ -57,7 +57,7 @@ impl RewriteWindow {
     pub(super) fn includes(&self, object: &ListedObject) -> bool {
         // A copy writes segments before the control log, so their age tells nothing in a restored store.
         let is_segment = matches!(object.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..));
-        let elapsed = Span(self.listing_began.elapsed().as_micros() as i64);
+        let elapsed = Span::from(self.listing_began.elapsed());
         self.erasure_age.is_some_and(|age| is_segment || object.age <= age + elapsed + AGE_MARGIN)
     }
 }

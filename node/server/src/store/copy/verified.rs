@@ -28,7 +28,7 @@ pub(super) async fn read(
     };
 
     // S3 reports times in whole seconds.
-    let verified_age = record.age + Span(listing_time.as_micros() as i64) + Span::seconds(1);
+    let verified_age = record.age + Span::from(listing_time) + Span::seconds(1);
     let is_verified = |listed: &&ListedObject| {
         matches!(listed.key, ObjectKey::Import(..) | ObjectKey::LookupBlock(..)) && listed.age > verified_age
     };

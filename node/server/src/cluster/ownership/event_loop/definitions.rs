@@ -67,7 +67,7 @@ impl OwnershipEventLoop {
             return Ok(());
         }
 
-        let can_backfill = plans.format_level() >= FormatLevel::THREE;
+        let can_backfill = plans.format_level() >= FormatLevel::BACKFILLS;
         let history = plans.history();
         let texts = plans.texts();
         // A comparison may parse the text. Equal texts have the same address, so each is compared once.

@@ -1,0 +1,91 @@
+//! The format level at which each ability begins, for gates such as `level >= FormatLevel::BACKFILLS`.
+//!
+//! The syntax of definitions is not listed here. Its parser names each key together with the level that it needs.
+
+use super::FormatLevel;
+
+impl FormatLevel {
+    /// A plan records which events its new columns lack.
+    pub const COVERAGE_STARTS: Self = Self::TWO;
+    /// The event history publishes how far it is complete.
+    pub const HISTORY_COVERAGE: Self = Self::TWO;
+    /// The local log stores record headers.
+    pub const RECORD_HEADERS: Self = Self::TWO;
+
+    /// A change of the definitions can compute new features from past events.
+    pub const BACKFILLS: Self = Self::THREE;
+    /// Past events can be imported from files.
+    pub const IMPORTS: Self = Self::THREE;
+    /// Ranges can be split while the cluster runs.
+    pub const SPLITS: Self = Self::THREE;
+    /// Fields use the schema that Kafka Connect embeds in a JSON record.
+    pub const CONNECT_SCHEMAS: Self = Self::THREE;
+    /// Timestamps may be spelled as databases and spreadsheets export them.
+    pub const EXPORTED_TIMES: Self = Self::THREE;
+    /// Schemas are no longer read with the rules of `ParsedSchema::at_level_two`.
+    pub const CORRECTED_SCHEMAS: Self = Self::THREE;
+    /// A stored schema records its registry subject.
+    pub const SCHEMA_SUBJECTS: Self = Self::THREE;
+    /// A position identifies its last record, so that a rewritten log is detected.
+    pub const RECORD_FINGERPRINTS: Self = Self::THREE;
+    /// A lease holds the offsets of its node's idle ranges.
+    pub const NODE_RECORDS: Self = Self::THREE;
+    /// The name of each node is stored.
+    pub const NODE_NAMES: Self = Self::THREE;
+    /// Feature health profiles and references are stored.
+    pub const HEALTH_PROFILES: Self = Self::THREE;
+    /// Nodes compare their clocks.
+    pub const PEER_CLOCKS: Self = Self::THREE;
+    /// A node can ask a peer to explain a value.
+    pub const REMOTE_EXPLAIN: Self = Self::THREE;
+    /// The resend of a sink is stored.
+    pub const STORED_RESENDS: Self = Self::THREE;
+    /// The id of a very late event is remembered from its arrival.
+    pub const LATE_EVENT_IDS: Self = Self::THREE;
+
+    /// Timestamps after `Timestamp::LATEST_OF_LEVEL_THREE` are accepted.
+    pub const LATEST_TIMESTAMPS: Self = Self::FOUR;
+    /// A fingerprint also has a checksum that ignores the record's timestamp.
+    pub const CONTENT_FINGERPRINTS: Self = Self::FOUR;
+    /// A table rejects a key that does not have its declared type.
+    pub const TYPED_TABLE_KEYS: Self = Self::FOUR;
+    /// A table keeps rows that are dated in the future.
+    pub const FUTURE_TABLE_ROWS: Self = Self::FOUR;
+    /// A segment records what was loaded, so that rows can be withdrawn and pruned.
+    pub const TABLE_LEDGERS: Self = Self::FOUR;
+    /// A changed table is loaded before the switch to its new definitions.
+    pub const STAGED_TABLES: Self = Self::FOUR;
+    /// A table log stores the vectors from files in binary form.
+    pub const BINARY_VECTORS: Self = Self::FOUR;
+    /// Without Kafka, the tables of one topic share its records.
+    pub const SHARED_LOCAL_TOPICS: Self = Self::FOUR;
+    /// Stored health profiles include their details.
+    pub const HEALTH_DETAILS: Self = Self::FOUR;
+    /// The event history records where each partition begins.
+    pub const HISTORY_STARTS: Self = Self::FOUR;
+    /// Several feed messages travel to a peer together.
+    pub const FEED_BUNDLES: Self = Self::FOUR;
+    /// A peer answers reads in packed form, and can report overload.
+    pub const PACKED_PEER_READS: Self = Self::FOUR;
+    /// One entry of the dead-letter file holds several dead letters.
+    pub const DEAD_LETTER_BATCHES: Self = Self::FOUR;
+    /// An import can add or replace an interval, and records its cutover offsets.
+    pub const IMPORT_INTERVALS: Self = Self::FOUR;
+    /// A backfill reserves only as many offsets as it needs.
+    pub const COMPACT_BACKFILL_OFFSETS: Self = Self::FOUR;
+    /// A source can enrich the events of another one with lookups.
+    pub const DERIVED_SOURCES: Self = Self::FOUR;
+    /// Keys can be erased.
+    pub const ERASURES: Self = Self::FOUR;
+    /// Definitions can consist of several files, which their owners apply separately.
+    pub const DEFINITION_FOLDERS: Self = Self::FOUR;
+    /// Every node supports the dry run of a change without a backfill.
+    pub const FROM_NOW_DRY_RUNS: Self = Self::FOUR;
+    /// Nodes exchange and store when each feature was last read.
+    pub const USAGE_RECORDS: Self = Self::FOUR;
+
+    /// An activation relies on the nodes' reports, and reads no manifests while ingest is paused.
+    pub const TRUSTED_REPORTS: Self = Self::FIVE;
+    /// The local log can be trimmed and compacted.
+    pub const LOCAL_LOG_RETENTION: Self = Self::FIVE;
+}

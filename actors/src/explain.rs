@@ -174,7 +174,7 @@ impl EntityReplay {
     }
 
     fn has_loader(&self) -> bool {
-        self.plan.has_segments(self.plan.views[0].source)
+        self.plan.sources.has_segments(self.plan.views[0].source)
     }
 
     /// Whether [`Self::take`] must be called before the next record. A decoder retains the lookups and the changed row

@@ -34,7 +34,7 @@ impl<'p> JoinedRead<'p> {
     pub fn new(plan: &'p Plan, mut requested: Vec<ResultSelection>) -> Self {
         let joined = requested.extract_if(.., |selection| selection.view >= plan.views.len());
         let evaluator = |selection: ResultSelection| {
-            plan.joined_view(selection.view).map(|view| (selection, JoinedEvaluator::new(plan, view)))
+            plan.reads().joined_view(selection.view).map(|view| (selection, JoinedEvaluator::new(plan, view)))
         };
         let joined: Vec<_> = joined.filter_map(evaluator).collect();
         if joined.is_empty() {
@@ -91,7 +91,7 @@ impl PreparedRead {
     #[must_use]
     pub fn bind<'p>(&self, plan: &'p Plan) -> JoinedRead<'p> {
         let joined = self.joined.iter().filter_map(|(selection, formulas)| {
-            let view = plan.joined_view(selection.view)?;
+            let view = plan.reads().joined_view(selection.view)?;
             Some((selection.clone(), JoinedEvaluator::with_formulas(plan, view, Arc::clone(formulas))))
         });
         JoinedRead { direct: self.direct.clone(), keyed: self.keyed.clone(), joined: joined.collect() }

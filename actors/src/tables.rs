@@ -149,7 +149,7 @@ impl TableLoader {
     }
 
     fn source_plan(&self) -> &SourcePlan {
-        &self.plan.sources[usize::from(self.source.0)]
+        &self.plan.sources[self.source]
     }
 
     /// Whether the table log may use the features of format level 4: ledgers, file names, withdrawals and staged loads.
@@ -175,7 +175,7 @@ impl TableLoader {
             return Ok(());
         }
 
-        if source.row_key().is_some() {
+        if source.has_row_key() {
             let advice = format!(
                 "wait for its snapshot, or delete them with `featuregrid tables sync {} --accept`",
                 source.name
@@ -210,7 +210,7 @@ impl TableLoader {
 }
 
 fn table_of(source: &SourcePlan) -> &TablePlan {
-    source.table.as_ref().unwrap_or_else(|| unreachable!("`{}` is loaded, but is no table", source.name))
+    source.table().unwrap_or_else(|| unreachable!("`{}` is loaded, but is no table", source.name))
 }
 
 #[cfg(test)]

@@ -135,7 +135,7 @@ fn backfill_target(
 
     plan.inherit_pasts();
     for source in FillPlan::all(served, &plan, request).into_keys() {
-        plan.sources[usize::from(source.0)].past.derived.fill = Some(index);
+        plan.sources[source].past.derived.fill = Some(index);
     }
     Ok(plan)
 }

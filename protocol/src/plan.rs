@@ -37,6 +37,8 @@ mod scope;
 mod sequence;
 mod session;
 pub mod sink;
+mod source_kind;
+mod source_list;
 mod table;
 mod undated;
 
@@ -45,17 +47,19 @@ use std::sync::Arc;
 pub use crate::expression::{ListType, ResultType};
 pub use backfill::{BackfillLog, BackfillPlan, ViewBackfill};
 pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
-pub use coverage::CoverageStart;
 pub(crate) use coverage::first_whole_time;
+pub use coverage::{CoverageStart, FeatureCoverage};
 pub use derived_feature::{DerivedFeature, FormulaInput, RequestValue};
-pub use derived_source::{DerivedPast, DerivedPlan, LookupInput, LookupPlan};
+pub use derived_source::{DerivationGraph, DerivedPast, DerivedPlan, LookupInput, LookupPlan};
 pub use doubts::DoubtCounters;
 pub use entity_size::{LargestEntity, LargestPage};
-pub use erasure::{FallbackKey, FormerKeys, NamedKey, RecordKeys};
+pub use erasure::{ErasureRules, FallbackKey, FormerKeys, NamedKey, RecordKeys};
 pub use field::{ErrorPolicy, FieldEncoding, FieldPlan, FieldRules, NULL_SPELLINGS, ReadingVersion, RecordPart};
 pub use fill::FillPlan;
 pub use format::{BinaryFormat, CsvFormat, RecordFormat, SchemaIdKind};
 pub use joined::{JoinInput, JoinPlan, JoinedViewPlan, ReadableView};
+pub use key_spelling::ReadKeyEncoder;
+pub use lineage::FeatureLineage;
 pub use measure::{Measure, MeasureType};
 pub use metadata::{DeclaredMetadata, ObjectKind, ObjectMetadata, PlanMetadata};
 pub use missing::MissingPolicy;
@@ -63,14 +67,16 @@ pub use operator::{
     AccumulatorSet, AnomalyBaseline, ExactLimits, Operator, OperatorArgument, PercentileLevel, SECONDS, SigmaThreshold,
     VarianceKind,
 };
-pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, SourcePast};
-pub use requested::{QualifiedName, UnknownName};
+pub use past::{EarlierFormat, EarlierTimeRules, IdAnchor, IdRules, PlanImports, SourcePast};
+pub use requested::{QualifiedName, ReadCatalog, UnknownName};
 pub use row_key::RowKeyPlan;
 pub use row_share::RowShare;
 pub use scope::ObjectScope;
 pub use sequence::{SequenceField, record_fields};
 use serde::{Deserialize, Serialize};
 pub use session::SessionWindow;
+pub use source_kind::SourceKind;
+pub use source_list::SourceList;
 pub use table::{DateOrder, DatedRows, DecimalMark, TableField, TableFiles, TablePlan, TableRow, TableValue};
 pub use undated::UndatedPolicy;
 
@@ -96,7 +102,7 @@ pub struct Plan {
     /// The name of the project, which is the namespace of its views.
     pub project: String,
     /// Indexed by [`SourceId`]. Sources of the previous plan keep their index.
-    pub sources: Vec<SourcePlan>,
+    pub sources: SourceList,
     /// The feature views and tables, sorted by name.
     pub views: SharedVec<ViewPlan>,
     /// One hidden view for each declared source with `row_key`. Reads cannot refer to these views.
@@ -122,6 +128,44 @@ pub struct Plan {
     pub metadata: Arc<PlanMetadata>,
 }
 
+/// Each of these borrowed types answers the questions about one aspect of the plan.
+impl Plan {
+    #[must_use]
+    pub fn reads(&self) -> ReadCatalog<'_> {
+        ReadCatalog { plan: self }
+    }
+
+    #[must_use]
+    pub fn feature_coverage(&self) -> FeatureCoverage<'_> {
+        FeatureCoverage { plan: self }
+    }
+
+    #[must_use]
+    pub fn derivations(&self) -> DerivationGraph<'_> {
+        DerivationGraph { plan: self }
+    }
+
+    #[must_use]
+    pub fn erasure_rules(&self) -> ErasureRules<'_> {
+        ErasureRules { plan: self }
+    }
+
+    #[must_use]
+    pub fn key_encoder(&self) -> ReadKeyEncoder<'_> {
+        ReadKeyEncoder { plan: self }
+    }
+
+    #[must_use]
+    pub fn lineage(&self) -> FeatureLineage<'_> {
+        FeatureLineage { plan: self }
+    }
+
+    #[must_use]
+    pub fn imports(&self) -> PlanImports<'_> {
+        PlanImports { plan: self }
+    }
+}
+
 impl Plan {
     #[must_use]
     pub fn view(&self, name: &str) -> Option<&ViewPlan> {
@@ -142,7 +186,7 @@ impl Plan {
     /// If the view is not one of this plan's.
     #[must_use]
     pub fn source_of(&self, view: &ViewPlan) -> &SourcePlan {
-        &self.sources[usize::from(view.source.0)]
+        &self.sources[view.source]
     }
 
     /// An upper bound on the size of one entity of a view.
@@ -159,25 +203,7 @@ impl Plan {
 
     #[must_use]
     pub fn source(&self, id: SourceId) -> Option<&SourcePlan> {
-        self.sources.get(usize::from(id.0))
-    }
-
-    /// Names a partition of the log in a message.
-    #[must_use]
-    pub fn partition_name(&self, partition: PartitionId) -> String {
-        self.source(partition.source()).map_or_else(|| partition.to_string(), |source| source.partition_name(partition))
-    }
-
-    #[must_use]
-    pub fn source_id(&self, name: &str) -> Option<SourceId> {
-        // The cast is safe, because the compiler limits the number of sources.
-        self.sources.iter().position(|source| source.name == name).map(|at| SourceId(at as u16))
-    }
-
-    /// The comma-separated source names, for messages.
-    #[must_use]
-    pub fn source_names(&self) -> String {
-        self.sources.iter().map(|source| source.name.as_str()).collect::<Vec<_>>().join(", ")
+        self.sources.by_id(id)
     }
 
     /// Finds a feature of the source that keeps its last value forever, like a profile attribute. Also returns its
@@ -187,21 +213,6 @@ impl Plan {
         let views = self.views.iter().filter(|view| view.source == source);
         let mut features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
         features.find(|(_, feature)| feature.operator == Operator::Last && feature.window == Window::Lifetime)
-    }
-
-    /// The result names of each of `views` (read indexes). A name that occurs in several of them is prefixed
-    /// with the view's name, and so is every name if `are_full`.
-    ///
-    /// # Panics
-    /// If the plan has no such view.
-    #[must_use]
-    pub fn result_names(&self, views: &[usize], are_full: bool) -> Vec<Vec<String>> {
-        let views = views.iter().map(|view| self.readable(*view));
-        let all = views
-            .clone()
-            .flat_map(|view| view.results().map(move |feature| QualifiedName { view: view.name(), feature }));
-        let mut names = QualifiedName::column_names(&all.collect::<Vec<_>>(), are_full).into_iter();
-        views.map(|view| names.by_ref().take(view.results().count()).collect()).collect()
     }
 
     #[must_use]
@@ -245,9 +256,7 @@ pub struct SourcePlan {
     #[serde(skip)]
     pub past: SourcePast,
     #[serde(skip)]
-    pub table: Option<TablePlan>,
-    #[serde(skip)]
-    pub derived: Option<DerivedPlan>,
+    pub kind: SourceKind,
 }
 
 /// The reference time against which lateness is measured.
@@ -357,7 +366,7 @@ pub struct ServicePlan {
 /// One feature of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceResult {
-    /// The read index of a view: see [`Plan::readable`].
+    /// The read index of a view: see `ReadCatalog::readable`.
     pub view: usize,
     /// The index among the results of that view.
     pub result: usize,

@@ -239,7 +239,7 @@ pub fn values(
     columns: &[RawRequestColumn<'_>],
 ) -> Result<Vec<TypedRequestColumns>, RequestValueError> {
     check(plan, views, entities, columns)?;
-    views.iter().map(|view| of_view(plan.readable(*view), columns)).collect()
+    views.iter().map(|view| of_view(plan.reads().readable(*view), columns)).collect()
 }
 
 /// Converts the request values of one entity of `view`. `sent` looks up each declared name. A list of records
@@ -252,7 +252,7 @@ pub fn of_row<'r>(
     view: usize,
     sent: impl Fn(&str) -> Option<RawRequestValue<'r>>,
 ) -> Result<TypedRequestColumns, RequestValueError> {
-    let request = plan.readable(view).request();
+    let request = plan.reads().readable(view).request();
     if request.is_empty() {
         return Ok(TypedRequestColumns::default());
     }
@@ -271,7 +271,7 @@ pub fn of_row<'r>(
     }
 
     check(plan, &[view], 1, &columns)?;
-    of_view(plan.readable(view), &columns)
+    of_view(plan.reads().readable(view), &columns)
 }
 
 /// Checks the number of values, which is possible before the columns are decoded.
@@ -290,7 +290,7 @@ fn check(
 ) -> Result<(), RequestValueError> {
     check_count(columns.len(), entities)?;
 
-    let declared = || views.iter().flat_map(|view| plan.readable(*view).request());
+    let declared = || views.iter().flat_map(|view| plan.reads().readable(*view).request());
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     for RawRequestColumn { name, values } in columns {

@@ -62,15 +62,15 @@ impl UsageSubject {
     #[must_use]
     pub fn of_result(plan: &Plan, result: ServiceResult) -> Self {
         Self::Feature {
-            view: plan.readable(result.view).name().to_owned(),
-            feature: plan.result_name(result).to_owned(),
+            view: plan.reads().readable(result.view).name().to_owned(),
+            feature: plan.reads().result_name(result).to_owned(),
         }
     }
 
     /// All features and services of a plan, in the plan's order.
     pub fn all(plan: &Plan) -> impl Iterator<Item = Self> {
         let services = plan.services.iter().map(|service| Self::Service(service.name.clone()));
-        plan.all_results().map(|result| Self::of_result(plan, result)).chain(services)
+        plan.reads().all_results().map(|result| Self::of_result(plan, result)).chain(services)
     }
 }
 
@@ -105,7 +105,7 @@ impl UsageRecord {
 
     /// Records a read of `results` and of all results that they are computed from.
     pub fn add_results(&mut self, plan: &Plan, results: impl IntoIterator<Item = ServiceResult>, read: &LastRead) {
-        for result in plan.with_inputs(results) {
+        for result in plan.lineage().with_inputs(results) {
             self.add(UsageSubject::of_result(plan, result), read);
         }
     }

@@ -139,7 +139,7 @@ impl DerivedWorld {
 
     fn is_settled(&self) -> bool {
         let ends = self.ends();
-        let is_loaded = ends.covers(&self.plan().with_derived_ends(ends.clone()));
+        let is_loaded = ends.covers(&self.plan().derivations().with_derived_ends(ends.clone()));
         is_loaded && self.plan().backfill().is_none() && self.due_repairs().is_empty()
     }
 }

@@ -24,7 +24,8 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
 
     let fills = FillPlan::all(served, target, request);
     let is_outdated = |view: &&ViewPlan| {
-        let (Some(derived), Some(before)) = (target.derived(view.source), served.derived(view.source)) else {
+        let (Some(derived), Some(before)) = (target.sources.derived(view.source), served.sources.derived(view.source))
+        else {
             return false;
         };
         let clock = request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock);
@@ -46,11 +47,11 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
 /// already flagged as partial, no flag would reveal the loss.
 #[must_use]
 pub fn loses_events(served: &Plan, target: &Plan, view: &ViewPlan, now: Timestamp) -> bool {
-    let missing = target.newest_missing(view.source, target.index);
+    let missing = target.feature_coverage().newest_missing(view.source, target.index);
     view.uses_lookups()
         && view.features.iter().any(|feature| {
             let since = view.ladders[feature.ladder].columns[feature.column].since;
-            missing > served.newest_missing(view.source, since) && feature.whole_after(missing) > now
+            missing > served.feature_coverage().newest_missing(view.source, since) && feature.whole_after(missing) > now
         })
 }
 
@@ -63,8 +64,8 @@ pub fn changes_lookups(
 ) -> bool {
     let request = BackfillRequest { import: Some(import.clone()), ..BackfillRequest::default() };
     FillPlan::all(served, served, &request).iter().any(|(source, fill)| {
-        let parent = served.root_source(*source);
-        let newest = clock(parent, &served.sources[usize::from(parent.0)]);
+        let parent = served.sources.root_source(*source);
+        let newest = clock(parent, &served.sources[parent]);
         fill.outdated.values().any(|times| times.start <= newest)
     })
 }
@@ -73,9 +74,13 @@ pub fn changes_lookups(
 /// derived source looks it up.
 #[must_use]
 pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
-    plan.source_of(plan.view(table)?).table.as_ref()?.dated.as_ref()?;
-    let readers = plan.derived_sources().into_iter().filter(|id| plan.looked_up(*id).any(|view| view.name == table));
-    let names = Vec::from_iter(readers.map(|id| plan.sources[usize::from(id.0)].name.as_str())).join(",");
+    plan.source_of(plan.view(table)?).table()?.dated.as_ref()?;
+    let readers = plan
+        .derivations()
+        .derived_sources()
+        .into_iter()
+        .filter(|id| plan.derivations().looked_up(*id).any(|view| view.name == table));
+    let names = Vec::from_iter(readers.map(|id| plan.sources[id].name.as_str())).join(",");
     (!names.is_empty()).then(|| format!(
         "past events keep the rows that they have looked up; after a correction of the past, run `featuregrid apply DEFINITIONS --refill {names}`"
     ))
@@ -84,12 +89,22 @@ pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
 /// Finds a new table without past rows that replaces a table which a derived source has looked up, as after a rename.
 #[must_use]
 pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPlan> {
-    served.derived_sources().into_iter().filter(|id| target.derived_sources().contains(id)).find_map(|id| {
-        let is_dropped = |view: &&ViewPlan| target.looked_up(id).all(|other| other.source != view.source);
-        served.looked_up(id).filter(is_dropped).find(|view| served.is_table(view.source))?;
-        let lacks_past = |view: &&ViewPlan| is_undated(target, view) || target.has_row_key(view.source);
-        target.looked_up(id).filter(lacks_past).find(|view| served.table_of(view.source).is_none())
-    })
+    served
+        .derivations()
+        .derived_sources()
+        .into_iter()
+        .filter(|id| target.derivations().derived_sources().contains(id))
+        .find_map(|id| {
+            let is_dropped =
+                |view: &&ViewPlan| target.derivations().looked_up(id).all(|other| other.source != view.source);
+            served
+                .derivations()
+                .looked_up(id)
+                .filter(is_dropped)
+                .find(|view| served.sources.has_table_log(view.source))?;
+            let lacks_past = |view: &&ViewPlan| is_undated(target, view) || target.sources.has_row_key(view.source);
+            target.derivations().looked_up(id).filter(lacks_past).find(|view| served.table_of(view.source).is_none())
+        })
 }
 
 /// Whether a view began without its past, or has counted events that the new `event_id` makes duplicates.
@@ -98,7 +113,7 @@ fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
     let has_other_ids = served.source(view.source).is_some_and(|before| before.event_id != source.event_id);
     let lacks_past = |since| {
         !served.backfills.has_switched(since)
-            && target.newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
+            && target.feature_coverage().newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
     };
 
     let mut starts = view.ladders.iter().flat_map(|ladder| &ladder.columns).map(|column| column.since);
@@ -113,14 +128,14 @@ fn is_undated(plan: &Plan, view: &ViewPlan) -> bool {
 #[must_use]
 pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
-    for id in target.derived_sources() {
-        let name = &target.sources[usize::from(id.0)].name;
-        let is_new = !served.derived_sources().contains(&id);
+    for id in target.derivations().derived_sources() {
+        let name = &target.sources[id].name;
+        let is_new = !served.derivations().derived_sources().contains(&id);
 
-        let added = target.looked_up(id).filter(|view| {
-            is_new || served.looked_up(id).all(|known| known.id != view.id || known.source != view.source)
+        let added = target.derivations().looked_up(id).filter(|view| {
+            is_new || served.derivations().looked_up(id).all(|known| known.id != view.id || known.source != view.source)
         });
-        let (changing, added): (Vec<_>, Vec<_>) = added.partition(|view| target.has_row_key(view.source));
+        let (changing, added): (Vec<_>, Vec<_>) = added.partition(|view| target.sources.has_row_key(view.source));
         lines.extend(changing.iter().map(|view| format!(
             "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that",
             view.name
@@ -130,12 +145,12 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
             table.name
         )));
 
-        for view in target.looked_up(id).filter(|view| differs_from_history(served, target, view)) {
+        for view in target.derivations().looked_up(id).filter(|view| differs_from_history(served, target, view)) {
             let view = &view.name;
             lines.push(format!("`{name}` looks up `{view}`, whose state has other events than its history, so new lookups differ from past ones or need repairs; add --rebuild {view}"));
         }
 
-        let longest_wait = |plan: &Plan| plan.derived(id)?.lookups.iter().map(|lookup| lookup.wait).max();
+        let longest_wait = |plan: &Plan| plan.sources.derived(id)?.lookups.iter().map(|lookup| lookup.wait).max();
         if !is_new
             && let Some(wait) = longest_wait(target)
             && longest_wait(served) < Some(wait)

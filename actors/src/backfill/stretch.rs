@@ -78,7 +78,7 @@ impl BackfillStretch {
             }
             StretchOrigin::History => RecordDecoder::of_prepared_views(
                 backfill,
-                history.plan_at(backfill.target.root_partition(partition), from.next),
+                history.plan_at(backfill.target.sources.root_partition(partition), from.next),
                 partition,
                 from.into(),
             ),

@@ -82,7 +82,7 @@ impl BackfillTracker {
         let halted = node.halted.iter().find(|partition| backfill.reads(partition.source()));
         progress.is_complete &= halted.is_none() && node.has_started;
         progress.waiting_for = match (halted, loading) {
-            (Some(partition), _) => format!("{}, which is halted", node.served.partition_name(*partition)),
+            (Some(partition), _) => format!("{}, which is halted", node.served.sources.partition_name(*partition)),
             (_, Some(table)) if self.has_read => {
                 format!("the load of `{}`; see `featuregrid tables`", backfill.target.source_of(table).name)
             }

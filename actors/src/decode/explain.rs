@@ -11,7 +11,7 @@ mod value;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX, ROW_RECORD_BYTES_MAX};
 use featuregrid_protocol::plan::{
-    FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, RecordPart, TimeUnit,
+    FieldPlan, FieldRules, FieldSlot, LatenessClock, ReadingVersion, RecordPart, SourceKind, TimeUnit,
 };
 use featuregrid_protocol::time::{Timestamp, epoch};
 pub use renames::SchemaComparison;
@@ -56,28 +56,30 @@ impl RecordDecoder {
             }
             RecordOutcome::Dead(DeadReason::BeforeImport) => format!(
                 "event_timestamp: {time} lies before {}, up to which an import has the events",
-                self.plan().imported_until(self.partition().source())
+                self.plan().imports().imported_until(self.partition().source())
             ),
             RecordOutcome::Dead(DeadReason::Undated) => {
                 "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
             }
-            RecordOutcome::Dead(DeadReason::Future) if source.row_key().is_some() => format!(
-                "event_timestamp: {time} is more than max_skew ({}) after {}, so the row does not count until its next change",
-                source.max_skew, record.log_timestamp
-            ),
-            RecordOutcome::Dead(DeadReason::TooLarge) if source.row_key().is_some() => format!(
+            RecordOutcome::Dead(DeadReason::Future) => match source.kind {
+                SourceKind::ChangingRows(..) => format!(
+                    "event_timestamp: {time} is more than max_skew ({}) after {}, so the row does not count until its next change",
+                    source.max_skew, record.log_timestamp
+                ),
+                SourceKind::Table(_) => {
+                    format!(
+                        "timestamp: {time} is more than {} after its load, at {}",
+                        source.max_skew, record.log_timestamp
+                    )
+                }
+                SourceKind::Events | SourceKind::Derived(_) => format!(
+                    "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
+                    record.log_timestamp, source.max_skew
+                ),
+            },
+            RecordOutcome::Dead(DeadReason::TooLarge) if source.has_row_key() => format!(
                 "the record has {} bytes; the limit with `row_key` is {ROW_RECORD_BYTES_MAX}, so leave out large columns",
                 record.own_bytes()
-            ),
-            RecordOutcome::Dead(DeadReason::Future) if source.table.is_some() => {
-                format!(
-                    "timestamp: {time} is more than {} after its load, at {}",
-                    source.max_skew, record.log_timestamp
-                )
-            }
-            RecordOutcome::Dead(DeadReason::Future) => format!(
-                "event_timestamp: {time} is ahead of the timestamp of the record, {}; max_skew is {}",
-                record.log_timestamp, source.max_skew
             ),
             RecordOutcome::Dead(DeadReason::TooLarge) if payload.len() > RECORD_BYTES_MAX => {
                 format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
@@ -118,7 +120,7 @@ impl RecordDecoder {
                 field.name
             ),
             DecodedField::Missing
-                if field.from == RecordPart::Key && record.key.is_none() && self.source_plan().row_key().is_some() =>
+                if field.from == RecordPart::Key && record.key.is_none() && self.source_plan().has_row_key() =>
             {
                 format!(
                     "{}: the key of the record is missing; `push` takes it as --key, and a file as `key` of a log record or as a column of CSV or Parquet",

@@ -209,7 +209,7 @@ pub struct RecordDecoder {
     last_event_time: Timestamp,
     reads_log: bool,
     is_table: bool,
-    /// Caches [`Plan::imported_until`], so that newer records skip the search for their import interval.
+    /// Caches `PlanImports::imported_until`, so that newer records skip the search for their import interval.
     imported_until: Timestamp,
     triggers: Option<Box<TriggerProjector>>,
     /// A chunk that sinks forced to end before the last record, until the caller takes it.
@@ -259,8 +259,8 @@ impl RecordDecoder {
         let (extractor, projectors) = compile(&plan, partition);
         let open = OpenChunk::at(&start, projectors.len());
         let unseen = (0..source_of(&plan, partition).slots().count()).collect();
-        let is_table = plan.is_table(partition.source());
-        let imported_until = plan.imported_until(partition.source());
+        let is_table = plan.sources.has_table_log(partition.source());
+        let imported_until = plan.imports().imported_until(partition.source());
         let faults = FieldFaults::default();
         Self {
             lookups: LookupSlots::new(&plan, partition),
@@ -567,7 +567,7 @@ impl RecordDecoder {
         }
         if oldest < self.imported_until
             && !event.admit
-            && self.plan.arrives_after_import(self.partition, event.offset, oldest)
+            && self.plan.imports().arrives_after_import(self.partition, event.offset, oldest)
         {
             return Err(RecordOutcome::Dead(DeadReason::BeforeImport));
         }
@@ -712,7 +712,7 @@ impl RecordDecoder {
         let before = self.cut();
         (self.extractor, self.projectors) = compile(&plan, self.partition);
         self.open = OpenChunk::at(&self.position, self.projectors.len());
-        self.imported_until = plan.imported_until(self.partition.source());
+        self.imported_until = plan.imports().imported_until(self.partition.source());
         self.lookups = LookupSlots::new(&plan, self.partition);
         self.row_key = RowKeyDecoder::new(&plan, self.partition);
         self.erasures = erasure::filter_of(&plan, self.partition);

@@ -65,7 +65,7 @@ struct LookedUpResult {
     input: usize,
     /// The value to use if the entity is not found.
     without_events: Value,
-    /// See [`Plan::input_whole_from`].
+    /// See `FeatureCoverage::input_whole_from`.
     whole_from: Timestamp,
     /// Whether the feature was added without a backfill, so that a fill may see more events.
     lacks_history: bool,
@@ -90,7 +90,7 @@ impl LookupEvaluator {
     }
 
     fn new(definitions: Arc<Plan>, source: SourceId, readable: Arc<Plan>, is_live: bool) -> Option<Self> {
-        let derived = definitions.derived(source)?.clone();
+        let derived = definitions.sources.derived(source)?.clone();
         let slots = derived.lookups.iter().flat_map(|lookup| lookup.slots()).filter(|slot| *slot < derived.inherited);
         let slots = Vec::from_iter(BTreeSet::from_iter(slots));
         let mut evaluator = Self { definitions, source, derived, readable, is_live, lookups: Vec::new(), slots };
@@ -103,7 +103,7 @@ impl LookupEvaluator {
     #[must_use]
     pub fn of_past(plan: &Arc<Plan>, source: SourceId) -> Option<Self> {
         let mut readable = Plan::clone(plan);
-        readable.views.retain(|view| plan.looked_up(source).any(|other| other.id == view.id));
+        readable.views.retain(|view| plan.derivations().looked_up(source).any(|other| other.id == view.id));
         readable.joined_views.clear();
         readable.services.clear();
         readable.sinks.clear();
@@ -116,7 +116,7 @@ impl LookupEvaluator {
         let plan = &self.derived.lookups[lookup];
         let view = self.readable.view_index(&plan.view).and_then(|index| {
             let view = &self.readable.views[index];
-            let table = self.readable.source_of(view).table.as_ref().filter(|_| view.table.is_some());
+            let table = self.readable.source_of(view).table().filter(|_| view.table.is_some());
             let (selected, results): (Vec<usize>, _) =
                 (start..end).filter_map(|input| self.find_result(view, input)).unzip();
             (!selected.is_empty()).then(|| LookedUpView {
@@ -136,7 +136,7 @@ impl LookupEvaluator {
     fn find_result(&self, view: &ViewPlan, at: usize) -> Option<(usize, LookedUpResult)> {
         let input = &self.derived.inputs[at];
         let result = view.result_index(&input.result)?;
-        let (wanted, wanted_result) = self.definitions.result_of_input(&self.derived, input)?;
+        let (wanted, wanted_result) = self.definitions.derivations().result_of_input(&self.derived, input)?;
         let meaning = result_meaning(self.definitions.source_of(wanted), wanted, wanted_result);
 
         let outdated = self.readable.backfill().and_then(|backfill| match backfill.stages(view) {
@@ -149,7 +149,7 @@ impl LookupEvaluator {
             input: at,
             lacks_history: self.is_live && starts.any(|since| !self.readable.backfills.has_switched(since)),
             without_events: feature.map_or(Value::Null, |feature| AnswerSpec::of(view, feature).without_events().value),
-            whole_from: self.definitions.input_whole_from(&self.derived, input),
+            whole_from: self.definitions.feature_coverage().input_whole_from(&self.derived, input),
             outdated,
         };
         (result_meaning(self.readable.source_of(view), view, result) == meaning).then_some((result, found))
@@ -254,8 +254,10 @@ impl LookupEvaluator {
 
         let (key, sent) = view.arguments.of_event(source, &fields, event.time)?;
         let parts = key::parts(&key);
-        let key =
-            self.readable.encode_read_key(&self.readable.views[view.selection.view], parts.iter().map(String::as_str));
+        let key = self
+            .readable
+            .key_encoder()
+            .encode_read_key(&self.readable.views[view.selection.view], parts.iter().map(String::as_str));
         (!key.is_empty()).then_some((key, sent))
     }
 

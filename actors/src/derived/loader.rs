@@ -67,9 +67,11 @@ impl DerivedLoader {
     #[must_use]
     pub fn new(history: Arc<ActivationHistory>, source: SourceId) -> Self {
         let served = &history.latest().plan;
-        let mut definitions: Vec<&Plan> = served.declaring(source).collect();
+        let mut definitions: Vec<&Plan> = served.derivations().declaring(source).collect();
         definitions.dedup_by_key(|plan| {
-            Vec::from_iter(plan.derived(source).into_iter().flat_map(|derived| &derived.inputs).map(|input| input.id))
+            Vec::from_iter(
+                plan.sources.derived(source).into_iter().flat_map(|derived| &derived.inputs).map(|input| input.id),
+            )
         });
 
         let evaluator = |plan: &Plan| LookupEvaluator::live(Arc::new(plan.clone()), source, Arc::clone(served));

@@ -62,8 +62,9 @@ impl PartitionLoader {
         let cursor = cursor_under(history, partition, head);
         let max = if enabled(Mutation::L2NoMaximum) { Timestamp::MIN } else { cursor.max };
         let position = LogCursor { next: head.end.max(begin), max }.into();
-        let mut parent = RecordDecoder::without_views(Arc::clone(plan), plan.root_partition(partition), position);
-        parent.skip_to(plan.sources[usize::from(partition.source().0)].past.derived.start_of(partition));
+        let mut parent =
+            RecordDecoder::without_views(Arc::clone(plan), plan.sources.root_partition(partition), position);
+        parent.skip_to(plan.sources[partition.source()].past.derived.start_of(partition));
 
         Self {
             end: head.end,

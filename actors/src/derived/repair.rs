@@ -41,10 +41,10 @@ impl DueRepair {
     ) -> Option<Self> {
         let plan = &history.latest().plan;
         let source_plan = plan.source(source).filter(|source| !source.past.is_pending)?;
-        let derived = source_plan.derived.as_ref()?;
+        let derived = source_plan.derived()?;
         let cursors: Vec<_> = heads
             .iter()
-            .map(|(partition, head)| (plan.root_partition(*partition), cursor_under(history, *partition, head)))
+            .map(|(partition, head)| (plan.sources.root_partition(*partition), cursor_under(history, *partition, head)))
             .collect();
 
         // Whether, in any partition, the record just before the offset that `end` selects falls under `entry` or a
@@ -74,13 +74,14 @@ pub(super) fn cursor_under(history: &ActivationHistory, partition: PartitionId, 
     let Some(mut cursor) = head.derived().cloned() else { return DerivedCursor::default() };
     let plan = &history.latest().plan;
     let inputs = plan
+        .derivations()
         .declaring(partition.source())
-        .filter_map(|definitions| definitions.derived(partition.source()))
+        .filter_map(|definitions| definitions.sources.derived(partition.source()))
         .flat_map(|derived| &derived.inputs);
     let ids: BTreeSet<_> = inputs.map(|input| input.id).collect();
     cursor.marked_until.retain(|id, _| ids.contains(id));
 
-    let in_force = history.index_at(plan.root_partition(partition), head.end.saturating_sub(1));
+    let in_force = history.index_at(plan.sources.root_partition(partition), head.end.saturating_sub(1));
     if in_force > cursor.index && !enabled(Mutation::L12TrustsOldSegment) {
         cursor.marked_until = ids.into_iter().map(|id| (id, head.end)).collect();
         cursor.unfilled_until = head.end;

@@ -66,11 +66,11 @@ fn plan(text: &str) -> Arc<Plan> {
 }
 
 fn partition(plan: &Plan, source: &str) -> PartitionId {
-    PartitionId::of(plan.source_id(source).unwrap(), 0).unwrap()
+    PartitionId::of(plan.sources.id_of(source).unwrap(), 0).unwrap()
 }
 
 fn input_id(plan: &Plan, source: &str, input: usize) -> LookupId {
-    plan.derived(plan.source_id(source).unwrap()).unwrap().inputs[input].id
+    plan.sources.derived(plan.sources.id_of(source).unwrap()).unwrap().inputs[input].id
 }
 
 fn at(time: &str) -> Timestamp {
@@ -120,7 +120,7 @@ impl TestNode {
     fn read(&mut self, view: &str, key: &str, result: &str, time: Timestamp) -> FeatureReading {
         let index = self.plan.view_index(view).unwrap();
         let view = &self.plan.views[index];
-        let key = self.plan.encode_read_key(view, [key].into_iter());
+        let key = self.plan.key_encoder().encode_read_key(view, [key].into_iter());
         self.shard.read(index, &key, AsOf::At(time)).unwrap().readings.remove(view.result_index(result).unwrap())
     }
 }

@@ -30,7 +30,7 @@ pub struct CheckedKeys {
 
 impl CheckedKeys {
     pub fn to_erase(plan: &Plan, requested: &[ErasureKey]) -> Result<Self, ErasureKeyError> {
-        let checked = Self::new(plan, requested, plan.erasable_keys())?;
+        let checked = Self::new(plan, requested, plan.sources.erasable_keys())?;
         let erased = plan.erasures.key_count();
         if erased + checked.keys.len() > ERASED_KEYS_MAX {
             return Err(ErasureKeyError::ClusterLimit(erased));
@@ -41,7 +41,7 @@ impl CheckedKeys {
     /// Validates keys to search for. The join keys of earlier erasures are accepted too, even if the definitions no
     /// longer have them.
     pub fn to_search(plan: &Plan, requested: &[ErasureKey]) -> Result<Self, ErasureKeyError> {
-        let mut known = plan.erasable_keys();
+        let mut known = plan.sources.erasable_keys();
         known.extend(plan.erasures.join_keys().iter().map(String::as_str));
         Self::new(plan, requested, known)
     }
@@ -63,7 +63,7 @@ impl CheckedKeys {
                 return Err(ErasureKeyError::EmptyValue(join_key));
             }
 
-            let spellings = plan.spellings(key);
+            let spellings = plan.sources.spellings(key);
             if spellings.len() > 1 {
                 ambiguous.insert(key.join_key.as_str());
             }

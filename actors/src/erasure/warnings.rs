@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use featuregrid_protocol::plan::{NamedKey, Plan, RecordPart, SourcePlan};
 
-/// The warning for an erased join key that the definitions no longer have (see [`Plan::lost_join_keys`]).
+/// The warning for an erased join key that the definitions no longer have (see `ErasureRules::lost_join_keys`).
 #[must_use]
 pub fn lost_key_warning(join_key: &str) -> String {
     format!(
@@ -77,12 +77,12 @@ feature_views:
     #[test]
     fn erased_join_key_is_lost_with_its_entity_or_its_last_field() {
         let plan = compile(SHOP, None);
-        let erased = plan.searching(&[ErasureKey { join_key: "id".into(), value: "7".into() }]);
+        let erased = plan.erasure_rules().searching(&[ErasureKey { join_key: "id".into(), value: "7".into() }]);
         for text in [SHOP.replace("[id]", "[seller]"), SHOP.replace("id: items.id, ", "")] {
             let changed = compile(&text, Some(&erased));
-            assert_eq!(changed.lost_join_keys(), ["id"].into());
-            assert!(compile(SHOP, Some(&changed)).lost_join_keys().is_empty());
-            assert!(compile(&text, Some(&plan)).lost_join_keys().is_empty());
+            assert_eq!(changed.erasure_rules().lost_join_keys(), ["id"].into());
+            assert!(compile(SHOP, Some(&changed)).erasure_rules().lost_join_keys().is_empty());
+            assert!(compile(&text, Some(&plan)).erasure_rules().lost_join_keys().is_empty());
         }
     }
 }

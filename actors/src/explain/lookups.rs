@@ -20,7 +20,7 @@ pub struct ListedLookup {
 impl ListedLookup {
     /// One entry for each lookup result that the source uses. `recorded` may have been written under other definitions.
     pub(super) fn all(source: &SourcePlan, recorded: &[LookupValue]) -> Vec<Self> {
-        let listed = source.derived.iter().flat_map(|derived| &derived.inputs).map(|input| {
+        let listed = source.derived().into_iter().flat_map(|derived| &derived.inputs).map(|input| {
             let found = recorded.iter().find(|value| value.id == input.id).cloned();
             let LookupValue { value, mark, .. } = found.unwrap_or_else(|| LookupValue::unfilled(input.id));
             Self { name: source.fields[input.slot].name.clone(), value, mark }
@@ -38,7 +38,7 @@ pub fn inexact_reason(
     result: usize,
     listing: Option<&EventListing>,
 ) -> Option<String> {
-    let derived = source.derived.as_ref()?;
+    let derived = source.derived()?;
     let names = |measure| {
         derived.inputs_of_measure(view, measure).into_iter().map(|input| source.fields[input.slot].name.as_str())
     };

@@ -40,7 +40,7 @@ fn replay(events: &[Json], listed_from: i64) -> (Vec<&'static str>, Value) {
     let query = ExplainQuery {
         view: 0,
         result: Some(0),
-        key: plan.encode_read_key(&plan.views[0], ["u1"].into_iter()),
+        key: plan.key_encoder().encode_read_key(&plan.views[0], ["u1"].into_iter()),
         as_of: AsOf::At(second(60)),
         sent: TypedRequestColumns::default(),
         interval: None,
@@ -100,12 +100,12 @@ feature_views:
 fn reason_after(events: &[(&str, Option<LookupMark>)]) -> Option<String> {
     let plan = Arc::new(compile(DERIVED, "test", None, ControlIndex(0)).unwrap());
     let view = &plan.views[0];
-    let id = plan.derived(view.source).unwrap().inputs[0].id;
+    let id = plan.sources.derived(view.source).unwrap().inputs[0].id;
     let time = Timestamp(1_767_268_800_000_000);
     let query = ExplainQuery {
         view: 0,
         result: Some(0),
-        key: plan.encode_read_key(view, ["u1"].into_iter()),
+        key: plan.key_encoder().encode_read_key(view, ["u1"].into_iter()),
         as_of: AsOf::At(time + Span::TICK),
         sent: TypedRequestColumns::default(),
         interval: None,

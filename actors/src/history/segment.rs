@@ -70,8 +70,9 @@ impl HistorySegment {
         let applied = applied_at.max(self.to.applied);
         let partition = self.interpreter.partition();
         let inspect = |event: &ParsedRecord<'_>| {
-            let is_replayed =
-                |time: &Timestamp| event.admit && self.plan.arrives_after_import(partition, event.offset, *time);
+            let is_replayed = |time: &Timestamp| {
+                event.admit && self.plan.imports().arrives_after_import(partition, event.offset, *time)
+            };
             if let Some(time) = event.event_time.filter(is_replayed) {
                 self.replayed = Some(ReplayedEvents::one(event.offset, time).with(self.replayed));
             }

@@ -88,7 +88,8 @@ impl<'p> JoinedEvaluator<'p> {
         let parts: Vec<String> = parts.collect::<Option<_>>()?;
 
         let view = &self.plan.views[self.view.joins[join].view];
-        Some(self.plan.encode_read_key(view, parts.iter().map(String::as_str))).filter(|key| !key.is_empty())
+        Some(self.plan.key_encoder().encode_read_key(view, parts.iter().map(String::as_str)))
+            .filter(|key| !key.is_empty())
     }
 
     /// All results, after all joins have been read.

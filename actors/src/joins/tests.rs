@@ -112,6 +112,6 @@ fn view_is_selected_with_the_results_of_all_its_uses() {
     assert_eq!(read.keyed, read.direct);
     assert_eq!(read.views(), [0, 0, 2]);
     for (read, name) in ["spend", "empty", "transfer", "transfer.payee"].into_iter().enumerate() {
-        assert_eq!((plan.read_name(read).as_str(), plan.read_index(name)), (name, Some(read)));
+        assert_eq!((plan.reads().read_name(read).as_str(), plan.reads().read_index(name)), (name, Some(read)));
     }
 }

@@ -295,7 +295,8 @@ fn apply_older(
         return true;
     }
 
-    let is_erased = state.layout.plan.erases_entity(old, row.key, plan.index) && !enabled(Mutation::X1AppliesErasedRow);
+    let is_erased = state.layout.plan.erasure_rules().erases_entity(old, row.key, plan.index)
+        && !enabled(Mutation::X1AppliesErasedRow);
     for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
         let Some(translation) = translation.as_ref().filter(|_| !is_erased) else { continue };
         let head = translation.row(old, row, &mut scratch.values);

@@ -134,7 +134,9 @@ impl EvictedIndex {
     fn is_erased(&self, plan: &Plan, number: u64, page: &SnapshotPage) -> bool {
         let since = self.erasure_at(number);
         plan.erasures.last_index() > since
-            && plan.all_views().any(|view| view.id == page.view && plan.erases_entity(view, &page.key, since))
+            && plan
+                .all_views()
+                .any(|view| view.id == page.view && plan.erasure_rules().erases_entity(view, &page.key, since))
             && !enabled(Mutation::X2EvictedReturns)
     }
 

@@ -238,7 +238,7 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
             own: main_window,
             baseline: baseline.map(|baseline| access(baseline.window, None)),
             answer,
-            whole_from: plan.whole_from(view, feature),
+            whole_from: plan.feature_coverage().whole_from(view, feature),
             reach: feature.reach(),
         }
     };

@@ -88,7 +88,7 @@ impl RestoreStage {
             if self
                 .layout
                 .erased_view(*to, since)
-                .is_some_and(|view| self.layout.plan.erases_entity(view, &decoded.key, since))
+                .is_some_and(|view| self.layout.plan.erasure_rules().erases_entity(view, &decoded.key, since))
             {
                 continue;
             }

@@ -30,7 +30,7 @@ impl PageOwners {
     /// Prepares a search for `keys` in pages that were written under `plan`.
     #[must_use]
     pub fn new(plan: &Plan, keys: &[ErasureKey]) -> Self {
-        Self { layout: PlanLayout::new(Arc::new(plan.searching(keys))), decoders: BTreeMap::new() }
+        Self { layout: PlanLayout::new(Arc::new(plan.erasure_rules().searching(keys))), decoders: BTreeMap::new() }
     }
 
     /// Whether a page belongs to one of the keys, judging by the parts of its key, or in a row view also by its record.
@@ -43,7 +43,7 @@ impl PageOwners {
         let plan = &self.layout.plan;
         let view = plan.all_views().find(|view| view.id == page.view);
         let view = view.ok_or(InstallError::Unknown { range, view: page.view, ladder: page.ladder })?;
-        let has_key = plan.erases_entity(view, &page.key, ControlIndex(0));
+        let has_key = plan.erasure_rules().erases_entity(view, &page.key, ControlIndex(0));
         if has_key || !view.is_row_view() {
             return Ok(has_key);
         }

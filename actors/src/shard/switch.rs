@@ -154,8 +154,9 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
 fn drop_erased(RangeState { layout, tables, .. }: &mut RangeState, slab: &mut PageSlab, since: ControlIndex) {
     for (ladder, (table, shape)) in tables.iter_mut().zip(&layout.shapes).enumerate() {
         let Some(view) = layout.erased_view(ladder, since) else { continue };
-        let is_erased =
-            |entry: &mut PageEntry| layout.plan.erases_entity(view, &key_in(shape, slab.words(entry.slot)), since);
+        let is_erased = |entry: &mut PageEntry| {
+            layout.plan.erasure_rules().erases_entity(view, &key_in(shape, slab.words(entry.slot)), since)
+        };
         for entry in Vec::from_iter(table.extract_if(is_erased)) {
             slab.free(entry.slot);
         }

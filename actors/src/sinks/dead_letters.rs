@@ -35,7 +35,7 @@ pub(super) fn without_values(record: &SinkRecord, reason: SinkFailure, explanati
 pub fn is_erased_dead_letter(plan: &Plan, history: &ActivationHistory, sink: &str, dead: &SinkDeadLetter) -> bool {
     let DeadLetterContent::Record(record) = &dead.content else { return false };
     let sink = history.plan(record.index).and_then(|record_plan| record_plan.sink(sink));
-    sink.is_some_and(|sink| plan.erases_sink_record(sink, record))
+    sink.is_some_and(|sink| plan.erasure_rules().erases_sink_record(sink, record))
 }
 
 pub(super) fn of_record(record: &SinkRecord, reason: SinkFailure, explanation: String) -> SinkDeadLetter {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::{NodeId, SourceId};
+use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::plan::sink::SinkPlan;
 use featuregrid_protocol::range::RangeSet;
@@ -94,7 +94,7 @@ impl SinkEngine {
             self.redefine(plan);
         }
         self.started = self.started.or(view.has_started.then_some(now));
-        for source in (0..plan.sources.len() as u16).map(SourceId) {
+        for source in plan.sources.ids() {
             feed.sources.entry(source).or_default();
         }
 

@@ -163,7 +163,7 @@ impl SinkEvaluator {
     #[must_use]
     pub fn beyond_reach(&self, record: &SinkRecord, read: Option<usize>) -> TriggerOutcome {
         let view = read.and_then(|read| self.plan.views.get(read)).filter(|view| view.table.is_some());
-        let table = view.and_then(|view| Some((&view.name, self.plan.source_of(view).table.as_ref()?.keep)));
+        let table = view.and_then(|view| Some((&view.name, self.plan.source_of(view).table()?.keep)));
         let explanation = table.map(|(name, keep)| format!(
             "table `{name}` no longer has its rows for the time of the event, because `keep` is {keep} and a key has at most {ROW_VERSIONS_MAX} past versions; raise `keep`; `featuregrid training-set` computes these values"
         ));
@@ -171,12 +171,12 @@ impl SinkEvaluator {
     }
 
     pub(super) fn is_erased(&self, record: &SinkRecord) -> bool {
-        self.plan.erases_sink_record(&self.sink, record)
+        self.plan.erasure_rules().erases_sink_record(&self.sink, record)
     }
 
     /// Whether an entity of the sink was erased after entry `since`.
     pub(super) fn is_entity_erased(&self, key: &[u8], since: ControlIndex) -> bool {
-        self.plan.erases_entity(&self.plan.views[self.sink.views[0].view], key, since)
+        self.plan.erasure_rules().erases_entity(&self.plan.views[self.sink.views[0].view], key, since)
     }
 
     /// Adds the features of the views of the sink's entity, at `record.at` and just before it.

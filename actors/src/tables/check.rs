@@ -32,7 +32,7 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
     #[must_use]
     pub fn new(plan: &'p Plan, table: SourceId, sort: S) -> Self {
         let survey = FileSurvey::new(&Arc::new(plan.clone()), table, Timestamp::MAX, sort);
-        Self { source: &plan.sources[usize::from(table.0)], survey }
+        Self { source: &plan.sources[table], survey }
     }
 
     /// Adds the next file, whose rows `read` passes to its callback.

@@ -33,7 +33,7 @@ impl TableLoader {
         ports: &impl LoaderPorts,
         request: &ErasureRequest,
     ) -> Result<HeldTable, LoadError> {
-        if self.plan.has_row_key(self.source) && self.head.end > 0 && !enabled(Mutation::X8KeepsRows) {
+        if self.plan.sources.has_row_key(self.source) && self.head.end > 0 && !enabled(Mutation::X8KeepsRows) {
             let rows = self.rows_of_keys(ports, request)?;
             let prepared = PreparedErasure { time: request.time, first: self.head.end, began: ports.now() };
             let mut writer = SegmentWriter::new(ports, self);
@@ -52,7 +52,8 @@ impl TableLoader {
 
     /// The canonical row keys of the stored records that belong to a key of the request.
     fn rows_of_keys(&self, ports: &impl LoaderPorts, request: &ErasureRequest) -> Result<Vec<Vec<u8>>, LoadError> {
-        let mut decoder = VersionDecoder::new(&Arc::new(self.plan.erasing_all(request)), self.source, ports.now());
+        let mut decoder =
+            VersionDecoder::new(&Arc::new(self.plan.erasure_rules().erasing_all(request)), self.source, ports.now());
         let mut found = Vec::new();
         for range in RangeId::split_evenly(self.ranges) {
             for batch in ports.stored_keys(range, self.head.end)?.chunks(RowLinker::BATCH_RECORDS) {
@@ -118,6 +119,6 @@ impl TableLoader {
         let passed = self.plan.erasures.all().iter().rfind(|erasure| erasure.at.get(partition) < self.head.end);
         let since = passed.map_or(ControlIndex(0), |erasure| erasure.index);
         let table = self.plan.tables().find(|table| table.source == self.source);
-        move |key: &[u8]| table.is_some_and(|table| self.plan.erases_entity(table, key, since))
+        move |key: &[u8]| table.is_some_and(|table| self.plan.erasure_rules().erases_entity(table, key, since))
     }
 }

@@ -107,7 +107,7 @@ tables:
 
     fn rejected_as_numbers(payloads: &[&str]) -> usize {
         let plan = Arc::new(compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap());
-        let [texts, numbers] = ["texts", "numbers"].map(|name| plan.source_id(name).unwrap());
+        let [texts, numbers] = ["texts", "numbers"].map(|name| plan.sources.id_of(name).unwrap());
         let mut rows = NewlyRejectedRows::new(&plan, numbers, Timestamp(0));
         rows.add_compaction(&plan, &[texts]);
         rows.add_compaction(&plan, &[texts, numbers]);

@@ -71,7 +71,7 @@ impl SurveyedFile {
 
 impl<S: RecordSort> FileSurvey<S> {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId, now: Timestamp, rows: S) -> Self {
-        let is_dated = super::table_of(&plan.sources[usize::from(source.0)]).dated.is_some();
+        let is_dated = super::table_of(&plan.sources[source]).dated.is_some();
         Self { files: Vec::new(), rows, is_dated, decoder: VersionDecoder::new(plan, source, now) }
     }
 

@@ -123,7 +123,7 @@ impl TableLoader {
                 writer.push(row.record)?;
             }
 
-            let read = record.fingerprint(plan.sources[usize::from(source.0)].level).map(|read| (number, read));
+            let read = record.fingerprint(plan.sources[source].level).map(|read| (number, read));
             last.extend(read);
             if let SourcePosition::Topic { next, last, .. } = &mut writer.cursor.position {
                 next.insert(number, record.offset + 1);
@@ -133,7 +133,7 @@ impl TableLoader {
         };
 
         // The changes of a row must be applied in time order, even if they are in different partitions.
-        if plan.has_row_key(source) && ends.iter().filter(|(number, end)| next[number] < **end).count() > 1 {
+        if plan.sources.has_row_key(source) && ends.iter().filter(|(number, end)| next[number] < **end).count() > 1 {
             let mut merge = PartitionMerge::new(ports.sort()?);
             ports.read_topic(&next, &last_before, ends, &mut |number, record| merge.push(number, record))?;
             merge.finish(take)?;
@@ -217,7 +217,7 @@ impl TableLoader {
         }
 
         // A source with `row_key` that is added again keeps the rows that only its history has.
-        let drops_rows = self.starts_over() && self.source_plan().row_key().is_none();
+        let drops_rows = self.starts_over() && !self.source_plan().has_row_key();
         let deletes_all = mode == LoadMode::Accept || drops_rows || enabled(Mutation::T17RetentionDeletes);
         let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
         let warnings = warnings(&comparison.report);

@@ -22,7 +22,7 @@ pub(super) struct TopicDecoder {
 
 impl TopicDecoder {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId, topic: TopicId, now: Timestamp) -> Self {
-        let changing = plan.source(source).filter(|source| source.row_key().is_some());
+        let changing = plan.source(source).filter(|source| source.has_row_key());
         let row_header = changing.map(|source| [RecordHeaders::ERASED_ROW_PREFIX, &source.name].concat());
         Self { versions: VersionDecoder::new(plan, source, now), source, topic, row_header }
     }

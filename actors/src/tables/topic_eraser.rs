@@ -67,7 +67,7 @@ impl TopicEraser {
         record: &RawRecord<'_>,
         mut get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
-        if !self.plan.has_segments(partition.source()) {
+        if !self.plan.sources.has_segments(partition.source()) {
             let create = || decoder(Arc::clone(&self.plan), partition).of_log();
             self.events.entry(partition).or_insert_with(create).load_schemas(record, &mut get)?;
         }

@@ -135,7 +135,7 @@ impl VersionDecoder {
             row.key = self.last_key();
         }
 
-        if self.decoder.source_plan().row_key().is_some() {
+        if self.decoder.source_plan().has_row_key() {
             if row.effect == RowEffect::Delete {
                 row.record.payload = None;
             }

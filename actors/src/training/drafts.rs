@@ -134,7 +134,7 @@ impl DraftDecoders {
     #[inline]
     fn of(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
         // Derived sources and sources with `row_key` get no drafts: lookups and replaced rows must be found in order.
-        self.plan.source(partition.source()).filter(|source| source.derived.is_none() && source.row_key().is_none())?;
+        self.plan.source(partition.source()).filter(|source| !source.has_enriched_records())?;
         let new = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
         Some(self.used.entry(partition).or_insert_with(|| self.idle.remove(&partition).unwrap_or_else(new)))
     }

@@ -168,6 +168,6 @@ impl HistoryFacts {
     /// One line for each field whose values were rounded.
     #[must_use]
     pub fn rounding_lines(&self, plan: &Plan) -> Vec<String> {
-        self.rounding.iter().flat_map(|(id, tally)| tally.lines(&plan.sources[usize::from(id.0)])).collect()
+        self.rounding.iter().flat_map(|(id, tally)| tally.lines(&plan.sources[*id])).collect()
     }
 }

@@ -39,7 +39,7 @@ use super::timeline::EventTimeline;
 use crate::decode::{DraftTimes, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, RoundingTally};
 use crate::tables::CurrentRows;
 
-/// An error in reading the history or evaluating its queries. A `partition` is a [`Plan::partition_name`].
+/// An error in reading the history or evaluating its queries. A `partition` is a `SourceList::partition_name`.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrainingHistoryError {
     /// A partition of a source that the definitions do not have.
@@ -155,7 +155,7 @@ impl HistoryPartition {
     fn effective_applied_at(&self, applied_at: Option<Timestamp>) -> Option<Timestamp> {
         let source = self.decoder.source_plan();
         // If the loads of a table are unknown, its rows are visible from the start, and only their own times matter.
-        let counts_as_happened = source.table.is_some() && source.past.first_load_end.is_none();
+        let counts_as_happened = source.has_table_log() && source.past.first_load_end.is_none();
         let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
 
         // The history of a derived source continues its parent's, which another node may have written later. Visibility

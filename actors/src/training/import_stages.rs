@@ -42,7 +42,7 @@ pub struct ServedImport {
 /// The import that a source has in a plan.
 #[must_use]
 pub fn import_of<'p>(plan: &'p Plan, source: &str) -> Option<&'p ImportedPast> {
-    plan.source(plan.source_id(source)?)?.past.import.as_ref()
+    plan.source(plan.sources.id_of(source)?)?.past.import.as_ref()
 }
 
 impl ImportStages {
@@ -51,11 +51,11 @@ impl ImportStages {
         let mut stages = Self::default();
         for (before, activation) in history.iter().zip(history.iter().skip(1)) {
             let Some(import) = import_of(&activation.plan, source) else { continue };
-            let was_running = before.plan.running_import().is_some_and(|imported| imported.name == source);
+            let was_running = before.plan.imports().running_import().is_some_and(|imported| imported.name == source);
             if was_running && activation.plan.backfills.has_switched(before.index) {
                 let is_addition = before.plan.backfill().is_some_and(BackfillPlan::is_addition);
                 stages.changes.push(ImportStep { index: activation.index, rows: import.rows(), is_addition });
-                let id = activation.plan.source_id(source);
+                let id = activation.plan.sources.id_of(source);
                 let offsets = activation.at.0.iter().filter(|(partition, _)| Some(partition.source()) == id);
                 stages.changed_at = offsets.map(|(partition, next)| (partition.number(), *next)).collect();
             }

@@ -174,15 +174,16 @@ impl QueryScope {
     /// late event can follow at any distance, and so can a backdated row of a table.
     #[must_use]
     pub fn visible_end(&self, plan: &Plan, partition: PartitionId) -> Option<VisibleEnd> {
-        let root = plan.root_partition(partition);
-        if self.known == TrainingMode::AsHappened || plan.is_table(root.source()) {
+        let root = plan.sources.root_partition(partition);
+        if self.known == TrainingMode::AsHappened || plan.sources.has_table_log(root.source()) {
             return None;
         }
 
         // Derived sources have the offsets of their parent, and may be computed from its records.
-        let tokens = self.token_ends.0.iter().filter(|(of, _)| plan.root_partition(**of) == root).map(|(_, end)| *end);
+        let tokens =
+            self.token_ends.0.iter().filter(|(of, _)| plan.sources.root_partition(**of) == root).map(|(_, end)| *end);
         // The records from before the first start are visible from their own time on, whenever they were applied.
-        let related = (0..).map(SourceId).zip(&plan.sources).filter(|(id, _)| plan.root_source(*id) == root.source());
+        let related = plan.sources.with_ids().filter(|(id, _)| plan.sources.root_source(*id) == root.source());
         let backlogs = related.filter_map(|(_, source)| source.past.backlog_ends.get(&root.number()).copied());
         Some(VisibleEnd {
             offset: tokens.chain(backlogs).max().unwrap_or(0),
@@ -202,12 +203,15 @@ impl QueryScope {
         let is_missing = |(partition, offset): &(&PartitionId, &Offset)| {
             **offset > 0
                 && !partition.is_import()
-                && [**partition, plan.root_partition(**partition)].iter().all(|id| !facts.partitions.contains_key(id))
+                && [**partition, plan.sources.root_partition(**partition)]
+                    .iter()
+                    .all(|id| !facts.partitions.contains_key(id))
         };
         match self.token_ends.0.iter().find(is_missing) {
-            Some((&partition, &offset)) => {
-                Err(TrainingHistoryError::UnknownPartition { partition: plan.partition_name(partition), offset })
-            }
+            Some((&partition, &offset)) => Err(TrainingHistoryError::UnknownPartition {
+                partition: plan.sources.partition_name(partition),
+                offset,
+            }),
             None => Ok(()),
         }
     }
@@ -289,7 +293,7 @@ impl TrainingQueries {
                 InternedCutoff::At(*time)
             }
             (TrainingMode::AsKnown, VisibilityCutoff::Token(token)) => {
-                let token = &*self.plan.token_of(self.plan.views[view].source, token);
+                let token = &*self.plan.sources.token_of(self.plan.views[view].source, token);
                 // The views of one spine row share a token.
                 if self.tokens.last() != Some(token) {
                     self.heap_bytes += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
@@ -373,11 +377,11 @@ impl TrainingQueries {
             facts.partitions.iter().filter_map(|(id, span)| Some((id.source(), span.loaded_at?))).collect();
         self.timelines.clone_from(&facts.timelines);
 
-        for source in self.plan.derived_sources() {
+        for source in self.plan.derivations().derived_sources() {
             // Doubt counters flag approximate lookups. The ids of real views are copied too, but never match such a
             // counter.
             let counted = facts.counters.get(&source).into_iter().flat_map(|counters| counters.views.keys().copied());
-            Arc::make_mut(&mut self.plan).sources[usize::from(source.0)].past.derived.doubts.extend(counted);
+            Arc::make_mut(&mut self.plan).sources[source].past.derived.doubts.extend(counted);
         }
 
         // A reply with a token was served after the first load, so it had all rows, whatever its `as_of` was.
@@ -390,7 +394,7 @@ impl TrainingQueries {
         if !facts.newest_missing.is_empty() {
             let plan = Arc::make_mut(&mut self.plan);
             for (source, missing) in &facts.newest_missing {
-                let past = &mut plan.sources[usize::from(source.0)].past;
+                let past = &mut plan.sources[*source].past;
                 past.newest_deleted = past.newest_deleted.max(*missing);
                 if let Some(import) = &mut past.import {
                     import.missing_before = import.missing_before.max(*missing);

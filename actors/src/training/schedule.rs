@@ -99,7 +99,7 @@ impl<'a> ReplaySchedule<'a> {
         let source = self.queries.source_of(query);
         match query.cutoff {
             // Files do not tell when a change was loaded.
-            _ if source.row_key().is_some() && source.past.first_load_end.is_none() => {
+            _ if source.has_row_key() && source.past.first_load_end.is_none() => {
                 VisibleRows::HappenedBefore(query.as_of)
             }
             InternedCutoff::At(time) if !is_table || self.queries.sees_first_load(query) => {
@@ -164,7 +164,7 @@ impl<'a> ReplaySchedule<'a> {
     ) -> Option<impl Iterator<Item = u32> + use<'s>> {
         let chains = self.find(row.head.view, row.head.hash, row.key)?.chains.clone();
         let plan = &self.queries.plan;
-        let is_change = plan.has_row_key(origin.partition.source()) && !enabled(Mutation::U9ByEventTime);
+        let is_change = plan.sources.has_row_key(origin.partition.source()) && !enabled(Mutation::U9ByEventTime);
         // A change of a row counts from the later of its event time and the time of the change.
         let ts = if is_change { row.head.ts.max(origin.applied_at - Span::TICK) } else { row.head.ts };
         let offset = row.head.place.offset();

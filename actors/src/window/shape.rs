@@ -180,7 +180,7 @@ impl LadderShape {
         let longest = longest.and_then(|longest| groups[0].windows.iter().position(|window| *window == longest));
 
         let value_bits = view.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
-        let dated = source.table.as_ref().and_then(|table| table.dated);
+        let dated = source.table().and_then(|table| table.dated);
         let table = view.table.clone().map(|row| TableShape {
             row,
             is_dated: dated.is_some(),
@@ -190,7 +190,7 @@ impl LadderShape {
         });
         let mut shape = Self {
             row_words: 0,
-            has_retractions: source.row_key().is_some() && table.is_none(),
+            has_retractions: source.has_row_key() && table.is_none(),
             levels: plan.levels.clone(),
             lifetime: plan.lifetime && table.is_none(),
             exact: plan.exact,

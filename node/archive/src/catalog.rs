@@ -74,7 +74,7 @@ impl SourceHistory {
     ) -> Result<Self, StoreTimeoutError> {
         let mut history =
             Self { store: Arc::clone(store), name: name.to_owned(), partitions: BTreeMap::new(), damaged: Vec::new() };
-        let id = served.and_then(|plan| plan.source_id(name));
+        let id = served.and_then(|plan| plan.sources.id_of(name));
 
         // An end is raised after its files are written, and a start before its files are deleted. So the ends are read
         // before the days are listed, and the starts afterwards.
@@ -99,7 +99,7 @@ impl SourceHistory {
                 start: starts.get(name, number),
                 bookmark,
                 end: coverage.map_or(0, |coverage| coverage.end(number)),
-                is_table: served.zip(id).is_some_and(|(plan, id)| plan.is_table(id)),
+                is_table: served.zip(id).is_some_and(|(plan, id)| plan.sources.has_table_log(id)),
                 replayed: starts.replayed(name, number),
             };
             // A partition without events must not cause a search through all days. A lost bookmark alone must not hide
@@ -124,7 +124,7 @@ impl SourceHistory {
         served: Option<&Plan>,
     ) -> Result<Self, StoreTimeoutError> {
         let mut history = Self::open(store, name, served).await?;
-        let derived = plan.source_id(name).filter(|id| plan.derived_sources().contains(id));
+        let derived = plan.sources.id_of(name).filter(|id| plan.derivations().derived_sources().contains(id));
         let Some(source) = derived.and_then(|id| plan.source(id)) else { return Ok(history) };
         let mut starts = source.past.derived.start.clone();
         starts.retain(|_, start| start.next > 0);

@@ -55,7 +55,7 @@ pub async fn verify_past(
 
     let prepared = plan.backfill().map_or(&[][..], |backfill| &backfill.target.sources);
     for source in plan.sources.iter().chain(prepared) {
-        if source.derived.is_none() {
+        if !source.is_derived() {
             check.import(source).await?;
         }
     }

@@ -70,7 +70,7 @@ impl<'y> TestCase<'y> {
             for expected in &read.expected {
                 let readings = replay.evaluate(read, expected.view)?.readings;
                 if expected.features.is_empty() {
-                    let all = plan.readable(expected.view).results().zip(&readings);
+                    let all = plan.reads().readable(expected.view).results().zip(&readings);
                     let members = all.map(|(name, reading)| format!("{name}: {}", expected.part.written(reading)));
                     text.fill_map(expected.entry, &members.collect::<Vec<_>>());
                 }

@@ -18,14 +18,15 @@ const LISTED_MAX: usize = 20;
 
 /// The lines that explain one result. For a joined view, they explain each input that the result depends on.
 pub(crate) fn behind(replay: &CaseReplay<'_>, evaluated: &EvaluatedView, of: ServiceResult) -> Vec<String> {
-    let Some(joined) = replay.plan.joined_view(of.view) else {
+    let Some(joined) = replay.plan.reads().joined_view(of.view) else {
         return of_entity(replay, &evaluated.entities[&of.view], of.result);
     };
 
     let mut lines = Vec::new();
     for JoinInput { join, result } in inputs_of(joined, of.result) {
         let join = &joined.joins[join];
-        let name = format!("{}.{}", join.name, replay.plan.result_name(ServiceResult { view: join.view, result }));
+        let name =
+            format!("{}.{}", join.name, replay.plan.reads().result_name(ServiceResult { view: join.view, result }));
         let Some(entity) = evaluated.entities.get(&join.read) else {
             lines.push(format!("{name} is null, because the key of the join is null"));
             continue;
@@ -67,7 +68,7 @@ fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) ->
 
     let unlisted = records.len().saturating_sub(LISTED_MAX);
     if records.is_empty() {
-        let kind = if replay.plan.has_row_key(view.source) { "current row" } else { "accepted record" };
+        let kind = if replay.plan.sources.has_row_key(view.source) { "current row" } else { "accepted record" };
         lines.push(format!("no {kind} of `{}` has this key", replay.plan.source_of(view).name));
     } else if unlisted > 0 {
         lines.push("earlier records are left out".to_owned());

@@ -38,9 +38,9 @@ impl<'y> ViewExpectation<'y> {
             return Err(entry.mistake(format!("write the feature below its view: `{view}: {{ {feature}: VALUE }}`")));
         }
 
-        let views: Vec<&str> = plan.readable_views().map(ReadableView::name).collect();
+        let views: Vec<&str> = plan.reads().readable_views().map(ReadableView::name).collect();
         let view = entry.position_in("view", &views)?;
-        let results: Vec<&str> = plan.readable(view).results().collect();
+        let results: Vec<&str> = plan.reads().readable(view).results().collect();
 
         let mut features = Vec::new();
         for feature in entries(entry.value)? {

@@ -47,7 +47,7 @@ impl<'y> CaseRead<'y> {
 
     /// Rejects unknown join keys and request values. A misspelt request value would otherwise be silently null.
     fn check_names(&self, plan: &Plan) -> Result<(), CaseMistake> {
-        let views = self.expected.iter().map(|expected| plan.readable(expected.view));
+        let views = self.expected.iter().map(|expected| plan.reads().readable(expected.view));
         let keys = distinct(views.clone().flat_map(|view| view.join_keys()));
         for key in &self.keys {
             key.position_in("join key of the views of this read", &keys)?;
@@ -76,7 +76,7 @@ impl<'y> CaseRead<'y> {
             let is_number = matches!(cell(entry.value), TableCell::Number(_));
             parts.push(if is_number { plan.source_of(view).reading.number_key(text) } else { text.into() });
         }
-        Ok(plan.encode_read_key(view, parts.iter().map(AsRef::as_ref)))
+        Ok(plan.key_encoder().encode_read_key(view, parts.iter().map(AsRef::as_ref)))
     }
 
     /// The typed request values for the readable view with index `view`.

@@ -8,7 +8,7 @@ use featuregrid_files::event_files::FileRecord;
 use featuregrid_files::input::cell::{TableCell, json_object};
 use featuregrid_protocol::diagnostics::location::TextLocation;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::{Plan, SourcePlan, folded_name};
+use featuregrid_protocol::plan::{Plan, SourceKind, SourcePlan, folded_name};
 use featuregrid_protocol::yaml::YamlNode;
 
 use crate::document::{CaseEntry, CaseMistake, by_keys, cell, entries, entries_of};
@@ -32,10 +32,14 @@ impl CaseRecord {
         let mut records = Vec::new();
         for list in entries(section.value)? {
             let source = SourceId(list.position_in("source or table", &names)? as u16);
-            plan.sources[usize::from(source.0)].require_own_events().map_err(|why| list.mistake(why))?;
-            let (kind, home) = if plan.is_table(source) { ("table", "rows") } else { ("source", "events") };
-            // A source with `row_key` has rows, but is declared as a source, so both sections are accepted.
-            if section.name != home && !plan.has_row_key(source) {
+            plan.sources[source].require_own_events().map_err(|why| list.mistake(why))?;
+            let (kind, home) = match plan.sources[source].kind {
+                SourceKind::Events | SourceKind::Derived(_) => ("source", "events"),
+                SourceKind::Table(_) => ("table", "rows"),
+                // Such a source has rows, but is declared as a source, so both sections are accepted.
+                SourceKind::ChangingRows(..) => ("source", section.name),
+            };
+            if section.name != home {
                 return Err(list.mistake(format!("`{}` is a {kind}; move it to `{home}`", list.name)));
             }
 
@@ -47,7 +51,7 @@ impl CaseRecord {
     }
 
     fn parse(plan: &Plan, id: SourceId, node: &YamlNode) -> Result<Self, CaseMistake> {
-        let source = &plan.sources[usize::from(id.0)];
+        let source = &plan.sources[id];
         let (special, members): (Vec<_>, Vec<_>) =
             entries(node)?.into_iter().partition(|entry| entry.name.starts_with('$'));
         let [payload, key, headers, timestamp, partition, outcome] = by_keys(
@@ -84,11 +88,14 @@ fn payload_of(source: &SourcePlan, members: &[CaseEntry<'_>]) -> TableCell<'stat
 }
 
 fn partition_number(source: &SourcePlan, entry: CaseEntry<'_>) -> Result<u32, CaseMistake> {
-    if source.row_key().is_some() {
-        return Err(entry.mistake("the changes of a source with `row_key` have one order; remove `$partition`"));
-    }
-    if source.table.is_some() {
-        return Err(entry.mistake("the rows of a table have one order; remove `$partition`"));
+    match source.kind {
+        SourceKind::Events | SourceKind::Derived(_) => {}
+        SourceKind::ChangingRows(..) => {
+            return Err(entry.mistake("the changes of a source with `row_key` have one order; remove `$partition`"));
+        }
+        SourceKind::Table(_) => {
+            return Err(entry.mistake("the rows of a table have one order; remove `$partition`"));
+        }
     }
     let wrong = |_| entry.mistake(format!("`$partition`: write a whole number from 0 to {}", u16::MAX));
     entry.text()?.parse::<u16>().map(u32::from).map_err(wrong)

@@ -121,7 +121,7 @@ impl<'c> CaseReplay<'c> {
 
         let mut replay = Self { plan, records, derived: Vec::new() };
         replay.refuse_ties()?;
-        for source in plan.derived_sources() {
+        for source in plan.derivations().derived_sources() {
             replay.derive(source)?;
         }
         Ok(replay)
@@ -165,7 +165,7 @@ impl<'c> CaseReplay<'c> {
     /// Computes all results of the readable view with index `view`.
     pub(crate) fn evaluate(&self, read: &CaseRead<'_>, view: usize) -> Result<EvaluatedView, CaseMistake> {
         let direct = |view: usize| self.read_entity(read, view, read.key(self.plan, &self.plan.views[view])?);
-        let Some(joined) = self.plan.joined_view(view) else {
+        let Some(joined) = self.plan.reads().joined_view(view) else {
             let entity = direct(view)?;
             return Ok(EvaluatedView { readings: entity.readings.clone(), entities: [(view, entity)].into() });
         };

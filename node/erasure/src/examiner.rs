@@ -96,22 +96,23 @@ impl<'a> ObjectExaminer<'a> {
 
     /// The history folders of the sources that neither have the keys nor pass their records on to a source with them.
     pub(crate) fn unconcerned_folders(&self) -> Vec<ObjectPrefix> {
-        let roots: BTreeSet<SourceId> = self.concerned.iter().map(|id| self.plan.root_source(*id)).collect();
-        let sources = (0..).map(SourceId).zip(&self.plan.sources);
+        let roots: BTreeSet<SourceId> = self.concerned.iter().map(|id| self.plan.sources.root_source(*id)).collect();
+        let sources = self.plan.sources.with_ids();
         let unconcerned = sources.filter(|(id, _)| !self.concerned.contains(id) && !roots.contains(id));
         unconcerned.map(|(_, source)| ObjectPrefix::history_of(&source.name)).collect()
     }
 
     /// Whether an object that begins at this offset can have a record of the keys, or must be read for mentions.
     fn is_concerned(&self, partition: PartitionId, first: Offset) -> bool {
-        self.plan.may_erase(partition, first, Timestamp::MIN) && self.concerned.contains(&partition.source())
+        self.plan.erasure_rules().may_erase(partition, first, Timestamp::MIN)
+            && self.concerned.contains(&partition.source())
     }
 
     /// The derived partitions that inherit records from the parent's object at `first`, each with the offset at which
     /// its own records start.
     fn inheriting(&self, parent: PartitionId, first: Offset) -> BTreeMap<PartitionId, Offset> {
         let is_child =
-            |id: &&SourceId| self.plan.derived(**id).is_some_and(|derived| derived.parent == parent.source());
+            |id: &&SourceId| self.plan.sources.derived(**id).is_some_and(|derived| derived.parent == parent.source());
         let starts = self.fills.keys().filter(is_child).filter_map(|id| {
             let partition = parent.in_source(*id);
             let past = &self.history.latest().plan.source(*id)?.past.derived;
@@ -129,7 +130,7 @@ impl<'a> ObjectExaminer<'a> {
         let (ObjectKey::FillIndex(name, _) | ObjectKey::LookupBlock(name, _)) = key else { return Ok(()) };
         let is_concerned =
             |id: &SourceId| self.fills.contains_key(id) || self.is_concerned(PartitionId::import(*id), 0);
-        let Some(source) = self.plan.source_id(name).filter(is_concerned) else { return Ok(()) };
+        let Some(source) = self.plan.sources.id_of(name).filter(is_concerned) else { return Ok(()) };
 
         let in_force = self.history.latest().plan.source(source).and_then(|source| source.past.derived.fill);
         let fills = self.fills.entry(source).or_insert_with(|| SourceFills::new(self.store, name));
@@ -175,7 +176,7 @@ impl<'a> ObjectExaminer<'a> {
             (ObjectKey::SinkFile(name, _), _) if let Some(sink) = self.sink(name) => sink.file(content),
             (ObjectKey::SinkDeadLetters(name, _), _) if let Some(sink) = self.sink(name) => sink.dead_letters(&content),
             (ObjectKey::LookupBlock(name, id), Some(search)) => {
-                let fills = self.plan.source_id(name).and_then(|source| self.fills.get_mut(&source));
+                let fills = self.plan.sources.id_of(name).and_then(|source| self.fills.get_mut(&source));
                 fills.context("the definitions lack its source")?.search(*id, &content, &search.mentions)
             }
             (ObjectKey::Health(..), Some(search)) => search.profiles::<HourProfiles>(&content),
@@ -196,8 +197,8 @@ impl<'a> ObjectExaminer<'a> {
     /// The id of a source; `None` if the source was added after the erasure, and so has never stored the erased
     /// records.
     fn source(&self, name: &str) -> anyhow::Result<Option<SourceId>> {
-        self.history.latest().plan.source_id(name).context("the definitions lack its source")?;
-        Ok(self.plan.source_id(name))
+        self.history.latest().plan.sources.id_of(name).context("the definitions lack its source")?;
+        Ok(self.plan.sources.id_of(name))
     }
 
     fn plan_at(&self, partition: PartitionId, offset: Offset) -> Arc<Plan> {
@@ -277,7 +278,7 @@ impl<'a> ObjectExaminer<'a> {
             from = until;
         }
 
-        let feeds_others = self.plan.has_row_key(partition.source()) || self.plan.derived(partition.source()).is_some();
+        let feeds_others = self.plan.source(partition.source()).is_some_and(|source| source.has_enriched_records());
         self.report(all, |mut new| {
             if feeds_others {
                 for record in new.values_mut() {

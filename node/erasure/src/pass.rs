@@ -61,7 +61,7 @@ impl ObjectPass<'_> {
     }
 
     pub fn search(&self, keys: &[ErasureKey]) -> Result<ErasureFindings, PastError> {
-        let plan = Arc::new(self.history.latest().plan.searching(keys));
+        let plan = Arc::new(self.history.latest().plan.erasure_rules().searching(keys));
         let unrecorded = PassCheckpoints { done: "", save: &|_| Ok(()), on_erased: &|_| {} };
         self.run(&plan, Some(&AggregateSearch::new(self.history, keys)), &unrecorded)
     }

@@ -85,7 +85,7 @@ impl<'a> RecordFinder<'a, '_> {
             return Ok(());
         }
 
-        let has_own_lookups = self.inherited_until.is_none() && self.decoder.source_plan().derived.is_some();
+        let has_own_lookups = self.inherited_until.is_none() && self.decoder.source_plan().is_derived();
         let recorded = has_own_lookups.then(|| record.headers.last(RecordLookups::HEADER)).flatten();
         let mut remains_with = |lookups: Option<&[u8]>| {
             self.decoder.set_filled_lookups(lookups);

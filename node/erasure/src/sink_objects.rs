@@ -37,7 +37,10 @@ impl<'a> SinkObjects<'a> {
         name: &str,
         search: Option<&'a MentionSearch>,
     ) -> Option<Self> {
-        let all = history.iter().filter_map(|past| Some(past.plan.sink_keys(past.plan.sink(name)?))).flatten();
+        let all = history
+            .iter()
+            .filter_map(|past| Some(past.plan.erasure_rules().sink_keys(past.plan.sink(name)?)))
+            .flatten();
         let mut keys = Vec::new();
         for key in all.filter(|key| plan.erasures.join_keys().contains(key.name)) {
             if !keys.contains(&key) {

@@ -52,7 +52,7 @@ pub struct EventFile<'p> {
 
 impl<'p> EventFile<'p> {
     pub fn new(plan: &'p Plan, id: SourceId, input: InputFile) -> Self {
-        Self { input, plan, id, source: &plan.sources[usize::from(plan.root_source(id).0)] }
+        Self { input, plan, id, source: &plan.sources[plan.sources.root_source(id)] }
     }
 
     fn path(&self) -> &Path {

@@ -136,7 +136,7 @@ struct BlockWriter<'a, 'b> {
 
 impl RecordVisitor for BlockWriter<'_, '_> {
     fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let declared = &self.plan.sources[usize::from(source.0)];
+        let declared = &self.plan.sources[source];
         ensure!(
             record.source(self.plan, source)? == source,
             "the row is of another source; push the files of each source separately"
@@ -176,7 +176,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
     ) -> anyhow::Result<()> {
         let BlockRows::Table(block) = self.rows else { bail!("the row has neither a payload nor columns") };
         ensure!(
-            !self.plan.sources[usize::from(source.0)].rows_share_ids(),
+            !self.plan.sources[source].rows_share_ids(),
             "rows with the same event id would be duplicates; export one row for each record, with the list of `explode` in a column"
         );
 

@@ -13,7 +13,7 @@ const RETENTION_MIN: Span = Span::seconds(86_400);
 /// Logs a warning for each such setting; `described` is in the order of the plan's event sources.
 pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
     let mut unknown: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (source, described) in plan.event_sources().zip(described) {
+    for (source, described) in plan.sources.event_sources().zip(described) {
         let topic = source.topic.as_str();
         match described {
             Ok(settings) => {

@@ -11,7 +11,7 @@ const NEEDED: &str = "LogAppendTime";
 
 /// Checks the topics of sources that judge lateness by append time; `described` is in their order in the plan.
 pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) -> Result<(), ClassifiedError> {
-    for (source, described) in plan.event_sources().zip(described) {
+    for (source, described) in plan.sources.event_sources().zip(described) {
         if source.lateness_clock == LatenessClock::AppendTime {
             check_source(source, described)?;
         }

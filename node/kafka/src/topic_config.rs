@@ -22,7 +22,7 @@ pub(super) type TopicConfigResult = Result<TopicConfig, ClassifiedError>;
 
 /// Rejects topics that do not meet their source's requirements, and warns about risky settings.
 pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), ClassifiedError> {
-    let topics: Vec<&str> = plan.event_sources().map(|source| source.topic.as_str()).collect();
+    let topics: Vec<&str> = plan.sources.event_sources().map(|source| source.topic.as_str()).collect();
     if topics.is_empty() {
         return Ok(());
     }

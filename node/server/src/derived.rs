@@ -74,17 +74,18 @@ impl DerivedSources {
         let mut loaders: BTreeMap<SourceId, ThreadHandle> = BTreeMap::new();
         loop {
             let plan = plans.latest();
-            let obsolete = loaders.extract_if(.., |source, _| plan.declaring(*source).next().is_none());
+            let obsolete = loaders.extract_if(.., |source, _| plan.derivations().declaring(*source).next().is_none());
             for (removed, _) in obsolete {
                 for log in self.logs(removed) {
                     log.expected_end.store(0, Ordering::Relaxed);
                 }
             }
 
-            for source in plan.loaded_derived() {
+            for source in plan.derivations().loaded_derived() {
                 segment_logs.set_pause(source, every(&plan, source));
                 for log in self.logs(source) {
-                    log.expected_end.store(progress.log_end(plan.root_partition(log.partition)), Ordering::Relaxed);
+                    log.expected_end
+                        .store(progress.log_end(plan.sources.root_partition(log.partition)), Ordering::Relaxed);
                 }
 
                 let Entry::Vacant(absent) = loaders.entry(source) else { continue };
@@ -178,5 +179,5 @@ impl DerivedSources {
 
 /// The source's setting `every`: the interval at which its loader writes segments.
 fn every(plan: &Plan, source: SourceId) -> Duration {
-    Duration::from_micros(plan.derived(source).map_or(0, |derived| derived.every.0.unsigned_abs()))
+    Duration::from_micros(plan.sources.derived(source).map_or(0, |derived| derived.every.0.unsigned_abs()))
 }

@@ -38,7 +38,7 @@ pub(crate) struct ScanBounds {
 
 impl ScanBounds {
     fn source(&self) -> &SourcePlan {
-        &self.plan.sources[usize::from(self.source.0)]
+        &self.plan.sources[self.source]
     }
 
     /// Records may be skipped while all their events are before this time. The ids of such events have expired, so they
@@ -51,7 +51,7 @@ impl ScanBounds {
     /// The event time at which reading a partition can stop, because any further event before `to` would be late.
     fn stop_after(&self) -> Timestamp {
         let source = self.source();
-        if source.row_key().is_some() {
+        if source.has_row_key() {
             return Timestamp::MAX;
         }
         let earlier = source.past.earlier_rules.iter().map(|rules| rules.lateness_horizon);

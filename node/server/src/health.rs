@@ -120,7 +120,7 @@ impl HealthMonitor {
 
         let plan = Arc::clone(self.plans.history().plan(index)?);
         let written = WrittenDefinitions::parse(&self.plans.text(index));
-        let views = plan.readable_views().map(|view| {
+        let views = plan.reads().readable_views().map(|view| {
             let scope = written.scope(view.name());
             let series = |feature: &str| HealthSeries {
                 view: view.name().to_owned(),

@@ -282,7 +282,7 @@ impl Node {
         let log = Arc::clone(&self.log);
         let partitions = self.partitions();
         let (_, ends) = OutagePolicy::Fail.spawn_request(move || bounds(&*log, &partitions)).await?;
-        Ok(self.plans.latest().with_derived_ends(ends))
+        Ok(self.plans.latest().derivations().with_derived_ends(ends))
     }
 
     /// Partitions of all sources found so far, ascending.

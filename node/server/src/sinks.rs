@@ -152,5 +152,5 @@ fn excerpt(text: &str) -> String {
 }
 
 fn duration(span: Span) -> std::time::Duration {
-    std::time::span.to_duration()
+    span.to_duration()
 }

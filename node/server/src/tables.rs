@@ -153,7 +153,10 @@ impl NodeTables {
             let has_begun = || self.services.segment_logs.of(table.source).stage(staging.index).is_some();
             // The past of a derived source is read after its fill, which needs the new rows.
             let is_looked_up = |backfill: &BackfillPlan| {
-                backfill.fills.keys().any(|source| backfill.target.looked_up(*source).any(|view| view.id == table.id))
+                backfill
+                    .fills
+                    .keys()
+                    .any(|source| backfill.target.derivations().looked_up(*source).any(|view| view.id == table.id))
             };
             !staging.is_served
                 || served.backfill().is_some_and(is_looked_up)

@@ -171,7 +171,7 @@ fn show(plan: &Plan) {
 
 fn lookup_rows(plan: &Plan) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
-    for (source, derived) in plan.declared_derived() {
+    for (source, derived) in plan.derivations().declared_derived() {
         for (index, lookup) in derived.lookups.iter().enumerate() {
             let results: Vec<&str> =
                 derived.inputs.iter().filter(|input| input.lookup == index).map(|input| &*input.result).collect();

@@ -224,7 +224,7 @@ async fn changing_source_with_matches(arguments: &DlqArguments) -> Option<String
     }
 
     let (plan, _) = definitions::running(&arguments.address).await.ok()?;
-    for source in plan.sources.iter().filter(|source| source.row_key().is_some()) {
+    for source in plan.sources.iter().filter(|source| source.has_row_key()) {
         let of_source = DlqArguments { source: Some(source.name.clone()), ..arguments.clone() };
         let mut has_match = false;
         let listing = for_each_dead_letter(&of_source, 1, |_| has_match = true).await;

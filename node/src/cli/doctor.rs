@@ -114,7 +114,7 @@ fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
             (finding(WHAT, Verdict::Doubtful, format!("not valid without those of the cluster: {errors}")), None)
         }
         Ok(plan) => {
-            let found = format!("{} views, sources: {}", plan.views.len(), plan.source_names());
+            let found = format!("{} views, sources: {}", plan.views.len(), plan.sources.names());
             (finding(WHAT, Verdict::Good, found), Some(plan))
         }
         Err(error) => (finding(WHAT, Verdict::Bad, format!("{error:#}")), None),
@@ -170,7 +170,7 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
         Err(error) => return Some(finding(WHAT, Verdict::Bad, error.to_string())),
     };
 
-    let sources = plan.sources.iter().filter(|source| source.derived.is_none());
+    let sources = plan.sources.iter().filter(|source| !source.is_derived());
     let topics: Vec<String> = sources.map(|source| source.topic.clone()).filter(|topic| !topic.is_empty()).collect();
     let asked = cluster.clone();
     let wanted = topics.clone();

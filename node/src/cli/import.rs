@@ -173,7 +173,7 @@ async fn prepare(arguments: &ImportArguments) -> anyhow::Result<PreparedFiles> {
     let mut client = client::admin(&arguments.address, STARTUP_WAIT).await?;
     let (plan, level) = super::definitions::running(&arguments.address).await?;
     let source = find_source(&plan, level, &arguments.source)?;
-    let declared = &plan.sources[usize::from(source.0)];
+    let declared = &plan.sources[source];
     let allowed_lateness = declared.allowed_lateness;
 
     // Take earlier imports from the status, because the plan lacks them if the caller has limited rights.

@@ -83,14 +83,14 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
             workload.display().view
         );
     }
-    if let Some(first) = plan.sources.first().filter(|source| source.derived.is_some()) {
+    if let Some(first) = plan.sources.first().filter(|source| source.is_derived()) {
         bail!(
             "the events go to the first source, but `{}` is derived; start a cluster with its parent first",
             first.name
         );
     }
     if arguments.verify
-        && let Some(derived) = plan.sources.iter().find(|source| source.derived.is_some())
+        && let Some(derived) = plan.sources.iter().find(|source| source.is_derived())
     {
         bail!(
             "--verify cannot check a cluster with the derived source `{}`; leave it out, or use `featuregrid chaos`",

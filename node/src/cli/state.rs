@@ -112,11 +112,11 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
     let deadline = Instant::now() + arguments.wait;
     let node = PreparedNode::new(&config)?.start(folder.path(), OutagePolicy::Fail).await?;
     let plan = node.plans.latest();
-    if plan.loaded_derived().next().is_some() {
+    if plan.derivations().loaded_derived().next().is_some() {
         remark!("lookups that the object store lacks are read anew, so the digest may differ from that of a cluster");
     }
 
-    let ends = plan.with_derived_ends(node.log_ends()?);
+    let ends = plan.derivations().with_derived_ends(node.log_ends()?);
     let reached = node.reaches(&ends, deadline).await;
     let halted = node.progress.any_halted();
     if !reached || halted.is_some() {

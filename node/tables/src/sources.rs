@@ -45,7 +45,7 @@ impl TableSources {
             let holder = LocalTopics::of(&*log)?.holder(plan, table);
             return Ok((log, holder));
         };
-        let topic = SourceTopics::one(&plan.sources[usize::from(table.0)].topic);
+        let topic = SourceTopics::one(&plan.sources[table].topic);
         Ok((Arc::new(KafkaLog::new(cluster, topic)?), SourceId(0)))
     }
 
@@ -55,7 +55,7 @@ impl TableSources {
             return self.open_topic(plan, table);
         }
 
-        let log = match self.producers.lock().entry(plan.sources[usize::from(table.0)].topic.clone()) {
+        let log = match self.producers.lock().entry(plan.sources[table].topic.clone()) {
             Entry::Occupied(known) => Arc::clone(known.get()),
             Entry::Vacant(new) => Arc::clone(new.insert(self.open_topic(plan, table)?.0)),
         };

@@ -140,12 +140,12 @@ impl<'a> CompletenessCheck<'a> {
 
         // Map each source to the source whose history is read for it. A derived source uses the history of its parent
         // if its lookups must be computed.
-        let mut stored: Vec<SourceId> = (0..self.plan.sources.len() as u16).map(SourceId).collect();
-        for id in self.plan.derived_sources() {
+        let mut stored: Vec<SourceId> = self.plan.sources.ids().collect();
+        for id in self.plan.derivations().derived_sources() {
             let uses_recorded = self.replaced.is_empty()
                 && self.reader.served_plan()?.is_some_and(|served| is_recorded(self.plan, id, served));
             if !uses_recorded {
-                stored[usize::from(id.0)] = self.plan.root_source(id);
+                stored[id] = self.plan.sources.root_source(id);
             }
         }
 
@@ -155,14 +155,14 @@ impl<'a> CompletenessCheck<'a> {
             for (read, view) in &reads {
                 let Some((as_of, cutoff)) = row.query(*read) else { continue };
                 let view = &self.plan.views[*view];
-                let source = &self.plan.sources[usize::from(stored[usize::from(view.source.0)].0)].name;
+                let source = &self.plan.sources[stored[view.source]].name;
                 let coverage = self.coverage.sources.get(source);
                 let complete_until = coverage.and_then(|coverage| coverage.complete_until);
 
                 let gap = match (cutoff, self.mode) {
                     (VisibilityCutoff::Token(token), _)
                         if !coverage.is_some_and(|coverage| {
-                            covers(coverage, view.source, &self.plan.token_of(view.source, token))
+                            covers(coverage, view.source, &self.plan.sources.token_of(view.source, token))
                         }) =>
                     {
                         Gap::Token
@@ -201,11 +201,12 @@ fn covers(coverage: &SourceCoverage, source: SourceId, token: &OffsetVector) -> 
 
 /// Whether a cluster with the plan `served` has recorded all lookups that `plan` declares for a source (trace L15).
 pub(crate) fn is_recorded(plan: &Plan, id: SourceId, served: &Plan) -> bool {
-    let source = &plan.sources[usize::from(id.0)];
-    let known = served.source_id(&source.name).and_then(|id| served.source(id)).filter(|known| !known.past.is_pending);
+    let source = &plan.sources[id];
+    let known =
+        served.sources.id_of(&source.name).and_then(|id| served.source(id)).filter(|known| !known.past.is_pending);
     let known =
         known.filter(|known| known.event_timestamp == source.event_timestamp && known.explode == source.explode);
-    source.derived.as_ref().zip(known.and_then(|known| known.derived.as_ref())).is_some_and(|(wanted, known)| {
+    source.derived().zip(known.and_then(|known| known.derived())).is_some_and(|(wanted, known)| {
         wanted.parent_name == known.parent_name && wanted.inputs.iter().all(|input| known.has_input(input.id))
     })
 }

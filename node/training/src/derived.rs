@@ -18,6 +18,7 @@ use anyhow::bail;
 use featuregrid_actors::training::QueryScope;
 use featuregrid_archive::FilledLookups;
 use featuregrid_protocol::derived::FillIndex;
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 
@@ -54,8 +55,8 @@ impl<'a> LookupSources<'a> {
         let Self { plan, inputs, .. } = self;
         let mut prepared = PreparedLookups::default();
         let is_queried = |source: &SourceId| scope.earliest_needed(*source) != Some(Timestamp::MAX);
-        for id in plan.derived_sources().into_iter().filter(is_queried) {
-            let source = &plan.sources[usize::from(id.0)];
+        for id in plan.derivations().derived_sources().into_iter().filter(is_queried) {
+            let source = &plan.sources[id];
             if source.past.derived.is_recorded
                 && let Some(reader) = histories(inputs).next()
             {
@@ -67,7 +68,7 @@ impl<'a> LookupSources<'a> {
                 bail!("a pipe cannot be read twice, as the lookups of `{}` need; save it as a file", source.name);
             }
             let mut parent_groups = groups.to_vec();
-            parent_groups.retain(|group| group.may_have(plan, inputs, plan.root_source(id)));
+            parent_groups.retain(|group| group.may_have(plan, inputs, plan.sources.root_source(id)));
             let empty = FilledLookups::new(FillIndex::default(), Arc::new(TemporaryBlocks::default()));
             run(LookupPass::new(self, id, empty, None)?, &parent_groups, &mut prepared)?;
         }

@@ -68,7 +68,7 @@ pub(crate) fn histories(inputs: &[EventInput]) -> impl Iterator<Item = &HistoryR
 
 /// The tables whose rows are given as files. These files are read instead of the tables' history.
 pub(crate) fn replaced_tables(plan: &Plan, inputs: &[EventInput]) -> Vec<SourceId> {
-    inputs.iter().filter_map(|input| input.source(plan)).filter(|source| plan.is_table(*source)).collect()
+    inputs.iter().filter_map(|input| input.source(plan)).filter(|source| plan.sources.has_table_log(*source)).collect()
 }
 
 /// More threads would wait for the two that read the input and add the results.
@@ -131,14 +131,12 @@ pub(crate) fn split<'p>(
 
 /// Parses an `--events` argument, PATH or SOURCE=PATH.
 fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'a Path)> {
-    let underived = plan.sources.iter().filter(|source| source.derived.is_none());
+    let underived = plan.sources.iter().filter(|source| !source.is_derived());
     let available = Vec::from_iter(underived.map(|source| source.name.as_str())).join(", ");
 
     if let Some((name, path)) = argument.split_once('=') {
-        if let Some(source) = plan.source_id(name) {
-            plan.sources[usize::from(source.0)]
-                .require_own_events()
-                .map_err(|why| anyhow!("--events {argument}: {why}"))?;
+        if let Some(source) = plan.sources.id_of(name) {
+            plan.sources[source].require_own_events().map_err(|why| anyhow!("--events {argument}: {why}"))?;
             return Ok((source, Path::new(path)));
         }
         if Path::new(path).exists() && !Path::new(argument).exists() {
@@ -146,8 +144,8 @@ fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'
         }
     }
 
-    if plan.sources.iter().filter(|source| source.derived.is_none()).count() != 1 {
+    if plan.sources.iter().filter(|source| !source.is_derived()).count() != 1 {
         bail!("--events {argument}: write SOURCE=FILE, because the definitions have several sources: {available}");
     }
-    Ok((plan.root_source(SourceId(0)), Path::new(argument)))
+    Ok((plan.sources.root_source(SourceId(0)), Path::new(argument)))
 }

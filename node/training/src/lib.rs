@@ -255,7 +255,7 @@ impl TrainingJob<'_> {
         // Replay the rows of each entity, and evaluate its queries.
         let mut summary = SummaryBuilder::default();
         let results = &Mutex::new((&mut *answers, &mut summary));
-        let has_request_values = round.reads().any(|read| !plan.readable(read).request().is_empty());
+        let has_request_values = round.reads().any(|read| !plan.reads().readable(read).request().is_empty());
         let spine = round.spine;
         let handlers = std::iter::repeat_with(|| SpineQueries {
             plan,

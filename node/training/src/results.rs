@@ -137,8 +137,10 @@ impl TrainingResults {
     #[must_use]
     pub fn names(plan: &Plan, spine: &Spine) -> Vec<String> {
         let results = spine.results(plan).into_iter();
-        let names = results
-            .map(|result| QualifiedName { view: plan.readable(result.view).name(), feature: plan.result_name(result) });
+        let names = results.map(|result| QualifiedName {
+            view: plan.reads().readable(result.view).name(),
+            feature: plan.reads().result_name(result),
+        });
         QualifiedName::column_names(&names.collect::<Vec<_>>(), spine.added.has_full_names)
     }
 
@@ -170,10 +172,10 @@ impl TrainingResults {
         let mut views = BTreeMap::new();
         for read in shown.iter().copied().chain(hidden) {
             let first = columns.len();
-            columns.extend(plan.readable(read).results().enumerate().map(|(at, name)| TrainingColumn {
+            columns.extend(plan.reads().readable(read).results().enumerate().map(|(at, name)| TrainingColumn {
                 name: name.to_owned(),
                 is_joined: joins.contains(&read),
-                values: empty(plan.readable(read).result_type(at), rows),
+                values: empty(plan.reads().readable(read).result_type(at), rows),
                 marks: Vec::with_capacity(rows),
                 unfit: BTreeMap::new(),
             }));

@@ -25,10 +25,10 @@ impl FeatureSelection<'_> {
         let results = match self {
             Self::Views(names) => {
                 refuse_services(plan, names)?;
-                let views = names.iter().map(|name| plan.find_readable(name)).collect::<Result<_, _>>()?;
+                let views = names.iter().map(|name| plan.reads().find_readable(name)).collect::<Result<_, _>>()?;
                 return Ok(SelectedResults { views, ordered: None });
             }
-            Self::Service(name) => plan.results_of_service(name)?.to_vec(),
+            Self::Service(name) => plan.reads().results_of_service(name)?.to_vec(),
             Self::Features(entries) => results_of_entries(plan, entries)?,
         };
         Ok(SelectedResults { views: results.iter().map(|result| result.view).collect(), ordered: Some(results) })
@@ -39,8 +39,8 @@ fn results_of_entries(plan: &Plan, entries: &[String]) -> anyhow::Result<Vec<Ser
     refuse_services(plan, entries)?;
     let mut results = Vec::new();
     for entry in entries {
-        for result in plan.results_of_entry(entry)? {
-            let name = plan.result_name(result);
+        for result in plan.reads().results_of_entry(entry)? {
+            let name = plan.reads().result_name(result);
             ensure!(!results.contains(&result), "--features {entry}: `{name}` is listed twice; remove one of them");
             results.push(result);
         }
@@ -49,7 +49,7 @@ fn results_of_entries(plan: &Plan, entries: &[String]) -> anyhow::Result<Vec<Ser
 }
 
 fn refuse_services(plan: &Plan, views: &[String]) -> anyhow::Result<()> {
-    match views.iter().find(|name| plan.readable_index(name).is_none() && plan.service(name).is_some()) {
+    match views.iter().find(|name| plan.reads().readable_index(name).is_none() && plan.service(name).is_some()) {
         Some(name) => bail!("`{name}` is a feature service; write `--service {name}`"),
         None => Ok(()),
     }

@@ -144,17 +144,17 @@ impl ImportPass {
     ) -> Result<bool, PastError> {
         let (store, runtime) = reader.store();
         for (id, index) in &self.entries {
-            let source = &plan.sources[usize::from(id.0)];
+            let source = &plan.sources[*id];
             let Some(earlier) = history.plan(*index) else { continue };
 
-            let earlier_source = earlier.source_id(&source.name).and_then(|id| earlier.source(id));
+            let earlier_source = earlier.sources.id_of(&source.name).and_then(|id| earlier.source(id));
             if let Some(fill) = earlier_source.and_then(|source| source.past.derived.fill)
                 && runtime.block_on(StoredFills::find(&**store, &source.name, fill))?.is_none()
             {
                 return Ok(false);
             }
 
-            let imported = earlier.source_id(source.import_name()).and_then(|id| earlier.source(id));
+            let imported = earlier.sources.id_of(source.import_name()).and_then(|id| earlier.source(id));
             match imported.map(|source| runtime.block_on(open_import(&**store, source))) {
                 Some(Err(PastError::Damaged(_))) => return Ok(false),
                 Some(Err(error)) => return Err(error),

@@ -218,21 +218,21 @@ impl Spine {
     /// A name is unknown, or the spine lacks a join key.
     pub fn select(mut self, plan: &Plan, selection: FeatureSelection<'_>) -> anyhow::Result<Self> {
         self.selected = selection.resolve(plan)?;
-        for view in self.selected.views.iter().map(|view| plan.readable(*view)) {
+        for view in self.selected.views.iter().map(|view| plan.reads().readable(*view)) {
             if let Some(key) = view.join_keys().into_iter().find(|key| self.column(key).is_none()) {
                 bail!("{}: add the column `{key}`, a join key of `{}`", self.path.display(), view.name());
             }
         }
 
         let service = if let FeatureSelection::Service(name) = selection { name } else { "" };
-        let deprecations = plan.deprecations(&self.results(plan), service);
+        let deprecations = plan.reads().deprecations(&self.results(plan), service);
         self.origin.warnings.extend(deprecations.iter().map(|sentence| escaped_line(sentence)));
         Ok(self)
     }
 
     /// The results of the output, in its order.
     pub(crate) fn results(&self, plan: &Plan) -> Vec<ServiceResult> {
-        let of_views = || self.outputs(plan).into_iter().flat_map(|view| plan.results_of_view(view)).collect();
+        let of_views = || self.outputs(plan).into_iter().flat_map(|view| plan.reads().results_of_view(view)).collect();
         self.selected.ordered.clone().unwrap_or_else(of_views)
     }
 
@@ -293,7 +293,7 @@ impl Spine {
             return Vec::new();
         }
 
-        let views = plan.readable_views().map(|view| {
+        let views = plan.reads().readable_views().map(|view| {
             let missing = view.join_keys().into_iter().filter(|key| self.column(key).is_none());
             (view.name().to_owned(), missing.map(str::to_owned).collect::<Vec<_>>())
         });
@@ -303,7 +303,8 @@ impl Spine {
     /// The read indexes of the selected views whose join keys are columns. The output has their results.
     pub(crate) fn outputs(&self, plan: &Plan) -> Vec<usize> {
         let selected = &self.selected.views;
-        let views = plan.readable_views().enumerate().filter(|(at, _)| selected.is_empty() || selected.contains(at));
+        let views =
+            plan.reads().readable_views().enumerate().filter(|(at, _)| selected.is_empty() || selected.contains(at));
         views
             .filter(|(_, view)| view.join_keys().iter().all(|name| self.column(name).is_some()))
             .map(|(at, _)| at)
@@ -312,7 +313,7 @@ impl Spine {
 
     /// The joined views among the outputs, with their read indexes.
     pub(crate) fn joined_views<'p>(&self, plan: &'p Plan) -> Vec<(usize, &'p JoinedViewPlan)> {
-        self.outputs(plan).into_iter().filter_map(|read| Some((read, plan.joined_view(read)?))).collect()
+        self.outputs(plan).into_iter().filter_map(|read| Some((read, plan.reads().joined_view(read)?))).collect()
     }
 
     /// The read index and the view of everything that is computed from events: feature views and joins.
@@ -349,7 +350,7 @@ impl Spine {
             .with_context(|| self.location(row))?;
         let Some(zone) = &self.zone else { return Ok(sent) };
 
-        let values = plan.readable(view).request().iter().enumerate().map(|(at, declared)| {
+        let values = plan.reads().readable(view).request().iter().enumerate().map(|(at, declared)| {
             let value = sent.row(0).get(at).clone();
             if self.has_local_times(declared) { cells::in_zone(value, zone) } else { value }
         });
@@ -380,7 +381,7 @@ impl Spine {
         let reading = plan.source_of(view).reading;
         Ok(key.and_then(|(text, is_number)| {
             let text = if is_number { reading.number_key(&text) } else { text.as_ref().into() };
-            plan.read_key(view, part, &text).map(|text| take(&text))
+            plan.key_encoder().read_key(view, part, &text).map(|text| take(&text))
         }))
     }
 }
@@ -399,8 +400,8 @@ fn parse_token(plan: &Plan, token: &Json) -> anyhow::Result<OffsetVector> {
     };
 
     for (source, partitions) in token.as_object().context(FORM)? {
-        let id = plan.source_id(source);
-        let id = id.with_context(|| format!("there is no source `{source}`; available: {}", plan.source_names()))?;
+        let id = plan.sources.id_of(source);
+        let id = id.with_context(|| format!("there is no source `{source}`; available: {}", plan.sources.names()))?;
         for (number, next) in partitions.as_object().context(FORM)? {
             let number = number.parse().ok().and_then(|number| PartitionId::of(id, number));
             vector.0.insert(number.context(FORM)?, next.as_u64().context(FORM)?);

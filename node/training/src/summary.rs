@@ -84,7 +84,7 @@ impl SummaryBuilder {
         read: usize,
         QueryResult { context, readings, .. }: QueryResult<'_>,
     ) {
-        let ReadableView::Stored(view) = plan.readable(read) else { return };
+        let ReadableView::Stored(view) = plan.reads().readable(read) else { return };
         let is_expired =
             |newest| view.longest_window().is_some_and(|window| window.begins_after(newest, context.evaluation_time));
         let is_missing = match view.missing {
@@ -195,7 +195,7 @@ impl SummaryBuilder {
             let view = &plan.views[at];
             let events = facts.views.get(at).cloned().unwrap_or_default();
             let entry = ViewSummary {
-                name: plan.read_name(read),
+                name: plan.reads().read_name(read),
                 missing: view.missing,
                 not_found: counts.not_found,
                 null_keys: rows - counts.rows,
@@ -268,7 +268,7 @@ impl SummaryBuilder {
 /// checked separately.
 fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestamp> {
     let source = plan.views[view].source;
-    if plan.is_table(source) || facts.first_applied_from_log(source).is_some() {
+    if plan.sources.has_table_log(source) || facts.first_applied_from_log(source).is_some() {
         return None;
     }
 
@@ -297,7 +297,7 @@ struct UnknownTopic {
 
 fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFacts) -> Option<UnknownTopic> {
     let view = &plan.views[at];
-    if known != TrainingMode::AsKnown || plan.is_table(view.source) {
+    if known != TrainingMode::AsKnown || plan.sources.has_table_log(view.source) {
         return None;
     }
     let (oldest, _) = facts.views.get(at)?.times?;

@@ -27,11 +27,11 @@ impl TableLoads {
         let mut cursors = BTreeMap::new();
         let served = reader.served_plan()?;
         let (store, runtime) = reader.store();
-        for (local_id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(id, _)| !replaced.contains(id)) {
+        for (local_id, source) in plan.sources.with_ids().filter(|(id, _)| !replaced.contains(id)) {
             let name = &source.name;
             // The cluster may have added its sources in another order.
-            let Some((served, id)) = served.and_then(|served| Some((served, served.source_id(name)?))) else {
-                let lacks_control_log = served.is_none() && source.row_key().is_some();
+            let Some((served, id)) = served.and_then(|served| Some((served, served.sources.id_of(name)?))) else {
+                let lacks_control_log = served.is_none() && source.has_row_key();
                 ensure!(
                     !lacks_control_log,
                     "{} has no control log, which the history of `{name}` needs; pass its folder as --events {name}=PATH",
@@ -59,7 +59,7 @@ impl TableLoads {
 
     /// The time from which the history has all versions of the rows of a source with `row_key`.
     pub(crate) fn versions_from(&self, plan: &Plan, source: SourceId) -> Timestamp {
-        let cursor = self.0.get(&source).filter(|_| plan.has_row_key(source));
+        let cursor = self.0.get(&source).filter(|_| plan.sources.has_row_key(source));
         cursor.map_or(Timestamp::MIN, |cursor| cursor.first_load.map_or(Timestamp::MAX, |load| load.time))
     }
 
@@ -70,7 +70,7 @@ impl TableLoads {
     pub(crate) fn find(&self, plan: &Plan, spine: &Spine, mode: TrainingMode) -> TableFindings {
         let mut findings = TableFindings::default();
         for (id, cursor) in &self.0 {
-            let source = &plan.sources[usize::from(id.0)];
+            let source = &plan.sources[*id];
             let rows_until = |time: Timestamp| count_rows(plan, spine, *id, |at, _| at <= time);
             if let Some(until) = cursor.expired_until
                 && let Some(rows) = rows_until(until)

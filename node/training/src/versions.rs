@@ -93,7 +93,7 @@ fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
         let same = served_view.features.iter().find(|other| other.name == feature.name)?;
         // Events that the source itself lacked are missing here too, because the import of that time is used.
         let lacked = served.source_of(served_view).newest_missing(Timestamp::MIN);
-        Some(same.whole_after(lacked)..served.whole_from(served_view, same))
+        Some(same.whole_after(lacked)..served.feature_coverage().whole_from(served_view, same))
     };
     view.features.iter().filter_map(period).collect()
 }
@@ -151,8 +151,8 @@ impl StoredPast {
             let loads = TableLoads::read(plan, reader, &replaced_tables(plan, events))?;
             let mut backlog = reader.first_backlog()?;
             for (served_id, served) in (0..).map(SourceId).zip(&history.latest().plan.sources) {
-                let Some(id) = plan.source_id(&served.name) else { continue };
-                let is_as_served = events.len() == 1 && plan.sources[usize::from(id.0)].format == served.format;
+                let Some(id) = plan.sources.id_of(&served.name) else { continue };
+                let is_as_served = events.len() == 1 && plan.sources[id].format == served.format;
                 let stored = StoredSourcePast {
                     import: served.past.import.clone(),
                     newest_deleted: served.past.newest_deleted,
@@ -170,7 +170,7 @@ impl StoredPast {
                 past.sources.insert(id, stored);
             }
 
-            for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+            for (id, source) in plan.sources.with_ids() {
                 past.imports.insert(id, ImportStages::of(history, source.import_name()));
             }
         }
@@ -191,7 +191,7 @@ impl StoredPast {
         // The offsets in a file are not those of the cluster.
         let of_files = BTreeSet::from_iter(events.iter().filter_map(|input| input.source(&plan)));
         for at in 0..plan.sources.len() {
-            if of_files.contains(&plan.root_source(SourceId(at as u16))) {
+            if of_files.contains(&plan.sources.root_source(SourceId(at as u16))) {
                 plan.sources[at].past.keys.log = None;
             }
         }
@@ -212,7 +212,7 @@ impl StoredPast {
                 earlier_formats,
                 derived,
             } = stored.clone();
-            let past = &mut plan.sources[usize::from(id.0)].past;
+            let past = &mut plan.sources[*id].past;
             *past = SourcePast {
                 import,
                 newest_deleted,
@@ -261,12 +261,12 @@ impl EarlierPlan {
             let Some(history) = reader.activations()? else { continue };
             for (id, index) in &pass.entries {
                 let Some(served) = history.plan(*index) else { continue };
-                let root = plan.root_source(*id);
-                let source = &mut plan.sources[usize::from(root.0)];
+                let root = plan.sources.root_source(*id);
+                let source = &mut plan.sources[root];
                 source.past.import = import_of(served, &source.name).cloned();
-                for derived in plan.derived_sources() {
-                    if plan.root_source(derived) == root && events.len() == 1 {
-                        plan.sources[usize::from(derived.0)].past.derived = recorded_past(&plan, derived, served);
+                for derived in plan.derivations().derived_sources() {
+                    if plan.sources.root_source(derived) == root && events.len() == 1 {
+                        plan.sources[derived].past.derived = recorded_past(&plan, derived, served);
                     }
                 }
             }
@@ -280,7 +280,7 @@ impl EarlierPlan {
 
 /// The start and the fill of a derived source under `served`, if its lookups can be used.
 fn recorded_past(plan: &Plan, id: SourceId, served: &Plan) -> DerivedPast {
-    let known = served.source_id(&plan.sources[usize::from(id.0)].name).and_then(|id| served.source(id));
+    let known = served.sources.id_of(&plan.sources[id].name).and_then(|id| served.source(id));
     let known = known.filter(|_| is_recorded(plan, id, served));
     known.map(|known| DerivedPast { is_recorded: true, ..known.past.derived.clone() }).unwrap_or_default()
 }

@@ -19,7 +19,7 @@ pub(crate) fn about_counts(counters: &PartitionCounters) -> Option<String> {
 
 pub(crate) fn about_erasures(plan: &Plan, facts: &HistoryFacts) -> impl Iterator<Item = String> {
     facts.erased.iter().map(|(source, records)| {
-        let name = &plan.sources[usize::from(source.0)].name;
+        let name = &plan.sources[*source].name;
         format!("`{name}` has erased records ({records}), so values of other entities may differ from the served ones")
     })
 }

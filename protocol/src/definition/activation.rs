@@ -47,7 +47,7 @@ pub(super) fn next_plan_with(
     compile: impl FnOnce(EntryCompiler<'_>, &str) -> Result<Plan, DefinitionErrors>,
 ) -> Result<Plan, DefinitionErrors> {
     let index = entry.index;
-    let at = &previous.map_or_else(|| at.clone(), |previous| previous.aligned(at));
+    let at = &previous.map_or_else(|| at.clone(), |previous| previous.derivations().aligned(at));
     let mut plan = match (&entry.change, previous) {
         (change, Some(served)) if let Some(request) = change.backfill_request() => {
             let compiler = EntryCompiler { backfill: Some(&request), ..EntryCompiler::new(previous, index) };
@@ -93,7 +93,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     if level >= FormatLevel::IMPORT_INTERVALS
         && let Some(import) = &request.import
     {
-        let past = &mut target.sources[usize::from(import.source.0)].past;
+        let past = &mut target.sources[import.source].past;
         past.import = past
             .import
             .as_ref()
@@ -106,7 +106,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     let mut partitions = request.partitions.clone();
     let views: Vec<ViewPlan> = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
         Some(import) => {
-            let affected = target.views.iter().filter(|view| target.root_source(view.source) == import.source);
+            let affected = target.views.iter().filter(|view| target.sources.root_source(view.source) == import.source);
             affected.map(|view| prepared(view, 0, index, &partitions)).collect()
         }
         None => {
@@ -124,7 +124,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
 
     partitions.retain(|partition, read| partition.is_import() || read.start.next < at.offsets.get(*partition));
     // The fill (the lookups of past events) waits until the event history has all records before the entry.
-    for (partition, read) in partitions.iter_mut().filter(|(id, _)| target.derived(id.source()).is_some()) {
+    for (partition, read) in partitions.iter_mut().filter(|(id, _)| target.sources.is_derived(id.source())) {
         read.history_end = at.offsets.get(*partition);
         read.log_start = read.history_end;
     }
@@ -136,10 +136,10 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
         ..source.clone()
     };
     plan.sources.extend(target.sources.iter().skip(served.sources.len()).map(pending));
-    for source in target.derived_sources().into_iter().map(|id| usize::from(id.0)) {
+    for source in target.derivations().derived_sources().into_iter().map(|id| usize::from(id.0)) {
         if plan.sources[source].past.is_pending {
             // The derived source's loader must decode records as the parent's active definition does.
-            let parent = &plan.sources[usize::from(target.root_source(SourceId(source as u16)).0)];
+            let parent = &plan.sources[target.sources.root_source(SourceId(source as u16))];
             plan.sources[source] = SourcePlan {
                 format: parent.format.clone(),
                 undated: parent.undated,
@@ -150,7 +150,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     }
 
     for table in views.iter().filter(|view| view.table.is_some()) {
-        let source = &mut plan.sources[usize::from(table.source.0)];
+        let source = &mut plan.sources[table.source];
         if table.is_row_view() {
             // The source may be left from a cancelled attempt, and any of its settings may have changed since.
             let keys = target.source_of(table).past.keys.clone();
@@ -181,14 +181,19 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
 /// partitions of these sources.
 fn start_derived_sources(served: &Plan, target: &mut Plan, at: &ActivationPoint) -> ActivationPoint {
     let mut at = at.clone();
-    for source in target.derived_sources().into_iter().filter(|id| served.declaring(*id).next().is_none()) {
-        at.raise_source(source, target.root_source(source));
+    for source in target
+        .derivations()
+        .derived_sources()
+        .into_iter()
+        .filter(|id| served.derivations().declaring(*id).next().is_none())
+    {
+        at.raise_source(source, target.sources.root_source(source));
         let offsets = at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
         let start = offsets.map(|(partition, next)| {
             let max = at.maxima.get(partition).copied().unwrap_or(Timestamp::MIN);
             (partition.number(), LogCursor { next: *next, max })
         });
-        target.sources[usize::from(source.0)].past.derived.start = start.collect();
+        target.sources[source].past.derived.start = start.collect();
     }
     at
 }

@@ -95,7 +95,7 @@ impl fmt::Display for ChangeEffect {
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     let mut found = ChangeCollector::default();
-    for source in new.event_sources().filter(|source| !source.past.is_pending) {
+    for source in new.sources.event_sources().filter(|source| !source.past.is_pending) {
         match old.sources.iter().find(|before| before.name == source.name && !before.past.is_pending) {
             None => found.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::FromEarliest),
             Some(before) => found.source(before, source),
@@ -105,9 +105,11 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
 
     for view in new.views.iter().filter(|view| view.table.is_none()) {
         let effect = match old.source(view.source) {
-            _ if view.is_backfilled_at(new.index) => ChangeEffect::Backfill(new.newest_missing(view.source, new.index)),
+            _ if view.is_backfilled_at(new.index) => {
+                ChangeEffect::Backfill(new.feature_coverage().newest_missing(view.source, new.index))
+            }
             Some(_) => ChangeEffect::FromActivation,
-            None if new.derived(view.source).is_some() => ChangeEffect::Fill,
+            None if new.sources.is_derived(view.source) => ChangeEffect::Fill,
             None => ChangeEffect::FromEarliest,
         };
         match old.view(&view.name) {
@@ -156,8 +158,8 @@ pub fn lost_coverage<'p>(
         let known = signatures(before);
         for (feature, signature) in view.features.iter().zip(signatures(view)) {
             let same = known.iter().position(|other| *other == signature).and_then(|at| before.features.get(at));
-            let was_whole = same.is_some_and(|same| old.whole_from(before, same) <= clock(view));
-            if was_whole && new.whole_from(view, feature) > clock(view) {
+            let was_whole = same.is_some_and(|same| old.feature_coverage().whole_from(before, same) <= clock(view));
+            if was_whole && new.feature_coverage().whole_from(view, feature) > clock(view) {
                 lost.push(LostCoverage { view, feature, renamed_from });
             }
         }
@@ -206,15 +208,15 @@ impl ChangeCollector {
     }
 
     fn derived_sources(&mut self, old: &Plan, new: &Plan) {
-        let [old_ids, new_ids] = [old, new].map(Plan::derived_sources);
+        let [old_ids, new_ids] = [old, new].map(|plan| plan.derivations().derived_sources());
         for id in old_ids.iter().filter(|id| !new_ids.contains(id)) {
-            let name = &old.sources[usize::from(id.0)].name;
+            let name = &old.sources[*id].name;
             self.add(ChangeKind::Removed, format!("source {name}"), ChangeEffect::StateDeleted);
         }
 
-        for (id, now) in new_ids.into_iter().filter_map(|id| Some((id, new.derived(id)?))) {
-            let source = &new.sources[usize::from(id.0)];
-            let Some(before) = old.derived(id).filter(|_| old_ids.contains(&id)) else {
+        for (id, now) in new_ids.into_iter().filter_map(|id| Some((id, new.sources.derived(id)?))) {
+            let source = &new.sources[id];
+            let Some(before) = old.sources.derived(id).filter(|_| old_ids.contains(&id)) else {
                 self.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::Fill);
                 continue;
             };
@@ -326,8 +328,8 @@ impl ChangeCollector {
             let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.declared_names(kind)));
             for name in before.intersection(&now).filter(|name| kind != ObjectKind::Source || !new.has_table(name)) {
                 let [old_results, new_results] = [old, new].map(|plan| {
-                    let view = plan.readable_index(name).filter(|_| kind == ObjectKind::View);
-                    BTreeSet::from_iter(view.into_iter().flat_map(|view| plan.readable(view).results()))
+                    let view = plan.reads().readable_index(name).filter(|_| kind == ObjectKind::View);
+                    BTreeSet::from_iter(view.into_iter().flat_map(|view| plan.reads().readable(view).results()))
                 });
                 let differs =
                     |result: &&str| old.metadata.of_result(name, result) != new.metadata.of_result(name, result);
@@ -363,7 +365,7 @@ impl ChangeCollector {
                 } else if before.ladders != table.ladders {
                     ChangeEffect::Backfill(Timestamp::MIN)
                 } else if old_source.format != new_source.format
-                    || old_source.table != new_source.table && !table.is_row_view()
+                    || old_source.table() != new_source.table() && !table.is_row_view()
                     || !before.results().eq(table.results())
                 {
                     ChangeEffect::Immediate
@@ -376,8 +378,9 @@ impl ChangeCollector {
 
     /// Joined views have no state, so changes apply immediately.
     fn joined_views(&mut self, old: &Plan, new: &Plan) {
-        let find =
-            |plan: &Plan, name: &str| Some(joined_signature(plan, plan.joined_view(plan.readable_index(name)?)?));
+        let find = |plan: &Plan, name: &str| {
+            Some(joined_signature(plan, plan.reads().joined_view(plan.reads().readable_index(name)?)?))
+        };
         for view in &new.joined_views {
             let kind = match find(old, &view.name) {
                 None => ChangeKind::Added,
@@ -394,7 +397,7 @@ impl ChangeCollector {
 
     fn services(&mut self, old: &Plan, new: &Plan) {
         let names = |plan: &Plan, results: &[ServiceResult]| -> Vec<String> {
-            results.iter().map(|result| plan.feature_reference(*result)).collect()
+            results.iter().map(|result| plan.reads().feature_reference(*result)).collect()
         };
         for service in &new.services {
             let subject = format!("service {}", service.name);

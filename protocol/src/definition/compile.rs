@@ -40,7 +40,7 @@ use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
-use crate::plan::{ObjectKind, Plan, RowKeyPlan, SourcePast, SourcePlan, TablePlan, ViewPlan};
+use crate::plan::{ObjectKind, Plan, RowKeyPlan, SourceKind, SourcePast, SourcePlan, ViewPlan};
 use crate::shared::SharedVec;
 use crate::time::Span;
 
@@ -105,7 +105,7 @@ pub(super) fn plan(
     }
     let mut views = tables;
     for view in resolved {
-        let slack = plans[usize::from(view.source.0)].as_ref()?.slack;
+        let slack = plans[view.source].as_ref()?.slack;
         views.push(plan_view(view, slack, origin, errors));
     }
 
@@ -135,7 +135,7 @@ pub(super) fn plan(
         index,
         row_views: row_views.collect(),
         project,
-        sources,
+        sources: sources.into(),
         views: views.into(),
         joined_views: joined_views.into(),
         services: SharedVec::default(),
@@ -288,8 +288,11 @@ fn source_plan(draft: &SourceDraft, row_key: Option<RowKeyPlan>, past: SourcePas
         undated: draft.undated,
         level: FormatLevel::NEWEST,
         dedup_window: draft.dedup_window.map(|window| window.value),
-        table: draft.table.as_ref().map(|table| TablePlan { row_key, ..table.plan.clone() }),
-        derived: None,
+        kind: match (&draft.table, row_key) {
+            (Some(table), Some(row_key)) => SourceKind::ChangingRows(table.plan.clone(), row_key),
+            (Some(table), None) => SourceKind::Table(table.plan.clone()),
+            (None, _) => SourceKind::Events,
+        },
         past,
     })
 }

@@ -14,7 +14,7 @@ use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::SourceText;
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
-use crate::plan::{Plan, PlanMetadata, SourcePlan};
+use crate::plan::{Plan, PlanMetadata, SourceList};
 
 /// The size of the cache of parsed texts: enough for the definitions in force, the target of a backfill, and versions
 /// that are rolled back to.
@@ -151,7 +151,7 @@ fn have_same_state(one: &Plan, other: &Plan) -> bool {
 
 /// Takes the source fields that imports and erasures change from the plan `from`. The compiler passes these fields on
 /// without reading them.
-fn with_imports_and_erasures(mut sources: Vec<SourcePlan>, from: &Plan) -> Vec<SourcePlan> {
+fn with_imports_and_erasures(mut sources: SourceList, from: &Plan) -> SourceList {
     for (source, from) in sources.iter_mut().zip(&from.sources) {
         source.past.import.clone_from(&from.past.import);
         source.past.clock_floor = from.past.clock_floor;

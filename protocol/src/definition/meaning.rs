@@ -38,7 +38,7 @@ fn table_meanings(source: &SourcePlan, view: &ViewPlan, row: &TableRow) -> Vec<S
         JoinKey::Field(slot) => format!("{name} {}", field(*slot)),
         JoinKey::Computed(expression) => format!("{name} {}", canonical(expression, &field)),
     });
-    let dated = source.table.as_ref().and_then(|table| table.dated);
+    let dated = source.table().and_then(|table| table.dated);
     let dated =
         dated.map(|times| format!("{:?} {:?} {}", times.delay, times.ttl, field_meaning(&source.event_timestamp)));
     let rows: Vec<_> =

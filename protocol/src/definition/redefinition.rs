@@ -16,8 +16,8 @@ use crate::yaml::YamlNode;
 #[must_use]
 pub fn redefined_results(old: &Plan, new: &Plan) -> BTreeSet<ServiceResult> {
     let mut found = BTreeSet::new();
-    for (view, before) in old.readable_views().enumerate() {
-        let now = new.readable_index(before.name()).map(|view| new.readable(view));
+    for (view, before) in old.reads().readable_views().enumerate() {
+        let now = new.reads().readable_index(before.name()).map(|view| new.reads().readable(view));
         let remaining: BTreeMap<&str, String> =
             now.iter().flat_map(|now| now.results().zip(meanings(new, *now))).collect();
         for (result, (name, meaning)) in before.results().zip(meanings(old, before)).enumerate() {
@@ -32,9 +32,9 @@ pub fn redefined_results(old: &Plan, new: &Plan) -> BTreeSet<ServiceResult> {
 /// The services of `old` that `new` lacks, or that have other columns there.
 pub fn redefined_services<'p>(old: &'p Plan, new: &Plan) -> impl Iterator<Item = &'p ServicePlan> {
     old.services.iter().filter(|before| {
-        let old_columns = before.results.iter().map(|result| old.feature_reference(*result));
+        let old_columns = before.results.iter().map(|result| old.reads().feature_reference(*result));
         new.service(&before.name).is_none_or(|now| {
-            let new_columns = now.results.iter().map(|result| new.feature_reference(*result));
+            let new_columns = now.results.iter().map(|result| new.reads().feature_reference(*result));
             !new_columns.eq(old_columns)
         })
     })
@@ -54,12 +54,12 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
     let redefined = redefined_results(old, new);
     // Reports an error if the object is removed or changed, or if any of its results or their inputs is redefined.
     let mut check = |subject: String, object: ObjectReference<'_>, is_changed: bool, results: Vec<ServiceResult>| {
-        let cause = old.with_inputs(results).intersection(&redefined).next().copied();
+        let cause = old.lineage().with_inputs(results).intersection(&redefined).next().copied();
         let (what, place) = match cause {
             _ if objects::find(root, object).is_none() => ("removes it".to_owned(), object),
             Some(result) => {
-                let view = ObjectReference { kind: ObjectKind::View, name: old.readable(result.view).name() };
-                (format!("removes or redefines `{}`", old.feature_reference(result)), view)
+                let view = ObjectReference { kind: ObjectKind::View, name: old.reads().readable(result.view).name() };
+                (format!("removes or redefines `{}`", old.reads().feature_reference(result)), view)
             }
             None if is_changed => ("redefines it".to_owned(), object),
             None => return,
@@ -90,10 +90,10 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
             }
 
             let is_protected = |result: &ServiceResult| {
-                metadata.results.get(old.result_name(*result)).is_some_and(|declared| declared.is_protected)
+                metadata.results.get(old.reads().result_name(*result)).is_some_and(|declared| declared.is_protected)
             };
             for result in results.into_iter().filter(is_protected) {
-                check(format!("feature `{}`", old.feature_reference(result)), object, false, vec![result]);
+                check(format!("feature `{}`", old.reads().feature_reference(result)), object, false, vec![result]);
             }
         }
     }
@@ -104,7 +104,7 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
 fn has_other_records(old: &Plan, new: &Plan, sink: &str) -> bool {
     let [before, now] = [old, new].map(|plan| {
         let sink = plan.sink(sink)?;
-        let features = Vec::from_iter(sink.results().map(|result| plan.feature_reference(result)));
+        let features = Vec::from_iter(sink.results().map(|result| plan.reads().feature_reference(result)));
         Some((declared_sink(sink), features))
     });
     before != now
@@ -113,12 +113,14 @@ fn has_other_records(old: &Plan, new: &Plan, sink: &str) -> bool {
 /// The results that an object has or reads.
 fn results_of(plan: &Plan, ObjectReference { kind, name }: ObjectReference<'_>) -> Vec<ServiceResult> {
     match kind {
-        ObjectKind::View => plan.readable_index(name).into_iter().flat_map(|view| plan.results_of_view(view)).collect(),
+        ObjectKind::View => {
+            plan.reads().readable_index(name).into_iter().flat_map(|view| plan.reads().results_of_view(view)).collect()
+        }
         ObjectKind::Service => plan.service(name).map(|service| service.results.clone()).unwrap_or_default(),
-        ObjectKind::Sink => plan.sink(name).into_iter().flat_map(|sink| plan.results_of_sink(sink)).collect(),
+        ObjectKind::Sink => plan.sink(name).into_iter().flat_map(|sink| plan.lineage().results_of_sink(sink)).collect(),
         ObjectKind::Source => {
-            let derived = plan.source_id(name).and_then(|source| plan.derived(source));
-            derived.map(|derived| plan.looked_up_results(derived, &derived.inputs)).unwrap_or_default()
+            let derived = plan.sources.id_of(name).and_then(|source| plan.sources.derived(source));
+            derived.map(|derived| plan.lineage().looked_up_results(derived, &derived.inputs)).unwrap_or_default()
         }
         ObjectKind::Entity => Vec::new(),
     }
@@ -146,6 +148,6 @@ fn joined_meaning(plan: &Plan, view: &JoinedViewPlan, formula: &Expression) -> S
 
         let join = &view.joins[input.join];
         let key: Vec<_> = join.key.iter().flatten().map(|part| joined_meaning(plan, view, &part.formula)).collect();
-        format!("{} {key:?}", plan.feature_reference(ServiceResult { view: join.view, result: input.result }))
+        format!("{} {key:?}", plan.reads().feature_reference(ServiceResult { view: join.view, result: input.result }))
     })
 }

@@ -67,7 +67,8 @@ impl ChangeRights<'_> {
 
     /// Checks the indirect effects that show only after compilation: on the features of others, and on what sinks read.
     pub fn check_effects(self, served: &Plan, target: &Plan) -> Result<(), String> {
-        let mut views = redefined_results(served, target).into_iter().map(|result| served.readable(result.view).name());
+        let mut views =
+            redefined_results(served, target).into_iter().map(|result| served.reads().readable(result.view).name());
         if views.any(|view| !self.define.covers(served, ObjectKind::View, view)) {
             return Err(
                 "redefine the features of others, which use a field, a lookup or an entity that changes; add a new one instead"
@@ -77,7 +78,7 @@ impl ChangeRights<'_> {
 
         for sink in target.sinks.iter().filter(|sink| self.define.covers(target, ObjectKind::Sink, &sink.name)) {
             self.check_sink_results(served, target, sink)?;
-            let source = &target.sources[usize::from(sink.source.0)].name;
+            let source = &target.sources[sink.source].name;
             let is_known =
                 served.sink(&sink.name).is_some_and(|before| before.continues(sink) && before.slots == sink.slots);
             let covers = |scope: &ObjectScope| scope.covers(target, ObjectKind::Source, source);
@@ -95,17 +96,17 @@ impl ChangeRights<'_> {
             true => (ObjectKind::Source, &target.source_of(table).name),
             false => (ObjectKind::View, &table.name),
         });
-        let derived = target.declared_derived().map(|(source, _)| (ObjectKind::Source, &source.name));
+        let derived = target.derivations().declared_derived().map(|(source, _)| (ObjectKind::Source, &source.name));
 
         for (kind, name) in tables.chain(derived).chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name)))
         {
             // The latest plan that declared an object of this name.
             let last = history.iter().rev().find_map(|&plan| match kind {
                 ObjectKind::Sink => plan.sink(name).map(|_| plan),
-                ObjectKind::Source if plan.has_row_key(plan.source_id(name)?) => {
-                    plan.table_of(plan.source_id(name)?).map(|_| plan)
+                ObjectKind::Source if plan.sources.has_row_key(plan.sources.id_of(name)?) => {
+                    plan.table_of(plan.sources.id_of(name)?).map(|_| plan)
                 }
-                ObjectKind::Source => plan.declaring(plan.source_id(name)?).next(),
+                ObjectKind::Source => plan.derivations().declaring(plan.sources.id_of(name)?).next(),
                 _ => plan.has_table(name).then_some(plan),
             });
             let was_of_others = last.is_some_and(|last| !self.define.covers(last, kind, name));
@@ -175,7 +176,7 @@ impl ChangeRights<'_> {
 #[must_use]
 pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> bool {
     let Some(backfill) = served.backfill() else { return true };
-    if let Some(source) = served.running_import() {
+    if let Some(source) = served.imports().running_import() {
         return scope.covers(served, ObjectKind::Source, &source.name);
     }
 

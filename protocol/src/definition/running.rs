@@ -28,12 +28,12 @@ pub(super) fn check_new_sources(
         let name = &source.name.value;
         if plan.tables().any(|table| table.name == *name && is_empty(table)) {
             errors.add(source.name.at, format!("table `{name}` is new or changed, and would lack its rows; {ADVICE}"));
-        } else if plan.source_id(name).is_some_and(|source| needs_rows(served, plan, source)) {
+        } else if plan.sources.id_of(name).is_some_and(|source| needs_rows(served, plan, source)) {
             let why = "has `row_key`, so a new or changed view or format needs all its rows";
             errors.add(source.name.at, format!("source `{name}` {why}; {ADVICE}"));
-        } else if plan.source_id(name).is_some_and(|source| has_new_lookups(served, plan, source)) {
+        } else if plan.sources.id_of(name).is_some_and(|source| has_new_lookups(served, plan, source)) {
             errors.add(source.name.at, format!("source `{name}` has new lookups, which its past would lack; {ADVICE}"));
-        } else if served.source_id(name).is_none() {
+        } else if served.sources.id_of(name).is_none() {
             errors.add(
                 source.name.at,
                 format!(
@@ -50,11 +50,11 @@ fn needs_rows(served: &Plan, plan: &Plan, source: SourceId) -> bool {
     let ladders = plan.served_views().filter(|view| view.source == source).flat_map(|view| &view.ladders);
     let has_new_column = ladders.flat_map(|ladder| &ladder.columns).any(|column| column.since == plan.index);
     let [before, now] = [served, plan].map(|plan| plan.source(source).map(|declared| &declared.format));
-    plan.has_row_key(source) && (has_new_column || before != now)
+    plan.sources.has_row_key(source) && (has_new_column || before != now)
 }
 
 fn has_new_lookups(served: &Plan, plan: &Plan, source: SourceId) -> bool {
-    let before = served.derived(source).filter(|_| served.derived_sources().contains(&source));
-    let mut inputs = plan.derived(source).into_iter().flat_map(|derived| &derived.inputs);
+    let before = served.sources.derived(source).filter(|_| served.derivations().derived_sources().contains(&source));
+    let mut inputs = plan.sources.derived(source).into_iter().flat_map(|derived| &derived.inputs);
     inputs.any(|input| before.is_none_or(|before| !before.has_input(input.id)))
 }

@@ -43,7 +43,7 @@ fn changed_nulls(before: &ViewPlan, now: &ViewPlan) -> Option<String> {
 /// For each name of a result, the views that have it.
 fn views_by_result(plan: &Plan) -> BTreeMap<&str, BTreeSet<&str>> {
     let mut views: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for view in plan.readable_views() {
+    for view in plan.reads().readable_views() {
         for result in view.results() {
             views.entry(result).or_default().insert(view.name());
         }
@@ -62,7 +62,7 @@ fn renamed_columns(old: &Plan, new: &Plan) -> Vec<String> {
             let full = format!("{view}__{result}");
             let added = new_views.difference(old_views).next().map(|other| (other, *result, &*full));
             // Requests that name a removed view are refused.
-            let mut lost = old_views.difference(new_views).filter(|other| new.readable_index(other).is_some());
+            let mut lost = old_views.difference(new_views).filter(|other| new.reads().readable_index(other).is_some());
             if let Some((other, from, to)) = added.or(lost.next().map(|other| (other, &*full, *result))) {
                 lines.push(format!(
                     "the column `{from}` is renamed to `{to}` where `{view}` and `{other}` are both requested; request full names, which never change"

@@ -17,7 +17,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     let mut found = BTreeSet::new();
     for view in &plan.views {
         let source = plan.source_of(view);
-        if source.row_key().is_none() {
+        if !source.has_row_key() {
             found.extend(counted_snapshot(source, view));
         }
         found.extend(view.features.iter().filter_map(|feature| unused_default(view, feature)));
@@ -38,7 +38,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     found.extend(plan.row_views.iter().flat_map(|rows| row_key_warnings(plan.source_of(rows), rows)));
     found.extend(plan.tables().filter_map(|table| undeletable(plan.source_of(table), table)));
 
-    for source in plan.sources.iter().filter(|source| source.derived.is_none()) {
+    for source in plan.sources.iter().filter(|source| !source.is_derived()) {
         for field in source.slots() {
             if let [PathStep::Name(root), rest @ ..] = field.path.as_slice()
                 && root == "$"
@@ -55,7 +55,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
     }
 
     for sink in plan.sinks.iter().filter(|sink| sink.follows_log()) {
-        let source = &plan.sources[usize::from(sink.source.0)];
+        let source = &plan.sources[sink.source];
         if source.slack < source.allowed_lateness && !matches!(sink.destination, SinkDestination::Redis(_)) {
             found.insert(format!(
                 "sink `{}`: an event that is more than `slack` ({}) late counts in the features, but the sink skips it, because there are no values at its time",
@@ -178,9 +178,9 @@ pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
         add(ObjectKind::View, &view.name, source.into_iter().chain(entity).collect());
     }
 
-    for (source, derived) in plan.declared_derived() {
+    for (source, derived) in plan.derivations().declared_derived() {
         let parent = plan.metadata.deprecation(ObjectKind::Source, &derived.parent_name);
-        let looked_up = plan.deprecations(&plan.looked_up_results(derived, &derived.inputs), "");
+        let looked_up = plan.reads().deprecations(&plan.lineage().looked_up_results(derived, &derived.inputs), "");
         add(
             ObjectKind::Source,
             &source.name,
@@ -191,13 +191,13 @@ pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
     for view in &plan.joined_views {
         let inputs =
             view.inputs.iter().map(|input| ServiceResult { view: view.joins[input.join].view, result: input.result });
-        add(ObjectKind::View, &view.name, plan.deprecations(&inputs.collect::<Vec<_>>(), ""));
+        add(ObjectKind::View, &view.name, plan.reads().deprecations(&inputs.collect::<Vec<_>>(), ""));
     }
     for service in &plan.services {
-        add(ObjectKind::Service, &service.name, plan.deprecations(&service.results, ""));
+        add(ObjectKind::Service, &service.name, plan.reads().deprecations(&service.results, ""));
     }
     for sink in &plan.sinks {
-        add(ObjectKind::Sink, &sink.name, plan.deprecations(&sink.results().collect::<Vec<_>>(), ""));
+        add(ObjectKind::Sink, &sink.name, plan.reads().deprecations(&sink.results().collect::<Vec<_>>(), ""));
     }
     found
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use super::{FillPlan, Plan, SourcePlan, ViewPlan};
+use super::{FillPlan, Plan, SourceList, SourcePlan, ViewPlan};
 use crate::backfill::{BackfillRequest, PartitionBackfill};
 use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
@@ -258,10 +258,10 @@ impl Plan {
     /// This plan's sources with the formats, topics and format levels of `in_force`, for decoding records that were
     /// written while that plan was active.
     #[must_use]
-    pub fn sources_as_under(&self, in_force: &Self) -> Vec<SourcePlan> {
+    pub fn sources_as_under(&self, in_force: &Self) -> SourceList {
         let mut sources = self.sources.clone();
         for (id, source) in (0..).map(SourceId).zip(&mut sources) {
-            let Some(then) = in_force.source(self.root_source(id)) else { continue };
+            let Some(then) = in_force.source(self.sources.root_source(id)) else { continue };
             source.format = then.format.clone();
             source.topic.clone_from(&then.topic);
             source.level = then.level;

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{FeaturePlan, LadderLevel, Plan, ViewPlan, Window, WindowShift};
+use super::{DerivedPlan, FeaturePlan, LadderLevel, LookupInput, Plan, ViewPlan, Window, WindowShift};
 use super::{Operator, SourcePlan};
 use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
@@ -51,7 +51,7 @@ impl Plan {
                     if level >= FormatLevel::IMPORT_INTERVALS { plan.newest_missing(Timestamp::MIN) } else { newest };
                 Some(CoverageStart { since, source, newest_missing: newest.max(gap) })
             };
-            self.coverage.extend((0..).map(SourceId).zip(&self.sources).filter_map(start));
+            self.coverage.extend(self.sources.with_ids().filter_map(start));
         }
 
         for sink in self.sinks.iter_mut().filter(|sink| sink.since == self.index) {
@@ -66,46 +66,6 @@ impl Plan {
         self
     }
 
-    /// The first evaluation time without partial coverage: [`Timestamp::MIN`] if the feature lacks no event,
-    /// [`Timestamp::MAX`] if the flag never clears.
-    #[must_use]
-    pub fn whole_from(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
-        let since = view.ladders[feature.ladder].columns[feature.column].since;
-        let missing = self.newest_missing(view.source, since).max(self.partial_lookups_until(view, feature));
-        feature.whole_after(missing).max(self.source_of(view).past.versions_from)
-    }
-
-    /// The time of the newest event of `source` that is missing from the columns added at `since`: [`Timestamp::MIN`]
-    /// if no event is missing, [`Timestamp::MAX`] if the time is unknown.
-    #[must_use]
-    pub fn newest_missing(&self, source: SourceId, since: ControlIndex) -> Timestamp {
-        match self.coverage.iter().find(|start| start.since == since && start.source == source) {
-            Some(start) => start.newest_missing,
-            None if since == ControlIndex(0) => Timestamp::MIN,
-            None => Timestamp::MAX,
-        }
-    }
-
-    /// The sources that have partial coverage at `now` because neither their topic nor their import has all events.
-    pub fn truncated_sources(&self, now: Timestamp) -> impl Iterator<Item = &SourcePlan> {
-        let is_truncated = move |(id, source): &(SourceId, &SourcePlan)| {
-            self.features_reaching(*id, source.newest_missing(Timestamp::MIN), now).next().is_some()
-        };
-        (0..).map(SourceId).zip(&self.sources).filter(is_truncated).map(|(_, source)| source)
-    }
-
-    /// The features whose values at `now` depend on the events of a source up to `time`.
-    pub fn features_reaching(
-        &self,
-        source: SourceId,
-        time: Timestamp,
-        now: Timestamp,
-    ) -> impl Iterator<Item = (&ViewPlan, &FeaturePlan)> {
-        let views = self.views.iter().filter(move |view| self.root_source(view.source) == source);
-        let features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
-        features.filter(move |(_, feature)| feature.whole_after(time) > now)
-    }
-
     /// Sets the coverage of the first plan, whose columns lack only the events that their sources no longer had.
     pub fn cover_from_start(&mut self) {
         let start = |(source, plan): (SourceId, &SourcePlan)| CoverageStart {
@@ -113,7 +73,7 @@ impl Plan {
             source,
             newest_missing: plan.newest_missing(Timestamp::MIN),
         };
-        let starts = (0..).map(SourceId).zip(&self.sources).map(start);
+        let starts = self.sources.with_ids().map(start);
         self.coverage = starts.filter(|start| start.newest_missing > Timestamp::MIN).collect();
     }
 }
@@ -146,4 +106,78 @@ fn first_time_after(event: Timestamp, window: Window, shift: WindowShift) -> Tim
     let passed = event.floor(hop) + hop + shift.reach(span);
     // The tick before the evaluation time may be rounded down.
     if shift == WindowShift::Current { passed + EVALUATION_TIME_STEP } else { passed }
+}
+
+/// Tells which past events the features of a plan lack, and from when on their windows are complete.
+#[derive(Clone, Copy)]
+pub struct FeatureCoverage<'p> {
+    pub(super) plan: &'p Plan,
+}
+
+impl<'p> FeatureCoverage<'p> {
+    /// The first evaluation time without partial coverage: [`Timestamp::MIN`] if the feature lacks no event,
+    /// [`Timestamp::MAX`] if the flag never clears.
+    #[must_use]
+    pub fn whole_from(self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
+        let since = view.ladders[feature.ladder].columns[feature.column].since;
+        let missing = self.newest_missing(view.source, since).max(self.partial_lookups_until(view, feature));
+        feature.whole_after(missing).max(self.plan.source_of(view).past.versions_from)
+    }
+
+    /// The time of the newest event of `source` that is missing from the columns added at `since`: [`Timestamp::MIN`]
+    /// if no event is missing, [`Timestamp::MAX`] if the time is unknown.
+    #[must_use]
+    pub fn newest_missing(self, source: SourceId, since: ControlIndex) -> Timestamp {
+        match self.plan.coverage.iter().find(|start| start.since == since && start.source == source) {
+            Some(start) => start.newest_missing,
+            None if since == ControlIndex(0) => Timestamp::MIN,
+            None => Timestamp::MAX,
+        }
+    }
+
+    /// The sources that have partial coverage at `now` because neither their topic nor their import has all events.
+    pub fn truncated_sources(self, now: Timestamp) -> impl Iterator<Item = &'p SourcePlan> {
+        let is_truncated = move |(id, source): &(SourceId, &SourcePlan)| {
+            self.features_reaching(*id, source.newest_missing(Timestamp::MIN), now).next().is_some()
+        };
+        self.plan.sources.with_ids().filter(is_truncated).map(|(_, source)| source)
+    }
+
+    /// The features whose values at `now` depend on the events of a source up to `time`.
+    pub fn features_reaching(
+        self,
+        source: SourceId,
+        time: Timestamp,
+        now: Timestamp,
+    ) -> impl Iterator<Item = (&'p ViewPlan, &'p FeaturePlan)> {
+        let views = self.plan.views.iter().filter(move |view| self.plan.sources.root_source(view.source) == source);
+        let features = views.flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
+        features.filter(move |(_, feature)| feature.whole_after(time) > now)
+    }
+
+    /// The time from which the lookups of `input` have full coverage. Earlier lookups are partial, because a looked-up
+    /// source never received some of its events.
+    #[must_use]
+    pub fn input_whole_from(self, derived: &DerivedPlan, input: &LookupInput) -> Timestamp {
+        let of_key =
+            derived.needs(input.lookup).into_iter().map(|at| self.input_whole_from(derived, &derived.inputs[at]));
+        let of_features =
+            self.plan.derivations().result_of_input(derived, input).into_iter().flat_map(|(view, result)| {
+                let missing = self.plan.source_of(view).newest_missing(Timestamp::MIN);
+                view.features_behind(result)
+                    .map(move |feature| feature.whole_after(missing.max(self.partial_lookups_until(view, feature))))
+            });
+        of_features.chain(of_key).fold(Timestamp::MIN, Timestamp::max)
+    }
+
+    /// The time after which no event of `feature` has a partial lookup, as defined by `input_whole_from`.
+    pub(super) fn partial_lookups_until(self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
+        let Some(derived) =
+            self.plan.sources.derived(view.source).filter(|_| self.plan.sources.declares_derived(view.source))
+        else {
+            return Timestamp::MIN;
+        };
+        let inputs = derived.inputs_of_measure(view, view.ladders[feature.ladder].columns[feature.column].measure);
+        inputs.into_iter().map(|input| self.input_whole_from(derived, input)).fold(Timestamp::MIN, Timestamp::max)
+    }
 }

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{FeaturePlan, FieldSlot, FormulaInput, JoinKey, Plan, SourcePlan, ViewPlan};
+use super::{FeaturePlan, FieldSlot, FormulaInput, JoinKey, Plan, SourceList, SourcePlan, ViewPlan};
 use crate::expression::Expression;
 use crate::ids::{ControlIndex, LookupId, PartitionId, SourceId, ViewId};
 use crate::mutations::{Mutation, enabled};
 use crate::position::{ActivationPoint, LogCursor, OffsetVector};
-use crate::time::{Span, Timestamp};
+use crate::time::Span;
 
 /// The settings that only a derived source has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,20 +135,20 @@ impl SourcePlan {
     /// The source name under which imports are stored. A derived source shares the imports of its parent.
     #[must_use]
     pub fn import_name(&self) -> &str {
-        self.derived.as_ref().map_or(&self.name, |derived| &derived.parent_name)
+        self.derived().map_or(&self.name, |derived| &derived.parent_name)
     }
 
     /// The number of fields that are read from the record rather than looked up.
     #[must_use]
     pub fn record_fields(&self) -> usize {
-        self.derived.as_ref().map_or(self.fields.len(), |derived| derived.inherited)
+        self.derived().map_or(self.fields.len(), |derived| derived.inherited)
     }
 
     /// Whether a training set feeds this source with the records of its parent. Such records are counted only for the
     /// parent.
     #[must_use]
     pub fn repeats_parent(&self) -> bool {
-        self.derived.is_some() && !self.past.derived.is_recorded
+        self.is_derived() && !self.past.derived.is_recorded
     }
 
     /// Checks that a command may give events to this source.
@@ -156,7 +156,7 @@ impl SourcePlan {
     /// # Errors
     /// Fails if the source is derived. The message names the parent.
     pub fn require_own_events(&self) -> Result<(), String> {
-        let Some(DerivedPlan { parent_name: parent, .. }) = &self.derived else { return Ok(()) };
+        let Some(DerivedPlan { parent_name: parent, .. }) = self.derived() else { return Ok(()) };
         Err(format!("`{}` is derived from `{parent}`, and gets all its events from there; use `{parent}`", self.name))
     }
 }
@@ -195,28 +195,31 @@ impl ViewPlan {
 }
 
 impl Plan {
-    /// `None` unless the source is a derived one.
-    #[must_use]
-    pub fn derived(&self, source: SourceId) -> Option<&DerivedPlan> {
-        self.source(source)?.derived.as_ref()
+    /// Passes the imports of each parent, and the record of its missing events, to its derived sources.
+    pub fn inherit_pasts(&mut self) {
+        for source in self.derivations().derived_sources() {
+            let parent = self.sources[self.sources.root_source(source)].past.clone();
+            let past = &mut self.sources[source].past;
+            past.import = parent.import;
+            past.clock_floor = parent.clock_floor;
+            past.newest_deleted = parent.newest_deleted;
+            past.backlog_ends = parent.backlog_ends;
+        }
     }
+}
 
-    /// The source that the records originate from: the parent of a derived source, or else `source` itself.
-    #[must_use]
-    pub fn root_source(&self, source: SourceId) -> SourceId {
-        self.derived(source).map_or(source, |derived| derived.parent)
-    }
+/// The derived sources of a plan and of its running backfill, with their parents and the views that they look up.
+#[derive(Clone, Copy)]
+pub struct DerivationGraph<'p> {
+    pub(super) plan: &'p Plan,
+}
 
-    /// The partition with the same number in the [`Self::root_source`].
-    #[must_use]
-    pub fn root_partition(&self, partition: PartitionId) -> PartitionId {
-        partition.in_source(self.root_source(partition.source()))
-    }
-
+impl<'p> DerivationGraph<'p> {
     /// The derived sources that the definitions declare, each after those whose views it looks up.
     #[must_use]
-    pub fn derived_sources(&self) -> Vec<SourceId> {
-        let mut remaining: Vec<SourceId> = self.source_ids().filter(|source| self.declares_derived(*source)).collect();
+    pub fn derived_sources(self) -> Vec<SourceId> {
+        let mut remaining: Vec<SourceId> =
+            self.plan.sources.ids().filter(|source| self.plan.sources.declares_derived(*source)).collect();
         let mut ordered = Vec::new();
         let is_ready = |source: SourceId, remaining: &[SourceId]| {
             self.looked_up(source).all(|view| !remaining.contains(&view.source))
@@ -228,60 +231,84 @@ impl Plan {
     }
 
     /// The plans of [`Self::derived_sources`].
-    pub fn declared_derived(&self) -> impl Iterator<Item = (&SourcePlan, &DerivedPlan)> {
-        self.derived_sources().into_iter().filter_map(|source| self.source(source).zip(self.derived(source)))
-    }
-
-    fn source_ids(&self) -> impl Iterator<Item = SourceId> + use<> {
-        (0..self.sources.len() as u16).map(SourceId)
-    }
-
-    fn declares_derived(&self, source: SourceId) -> bool {
-        self.source(source).is_some_and(|plan| plan.derived.is_some() && !plan.past.is_pending)
+    pub fn declared_derived(self) -> impl Iterator<Item = (&'p SourcePlan, &'p DerivedPlan)> {
+        self.derived_sources()
+            .into_iter()
+            .filter_map(|source| self.plan.source(source).zip(self.plan.sources.derived(source)))
     }
 
     /// The plans that declare the derived `source`, out of this plan and the target of its running backfill.
-    pub fn declaring(&self, source: SourceId) -> impl Iterator<Item = &Self> {
-        let both = [self].into_iter().chain(self.backfill().map(|backfill| &backfill.target));
-        both.filter(move |plan| plan.declares_derived(source))
+    pub fn declaring(self, source: SourceId) -> impl Iterator<Item = &'p Plan> {
+        let both = [self.plan].into_iter().chain(self.plan.backfill().map(|backfill| &backfill.target));
+        both.filter(move |plan| plan.sources.declares_derived(source))
     }
 
     /// Whether `source` is a derived source that was removed, and therefore has no loader.
     #[must_use]
-    pub fn is_removed_derived(&self, source: SourceId) -> bool {
-        self.derived(source).is_some() && self.declaring(source).next().is_none()
+    pub fn is_removed_derived(self, source: SourceId) -> bool {
+        self.plan.sources.is_derived(source) && self.declaring(source).next().is_none()
     }
 
     /// The derived sources that have a loader: those in force, and those that a running backfill adds.
-    pub fn loaded_derived(&self) -> impl Iterator<Item = SourceId> {
-        self.source_ids().filter(|source| self.declaring(*source).next().is_some())
+    pub fn loaded_derived(self) -> impl Iterator<Item = SourceId> {
+        self.plan.sources.ids().filter(move |source| self.declaring(*source).next().is_some())
     }
 
     /// The view of each lookup of a source.
-    pub fn looked_up(&self, source: SourceId) -> impl Iterator<Item = &ViewPlan> {
-        self.derived(source)
+    pub fn looked_up(self, source: SourceId) -> impl Iterator<Item = &'p ViewPlan> {
+        self.plan
+            .sources
+            .derived(source)
             .into_iter()
             .flat_map(|derived| &derived.lookups)
-            .filter_map(|lookup| self.view(&lookup.view))
+            .filter_map(|lookup| self.plan.view(&lookup.view))
     }
 
     /// The view of an input, and the index of its result.
     #[must_use]
-    pub fn result_of_input(&self, derived: &DerivedPlan, input: &LookupInput) -> Option<(&ViewPlan, usize)> {
-        let view = self.view(&derived.lookups[input.lookup].view)?;
+    pub fn result_of_input(self, derived: &DerivedPlan, input: &LookupInput) -> Option<(&'p ViewPlan, usize)> {
+        let view = self.plan.view(&derived.lookups[input.lookup].view)?;
         Some((view, view.result_index(&input.result)?))
     }
 
     /// Whether a source has an event history even if that is off, because loaders or fills need it.
     #[must_use]
-    pub fn needs_history(&self, source: SourceId) -> bool {
+    pub fn needs_history(self, source: SourceId) -> bool {
         let feeds = |derived| {
-            self.root_source(derived) == source
-                || self.declaring(derived).any(|plan| plan.looked_up(derived).any(|view| view.source == source))
+            self.plan.sources.root_source(derived) == source
+                || self
+                    .declaring(derived)
+                    .any(|plan| plan.derivations().looked_up(derived).any(|view| view.source == source))
         };
-        self.has_segments(source) || self.loaded_derived().any(feeds)
+        self.plan.sources.has_segments(source) || self.loaded_derived().any(feeds)
     }
 
+    /// The ends that the logs have when all loaders have caught up with `ends`.
+    #[must_use]
+    pub fn with_derived_ends(self, mut ends: OffsetVector) -> OffsetVector {
+        for source in self.loaded_derived() {
+            self.plan.sources.follow_parent(source, &mut ends);
+        }
+        ends
+    }
+
+    /// `at`, with each derived partition and its parent at the greater of their offsets (PROTOCOLS L R4).
+    #[must_use]
+    pub fn aligned(self, at: &ActivationPoint) -> ActivationPoint {
+        let mut at = at.clone();
+        if !enabled(Mutation::L5OwnActivation) {
+            for source in self.loaded_derived() {
+                at.raise_source(self.plan.sources.root_source(source), source);
+            }
+            for source in self.loaded_derived() {
+                at.raise_source(source, self.plan.sources.root_source(source));
+            }
+        }
+        at
+    }
+}
+
+impl SourceList {
     /// Raises the offsets of a derived source to those that its parent has (PROTOCOLS L R9).
     pub fn follow_parent(&self, source: SourceId, offsets: &mut OffsetVector) {
         let Some(derived) = self.derived(source).filter(|_| !enabled(Mutation::L11OwnOffsets)) else { return };
@@ -302,64 +329,5 @@ impl Plan {
             self.follow_parent(source, token.to_mut());
         }
         token
-    }
-
-    /// The ends that the logs have when all loaders have caught up with `ends`.
-    #[must_use]
-    pub fn with_derived_ends(&self, mut ends: OffsetVector) -> OffsetVector {
-        for source in self.loaded_derived() {
-            self.follow_parent(source, &mut ends);
-        }
-        ends
-    }
-
-    /// `at`, with each derived partition and its parent at the greater of their offsets (PROTOCOLS L R4).
-    #[must_use]
-    pub fn aligned(&self, at: &ActivationPoint) -> ActivationPoint {
-        let mut at = at.clone();
-        if !enabled(Mutation::L5OwnActivation) {
-            for source in self.loaded_derived() {
-                at.raise_source(self.root_source(source), source);
-            }
-            for source in self.loaded_derived() {
-                at.raise_source(source, self.root_source(source));
-            }
-        }
-        at
-    }
-
-    /// Passes the imports of each parent, and the record of its missing events, to its derived sources.
-    pub fn inherit_pasts(&mut self) {
-        for source in self.derived_sources() {
-            let parent = self.sources[usize::from(self.root_source(source).0)].past.clone();
-            let past = &mut self.sources[usize::from(source.0)].past;
-            past.import = parent.import;
-            past.clock_floor = parent.clock_floor;
-            past.newest_deleted = parent.newest_deleted;
-            past.backlog_ends = parent.backlog_ends;
-        }
-    }
-
-    /// The time from which the lookups of `input` have full coverage. Earlier lookups are partial, because a looked-up
-    /// source never received some of its events.
-    #[must_use]
-    pub fn input_whole_from(&self, derived: &DerivedPlan, input: &LookupInput) -> Timestamp {
-        let of_key =
-            derived.needs(input.lookup).into_iter().map(|at| self.input_whole_from(derived, &derived.inputs[at]));
-        let of_features = self.result_of_input(derived, input).into_iter().flat_map(|(view, result)| {
-            let missing = self.source_of(view).newest_missing(Timestamp::MIN);
-            view.features_behind(result)
-                .map(move |feature| feature.whole_after(missing.max(self.partial_lookups_until(view, feature))))
-        });
-        of_features.chain(of_key).fold(Timestamp::MIN, Timestamp::max)
-    }
-
-    /// The time after which no event of `feature` has a partial lookup, as defined by `input_whole_from`.
-    pub(super) fn partial_lookups_until(&self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
-        let Some(derived) = self.derived(view.source).filter(|_| self.declares_derived(view.source)) else {
-            return Timestamp::MIN;
-        };
-        let inputs = derived.inputs_of_measure(view, view.ladders[feature.ladder].columns[feature.column].measure);
-        inputs.into_iter().map(|input| self.input_whole_from(derived, input)).fold(Timestamp::MIN, Timestamp::max)
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
-use super::{FieldPlan, FieldSlot, JoinKey, Plan, RecordPart, SourcePast, SourcePlan, ViewPlan};
+use super::{FieldPlan, FieldSlot, JoinKey, Plan, RecordPart, SourceList, SourcePast, SourcePlan, ViewPlan};
 use crate::erasure::{Erasure, ErasureKey, ErasureList, ErasureRequest, ErasureSalt};
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId};
 use crate::key;
@@ -157,102 +157,21 @@ impl SourcePlan {
 }
 
 impl Plan {
-    /// The join keys by which a record or an entity can be erased.
-    #[must_use]
-    pub fn erasable_keys(&self) -> BTreeSet<&str> {
-        self.sources.iter().flat_map(|source| &source.past.keys.declared).map(|key| key.join_key.as_str()).collect()
-    }
-
-    /// The erased join keys that no entity, or no source, declares any more. If such a key was renamed, its erased
-    /// values may reappear.
-    #[must_use]
-    pub fn lost_join_keys(&self) -> BTreeSet<&str> {
-        let in_force = self.sources.iter().filter(|source| !source.past.is_pending).map(|source| &source.past.keys);
-        let has = |keys: &RecordKeys, name: &str| {
-            !keys.without_entity.contains(name) && keys.declared.iter().any(|key| key.join_key == name)
-        };
-        let erased = self.erasures.join_keys().iter().map(String::as_str);
-        erased.filter(|name| !in_force.clone().any(|keys| has(keys, name))).collect()
-    }
-
-    /// The canonical spellings of a key value in all sources. If they differ, each may identify a different person.
-    #[must_use]
-    pub fn spellings<'k>(&self, ErasureKey { join_key, value }: &'k ErasureKey) -> BTreeSet<Cow<'k, str>> {
-        let all = self.sources.iter().flat_map(|source| source.past.keys.declared.iter().map(move |key| (source, key)));
-        all.filter(|(_, key)| key.join_key == *join_key)
-            .filter_map(|(source, key)| source.spell(&key.value, value))
-            .collect()
-    }
-
-    /// Whether an erasure after entry `since` names any part of `key`, the canonical key of an entity.
-    #[must_use]
-    pub fn erases_entity(&self, view: &ViewPlan, key: &[u8], since: ControlIndex) -> bool {
-        let later = (Bound::Excluded(since), Bound::Unbounded);
-        let mut parts = view.keys.iter().zip(key::split(key));
-        self.erasures.last_index() > since
-            && parts.any(|((name, _), part)| self.erasures.find(name, part, &later).is_some())
-    }
-
-    /// Whether a record precedes the latest erasure. A later record is never erased, whatever it contains.
-    #[must_use]
-    pub fn may_erase(&self, partition: PartitionId, offset: Offset, log_timestamp: Timestamp) -> bool {
-        let time = RecordKeys::deciding_time(partition, log_timestamp, None);
-        let both = self.source(partition.source()).zip(self.erasures.all().last());
-        both.is_some_and(|(source, last)| source.past.keys.precedes(last, partition, offset, time))
-    }
-
-    /// The former key definitions of a source. For a derived source, the parent's definitions come first.
-    pub fn former_keys(&self, source: SourceId) -> impl Iterator<Item = &FormerKeys> {
-        let both = self.derived(source).map(|derived| derived.parent).into_iter().chain([source]);
-        both.filter_map(|source| self.source(source)).flat_map(|source| &source.past.keys.former)
-    }
-
-    /// A copy of this plan with a single erasure, at the next control index, which covers every record of the request's
-    /// keys.
-    #[must_use]
-    pub fn erasing_all(&self, request: &ErasureRequest) -> Self {
-        self.with_only_erasure(request, |_| false)
-    }
-
-    /// Like [`Self::erasing_all`], for keys in clear text. Also uses the key definitions of these keys' earlier
-    /// erasures.
-    #[must_use]
-    pub fn searching(&self, keys: &[ErasureKey]) -> Self {
-        self.with_only_erasure(&self.erasures.request(keys, ErasureSalt::default(), Timestamp::MAX), |former| {
-            keys.iter().any(|key| self.erasures.find(&key.join_key, key.value.as_bytes(), &former.erasures).is_some())
-        })
-    }
-
-    fn with_only_erasure(&self, request: &ErasureRequest, still_counts: impl Fn(&FormerKeys) -> bool) -> Self {
-        let index = ControlIndex(self.index.0 + 1);
-        let mut plan = Self { erasures: ErasureList::default(), ..self.clone() };
-        for former in plan.sources.iter_mut().map(|source| &mut source.past.keys.former) {
-            former.retain(&still_counts);
-            for earlier in former {
-                earlier.erasures = index..=index;
-            }
-        }
-
-        let request = ErasureRequest { time: Timestamp::MAX, ..request.clone() };
-        plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0 });
-        plan
-    }
-
     /// Applies the erasures of `cluster` to this plan, so that it can read the cluster's past. Sources are matched by
     /// name.
     pub fn adopt_erasures(&mut self, cluster: &Self) {
         self.erasures = cluster.erasures.clone();
         for source in &mut self.sources {
-            let mut served = cluster.source_id(&source.name).and_then(|id| cluster.source(id)).cloned();
+            let mut served = cluster.sources.id_of(&source.name).and_then(|id| cluster.source(id)).cloned();
             // The cluster also rewrites files by its present keys, which these definitions may lack.
             if let Some(served) = &mut served
-                && served.row_key().is_none()
+                && !served.has_row_key()
                 && !cluster.erasures.is_empty()
             {
                 served.note_erasure(cluster.erasures.last_index());
             }
             source.past.keys.former = served.map(|served| served.past.keys.former).unwrap_or_default();
-            source.past.keys.log = cluster.source_id(source.import_name());
+            source.past.keys.log = cluster.sources.id_of(source.import_name());
         }
         self.find_former_fields();
     }
@@ -288,9 +207,102 @@ impl Plan {
 
     pub(crate) fn find_former_fields(&mut self) {
         for at in 0..self.sources.len() {
-            let former = Vec::from_iter(self.former_keys(SourceId(at as u16)).cloned());
+            let former = Vec::from_iter(self.sources.former_keys(SourceId(at as u16)).cloned());
             self.sources[at].past.keys.former_fields.clear();
             self.sources[at].add_former_fields(&former, self.erasures.join_keys());
         }
+    }
+}
+
+impl SourceList {
+    /// The join keys by which a record or an entity can be erased.
+    #[must_use]
+    pub fn erasable_keys(&self) -> BTreeSet<&str> {
+        self.iter().flat_map(|source| &source.past.keys.declared).map(|key| key.join_key.as_str()).collect()
+    }
+
+    /// The canonical spellings of a key value in all sources. If they differ, each may identify a different person.
+    #[must_use]
+    pub fn spellings<'k>(&self, ErasureKey { join_key, value }: &'k ErasureKey) -> BTreeSet<Cow<'k, str>> {
+        let all = self.iter().flat_map(|source| source.past.keys.declared.iter().map(move |key| (source, key)));
+        all.filter(|(_, key)| key.join_key == *join_key)
+            .filter_map(|(source, key)| source.spell(&key.value, value))
+            .collect()
+    }
+
+    /// The former key definitions of a source. For a derived source, the parent's definitions come first.
+    pub fn former_keys(&self, source: SourceId) -> impl Iterator<Item = &FormerKeys> {
+        let both = self.derived(source).map(|derived| derived.parent).into_iter().chain([source]);
+        both.filter_map(|source| self.by_id(source)).flat_map(|source| &source.past.keys.former)
+    }
+}
+
+/// Decides which entities and records the erasures of a plan remove.
+#[derive(Clone, Copy)]
+pub struct ErasureRules<'p> {
+    pub(crate) plan: &'p Plan,
+}
+
+impl<'p> ErasureRules<'p> {
+    /// The erased join keys that no entity, or no source, declares any more. If such a key was renamed, its erased
+    /// values may reappear.
+    #[must_use]
+    pub fn lost_join_keys(self) -> BTreeSet<&'p str> {
+        let in_force =
+            self.plan.sources.iter().filter(|source| !source.past.is_pending).map(|source| &source.past.keys);
+        let has = |keys: &RecordKeys, name: &str| {
+            !keys.without_entity.contains(name) && keys.declared.iter().any(|key| key.join_key == name)
+        };
+        let erased = self.plan.erasures.join_keys().iter().map(String::as_str);
+        erased.filter(|name| !in_force.clone().any(|keys| has(keys, name))).collect()
+    }
+
+    /// Whether an erasure after entry `since` names any part of `key`, the canonical key of an entity.
+    #[must_use]
+    pub fn erases_entity(self, view: &ViewPlan, key: &[u8], since: ControlIndex) -> bool {
+        let later = (Bound::Excluded(since), Bound::Unbounded);
+        let mut parts = view.keys.iter().zip(key::split(key));
+        self.plan.erasures.last_index() > since
+            && parts.any(|((name, _), part)| self.plan.erasures.find(name, part, &later).is_some())
+    }
+
+    /// Whether a record precedes the latest erasure. A later record is never erased, whatever it contains.
+    #[must_use]
+    pub fn may_erase(self, partition: PartitionId, offset: Offset, log_timestamp: Timestamp) -> bool {
+        let time = RecordKeys::deciding_time(partition, log_timestamp, None);
+        let both = self.plan.source(partition.source()).zip(self.plan.erasures.all().last());
+        both.is_some_and(|(source, last)| source.past.keys.precedes(last, partition, offset, time))
+    }
+
+    /// A copy of this plan with a single erasure, at the next control index, which covers every record of the request's
+    /// keys.
+    #[must_use]
+    pub fn erasing_all(self, request: &ErasureRequest) -> Plan {
+        self.with_only_erasure(request, |_| false)
+    }
+
+    /// Like [`Self::erasing_all`], for keys in clear text. Also uses the key definitions of these keys' earlier
+    /// erasures.
+    #[must_use]
+    pub fn searching(self, keys: &[ErasureKey]) -> Plan {
+        self.with_only_erasure(&self.plan.erasures.request(keys, ErasureSalt::default(), Timestamp::MAX), |former| {
+            keys.iter()
+                .any(|key| self.plan.erasures.find(&key.join_key, key.value.as_bytes(), &former.erasures).is_some())
+        })
+    }
+
+    fn with_only_erasure(self, request: &ErasureRequest, still_counts: impl Fn(&FormerKeys) -> bool) -> Plan {
+        let index = ControlIndex(self.plan.index.0 + 1);
+        let mut plan = Plan { erasures: ErasureList::default(), ..self.plan.clone() };
+        for former in plan.sources.iter_mut().map(|source| &mut source.past.keys.former) {
+            former.retain(&still_counts);
+            for earlier in former {
+                earlier.erasures = index..=index;
+            }
+        }
+
+        let request = ErasureRequest { time: Timestamp::MAX, ..request.clone() };
+        plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0 });
+        plan
     }
 }

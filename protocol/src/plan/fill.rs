@@ -33,14 +33,16 @@ impl FillPlan {
     pub fn all(served: &Plan, target: &Plan, request: &BackfillRequest) -> BTreeMap<SourceId, Self> {
         let mut change = PastChange { served, target, request, times: imported_times(served, request) };
         let mut fills = BTreeMap::new();
-        for source in target.derived_sources() {
-            let Some(fill) = target.derived(source).map(|derived| change.fill(source, derived)) else { continue };
+        for source in target.derivations().derived_sources() {
+            let Some(fill) = target.sources.derived(source).map(|derived| change.fill(source, derived)) else {
+                continue;
+            };
             if let Some(times) = fill.times() {
                 change.times.insert(source, times);
             }
 
             let is_read = target.views.iter().any(|view| view.source == source && view.is_backfilled_at(target.index));
-            let is_repaired = request.fill.repair.contains(&target.sources[usize::from(source.0)].name);
+            let is_repaired = request.fill.repair.contains(&target.sources[source].name);
             if is_read || is_repaired || fill.times().is_some() {
                 fills.insert(source, fill);
             }
@@ -66,9 +68,9 @@ struct PastChange<'a> {
 
 impl PastChange<'_> {
     fn fill(&self, source: SourceId, derived: &DerivedPlan) -> FillPlan {
-        let is_refilled = self.request.fill.refill.contains(&self.target.sources[usize::from(source.0)].name);
+        let is_refilled = self.request.fill.refill.contains(&self.target.sources[source].name);
         let before = self.served.source(source).filter(|served| !served.past.is_pending && !is_refilled);
-        let before = before.and_then(|source| source.derived.as_ref());
+        let before = before.and_then(|source| source.derived());
 
         let mut fill = FillPlan { imported: self.times.get(&derived.parent).cloned(), ..FillPlan::default() };
         for input in &derived.inputs {
@@ -90,7 +92,7 @@ impl PastChange<'_> {
 
     /// The times of the events whose lookup of `input` is affected by the backfill's changes to the looked-up view.
     fn outdated(&self, derived: &DerivedPlan, input: &LookupInput) -> Option<Range<Timestamp>> {
-        let (view, result) = self.target.result_of_input(derived, input)?;
+        let (view, result) = self.target.derivations().result_of_input(derived, input)?;
         let mut features = view.features_behind(result);
         if self.request.import.is_some() {
             let changed = self.times.get(&view.source)?;

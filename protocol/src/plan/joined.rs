@@ -3,7 +3,7 @@
 //! Whatever a reply or a training set has a column for is numbered by its *read index*: first [`Plan::views`], then
 //! [`Plan::joined_views`], then the joins that have a `key`. A join without `key` shares the read of its view.
 
-use super::{DerivedFeature, FormulaInput, Plan, RequestValue, ResultType, ViewPlan};
+use super::{DerivedFeature, FormulaInput, RequestValue, ResultType, ViewPlan};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedViewPlan {
@@ -115,60 +115,5 @@ impl<'p> ReadableView<'p> {
             Self::Stored(view) => view.result_type(result),
             Self::Joined(view) => view.types[result],
         }
-    }
-}
-
-impl Plan {
-    /// The feature views and the joined views, by read index.
-    pub fn readable_views(&self) -> impl Iterator<Item = ReadableView<'_>> {
-        self.views.iter().map(ReadableView::Stored).chain(self.joined_views.iter().map(ReadableView::Joined))
-    }
-
-    /// The read index of a feature view or a joined view.
-    #[must_use]
-    pub fn readable_index(&self, name: &str) -> Option<usize> {
-        let joined = || self.joined_views.iter().position(|view| view.name == name);
-        self.view_index(name).or_else(|| Some(self.views.len() + joined()?))
-    }
-
-    /// The view of a read index; for a join, the view that it reads.
-    ///
-    /// # Panics
-    ///
-    /// If the plan has no such read.
-    #[must_use]
-    pub fn readable(&self, read: usize) -> ReadableView<'_> {
-        match self.joined_view(read) {
-            Some(joined) => ReadableView::Joined(joined),
-            None => ReadableView::Stored(&self.views[self.keyed_join(read).map_or(read, |(_, join)| join.view)]),
-        }
-    }
-
-    /// `None` if the read index is not that of a joined view.
-    #[must_use]
-    pub fn joined_view(&self, read: usize) -> Option<&JoinedViewPlan> {
-        self.joined_views.get(read.checked_sub(self.views.len())?)
-    }
-
-    /// The name of a read in replies and in the spine column `tokens`: that of its view, or `JOINED_VIEW.JOIN`.
-    #[must_use]
-    pub fn read_name(&self, read: usize) -> String {
-        match self.keyed_join(read) {
-            Some((joined, join)) => format!("{}.{}", joined.name, join.name),
-            None => self.readable(read).name().to_owned(),
-        }
-    }
-
-    /// The inverse of [`Self::read_name`].
-    #[must_use]
-    pub fn read_index(&self, name: &str) -> Option<usize> {
-        let Some((joined, join)) = name.split_once('.') else { return self.readable_index(name) };
-        let mut joins = self.joined_view(self.readable_index(joined)?)?.keyed_joins();
-        joins.find(|(_, keyed)| keyed.name == join).map(|(_, keyed)| keyed.read)
-    }
-
-    fn keyed_join(&self, read: usize) -> Option<(&JoinedViewPlan, &JoinPlan)> {
-        let nth = read.checked_sub(self.views.len() + self.joined_views.len())?;
-        self.joined_views.iter().flat_map(|view| view.keyed_joins().map(move |(_, join)| (view, join))).nth(nth)
     }
 }

@@ -37,16 +37,36 @@ fn is_whole_float(text: &str) -> bool {
     number::is_shortest_integer(whole)
 }
 
-impl Plan {
+impl SourcePlan {
+    /// See `ReadKeyEncoder::read_key`.
+    pub(super) fn spell<'t>(&self, key: &JoinKey, text: &'t str) -> Option<Cow<'t, str>> {
+        match key {
+            JoinKey::Field(slot) => {
+                let field = &self.fields[*slot];
+                Some(field.text_key(text)).filter(|_| !field.rules.lists_as_null(text, field.scale().is_some()))
+            }
+            JoinKey::Computed(key) if key.of.domain().is_some() => Some(self.reading.number_key(text)),
+            JoinKey::Computed(_) => Some(text.into()),
+        }
+    }
+}
+
+/// Spells and encodes the keys of a read as the source of the view does.
+#[derive(Clone, Copy)]
+pub struct ReadKeyEncoder<'p> {
+    pub(super) plan: &'p Plan,
+}
+
+impl ReadKeyEncoder<'_> {
     /// Encodes a requested key as canonical bytes. A null key yields no bytes, and so matches no entity.
-    pub fn encode_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>) -> Vec<u8> {
+    pub fn encode_read_key<'t>(self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.write_read_key(view, parts, &mut bytes);
         bytes
     }
 
     /// Like [`Self::encode_read_key`], into a buffer whose content it replaces.
-    pub fn write_read_key<'t>(&self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>, bytes: &mut Vec<u8>) {
+    pub fn write_read_key<'t>(self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>, bytes: &mut Vec<u8>) {
         bytes.clear();
         if view.keys.is_empty() {
             return bytes.extend_from_slice(key::KEYLESS);
@@ -62,7 +82,7 @@ impl Plan {
     /// Encodes the key of each row. `columns` has one column per key part.
     #[must_use]
     pub fn encode_read_keys(
-        &self,
+        self,
         view: &ViewPlan,
         columns: &[Vec<Option<impl AsRef<str>>>],
         rows: usize,
@@ -80,9 +100,9 @@ impl Plan {
 
     /// Whether two views with the same join keys are certain to spell each key in the same way.
     #[must_use]
-    pub fn spell_keys_alike(&self, one: &ViewPlan, other: &ViewPlan) -> bool {
+    pub fn spell_keys_alike(self, one: &ViewPlan, other: &ViewPlan) -> bool {
         let is_verbatim = |view: &ViewPlan| {
-            let source = self.source_of(view);
+            let source = self.plan.source_of(view);
             let has_nulls =
                 |key: &JoinKey| matches!(key, JoinKey::Field(slot) if !source.fields[*slot].rules.nulls.is_empty());
             source.reading == ReadingVersion::One && !view.keys.iter().any(|(_, key)| has_nulls(key))
@@ -93,21 +113,7 @@ impl Plan {
     /// Normalizes `text`, the part with index `part` of a requested key, to the spelling that the view stores. Returns
     /// `None` if the text represents null.
     #[must_use]
-    pub fn read_key<'t>(&self, view: &ViewPlan, part: usize, text: &'t str) -> Option<Cow<'t, str>> {
-        view.keys.get(part).map_or(Some(text.into()), |(_, key)| self.source_of(view).spell(key, text))
-    }
-}
-
-impl SourcePlan {
-    /// See [`Plan::read_key`].
-    pub(super) fn spell<'t>(&self, key: &JoinKey, text: &'t str) -> Option<Cow<'t, str>> {
-        match key {
-            JoinKey::Field(slot) => {
-                let field = &self.fields[*slot];
-                Some(field.text_key(text)).filter(|_| !field.rules.lists_as_null(text, field.scale().is_some()))
-            }
-            JoinKey::Computed(key) if key.of.domain().is_some() => Some(self.reading.number_key(text)),
-            JoinKey::Computed(_) => Some(text.into()),
-        }
+    pub fn read_key<'t>(self, view: &ViewPlan, part: usize, text: &'t str) -> Option<Cow<'t, str>> {
+        view.keys.get(part).map_or(Some(text.into()), |(_, key)| self.plan.source_of(view).spell(key, text))
     }
 }

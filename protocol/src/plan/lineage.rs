@@ -6,87 +6,6 @@ use super::sink::{EventInput, SinkPlan};
 use super::{DerivedPlan, FormulaInput, JoinedViewPlan, LookupInput, Plan, ReadableView, ServiceResult};
 use crate::expression::Expression;
 
-impl Plan {
-    pub fn all_results(&self) -> impl Iterator<Item = ServiceResult> {
-        (0..self.readable_views().count()).flat_map(|view| self.results_of_view(view))
-    }
-
-    #[must_use]
-    pub fn result_name(&self, of: ServiceResult) -> &str {
-        self.readable(of.view).results().nth(of.result).unwrap_or_default()
-    }
-
-    /// Formats a result as `VIEW:FEATURE`.
-    #[must_use]
-    pub fn feature_reference(&self, of: ServiceResult) -> String {
-        format!("{}:{}", self.readable(of.view).name(), self.result_name(of))
-    }
-
-    /// Returns `results` together with all their direct and indirect inputs.
-    pub fn with_inputs(&self, results: impl IntoIterator<Item = ServiceResult>) -> BTreeSet<ServiceResult> {
-        let mut waiting = Vec::from_iter(results);
-        let mut found = BTreeSet::new();
-        while let Some(next) = waiting.pop() {
-            if found.insert(next) {
-                waiting.extend(self.direct_inputs(next));
-            }
-        }
-        found
-    }
-
-    /// The results that `inputs` look up, including those needed for the keys and request values of their lookups.
-    pub fn looked_up_results<'p>(
-        &self,
-        derived: &'p DerivedPlan,
-        inputs: impl IntoIterator<Item = &'p LookupInput>,
-    ) -> Vec<ServiceResult> {
-        let mut waiting = Vec::from_iter(inputs);
-        let mut lookups = BTreeSet::new();
-        let mut found = BTreeSet::new();
-        while let Some(input) = waiting.pop() {
-            let view = self.readable_index(&derived.lookups[input.lookup].view);
-            if let Some((view, (_, result))) = view.zip(self.result_of_input(derived, input)) {
-                found.insert(ServiceResult { view, result });
-            }
-            if lookups.insert(input.lookup) {
-                waiting.extend(derived.needs(input.lookup).into_iter().map(|at| &derived.inputs[at]));
-            }
-        }
-        found.into_iter().collect()
-    }
-
-    /// [`SinkPlan::results`], and what is looked up for the fields that the sink uses.
-    #[must_use]
-    pub fn results_of_sink(&self, sink: &SinkPlan) -> Vec<ServiceResult> {
-        let Some(derived) = self.derived(sink.source) else { return sink.results().collect() };
-        let slots = sink.inputs.iter().flat_map(|(_, input)| match input {
-            EventInput::Key(key) => key.slots(),
-            EventInput::Value(value) => value.inputs().into_iter().map(|(slot, _)| slot).collect(),
-        });
-        let inputs = slots.filter_map(|slot| Some(&derived.inputs[derived.input_at(slot)?]));
-        sink.results().chain(self.looked_up_results(derived, inputs)).collect()
-    }
-
-    fn direct_inputs(&self, ServiceResult { view, result }: ServiceResult) -> Vec<ServiceResult> {
-        match self.readable(view) {
-            ReadableView::Joined(joined) => joined_inputs(joined, view, &joined.derived[result].formula),
-            ReadableView::Stored(stored) => {
-                if let Some((feature, source)) = stored.features.get(result).zip(self.derived(stored.source)) {
-                    let measure = stored.ladders[feature.ladder].columns[feature.column].measure;
-                    return self.looked_up_results(source, source.inputs_of_measure(stored, measure));
-                }
-
-                let derived = result.checked_sub(stored.features.len()).and_then(|at| stored.derived.get(at));
-                let input = |(input, _)| match stored.formula_input(input) {
-                    FormulaInput::Result(result) => Some(ServiceResult { view, result }),
-                    FormulaInput::Request(_) => None,
-                };
-                derived.into_iter().flat_map(|feature| feature.formula.inputs()).filter_map(input).collect()
-            }
-        }
-    }
-}
-
 /// The results that a formula of a joined view uses, including those that the keys of its joins are computed from.
 fn joined_inputs(joined: &JoinedViewPlan, view: usize, formula: &Expression) -> Vec<ServiceResult> {
     let mut found = Vec::new();
@@ -109,5 +28,79 @@ impl SinkPlan {
             let results = read.current.results.iter().chain(&read.previous.results);
             results.map(|&result| ServiceResult { view: read.view, result })
         })
+    }
+}
+
+/// Finds the results that other results, lookups and sinks are computed from.
+#[derive(Clone, Copy)]
+pub struct FeatureLineage<'p> {
+    pub(super) plan: &'p Plan,
+}
+
+impl<'p> FeatureLineage<'p> {
+    /// Returns `results` together with all their direct and indirect inputs.
+    pub fn with_inputs(self, results: impl IntoIterator<Item = ServiceResult>) -> BTreeSet<ServiceResult> {
+        let mut waiting = Vec::from_iter(results);
+        let mut found = BTreeSet::new();
+        while let Some(next) = waiting.pop() {
+            if found.insert(next) {
+                waiting.extend(self.direct_inputs(next));
+            }
+        }
+        found
+    }
+
+    /// The results that `inputs` look up, including those needed for the keys and request values of their lookups.
+    pub fn looked_up_results(
+        self,
+        derived: &'p DerivedPlan,
+        inputs: impl IntoIterator<Item = &'p LookupInput>,
+    ) -> Vec<ServiceResult> {
+        let mut waiting = Vec::from_iter(inputs);
+        let mut lookups = BTreeSet::new();
+        let mut found = BTreeSet::new();
+        while let Some(input) = waiting.pop() {
+            let view = self.plan.reads().readable_index(&derived.lookups[input.lookup].view);
+            if let Some((view, (_, result))) = view.zip(self.plan.derivations().result_of_input(derived, input)) {
+                found.insert(ServiceResult { view, result });
+            }
+            if lookups.insert(input.lookup) {
+                waiting.extend(derived.needs(input.lookup).into_iter().map(|at| &derived.inputs[at]));
+            }
+        }
+        found.into_iter().collect()
+    }
+
+    /// [`SinkPlan::results`], and what is looked up for the fields that the sink uses.
+    #[must_use]
+    pub fn results_of_sink(self, sink: &SinkPlan) -> Vec<ServiceResult> {
+        let Some(derived) = self.plan.sources.derived(sink.source) else { return sink.results().collect() };
+        let slots = sink.inputs.iter().flat_map(|(_, input)| match input {
+            EventInput::Key(key) => key.slots(),
+            EventInput::Value(value) => value.inputs().into_iter().map(|(slot, _)| slot).collect(),
+        });
+        let inputs = slots.filter_map(|slot| Some(&derived.inputs[derived.input_at(slot)?]));
+        sink.results().chain(self.looked_up_results(derived, inputs)).collect()
+    }
+
+    fn direct_inputs(self, ServiceResult { view, result }: ServiceResult) -> Vec<ServiceResult> {
+        match self.plan.reads().readable(view) {
+            ReadableView::Joined(joined) => joined_inputs(joined, view, &joined.derived[result].formula),
+            ReadableView::Stored(stored) => {
+                if let Some((feature, source)) =
+                    stored.features.get(result).zip(self.plan.sources.derived(stored.source))
+                {
+                    let measure = stored.ladders[feature.ladder].columns[feature.column].measure;
+                    return self.looked_up_results(source, source.inputs_of_measure(stored, measure));
+                }
+
+                let derived = result.checked_sub(stored.features.len()).and_then(|at| stored.derived.get(at));
+                let input = |(input, _)| match stored.formula_input(input) {
+                    FormulaInput::Result(result) => Some(ServiceResult { view, result }),
+                    FormulaInput::Request(_) => None,
+                };
+                derived.into_iter().flat_map(|feature| feature.formula.inputs()).filter_map(input).collect()
+            }
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Plan, ReadableView, ServiceResult};
+use super::{Plan, ReadCatalog, ReadableView, ServiceResult};
 use crate::ids::ControlIndex;
 
 /// The kind of an object in the definitions. Each kind has its own namespace. A table is both a source and a view.
@@ -106,7 +106,7 @@ impl Plan {
         match kind {
             ObjectKind::Entity => self.views.iter().map(|view| &*view.entity).collect(),
             ObjectKind::Source => self.sources.iter().map(|source| &*source.name).collect(),
-            ObjectKind::View => self.readable_views().map(ReadableView::name).collect(),
+            ObjectKind::View => self.reads().readable_views().map(ReadableView::name).collect(),
             ObjectKind::Service => self.services.iter().map(|service| &*service.name).collect(),
             ObjectKind::Sink => self.sinks.iter().map(|sink| &*sink.name).collect(),
         }
@@ -122,17 +122,19 @@ impl Plan {
     pub fn has_table(&self, name: &str) -> bool {
         self.view(name).is_some_and(|view| view.table.is_some())
     }
+}
 
+impl ReadCatalog<'_> {
     /// The deprecation warnings for a read of `results`. `service` names the requested feature service, or is empty.
     #[must_use]
-    pub fn deprecations(&self, results: &[ServiceResult], service: &str) -> Vec<String> {
-        let metadata = &self.metadata;
+    pub fn deprecations(self, results: &[ServiceResult], service: &str) -> Vec<String> {
+        let metadata = &self.plan.metadata;
         let mut found = BTreeSet::from_iter(metadata.deprecation(ObjectKind::Service, service));
         for run in results.chunk_by(|one, next| one.view == next.view) {
             let view = self.readable(run[0].view).name();
             found.extend(metadata.deprecation(ObjectKind::View, view));
-            if let Some(stored) = self.views.get(run[0].view) {
-                let source = metadata.deprecation(ObjectKind::Source, &self.source_of(stored).name);
+            if let Some(stored) = self.plan.views.get(run[0].view) {
+                let source = metadata.deprecation(ObjectKind::Source, &self.plan.source_of(stored).name);
                 if stored.table.is_none() {
                     found.extend(source);
                 }

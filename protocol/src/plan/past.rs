@@ -210,34 +210,43 @@ impl SourcePlan {
     }
 }
 
-impl Plan {
+/// The imports of a plan, including the one that a running backfill adds.
+#[derive(Clone, Copy)]
+pub struct PlanImports<'p> {
+    pub(super) plan: &'p Plan,
+}
+
+impl<'p> PlanImports<'p> {
     /// The source as it is in force, followed by the source as it will be after the running backfill or import.
-    fn import_stages(&self, source: SourceId) -> impl Iterator<Item = &SourcePlan> {
-        self.source(source).into_iter().chain(self.backfill().and_then(|backfill| backfill.target.source(source)))
+    fn import_stages(self, source: SourceId) -> impl Iterator<Item = &'p SourcePlan> {
+        self.plan
+            .source(source)
+            .into_iter()
+            .chain(self.plan.backfill().and_then(|backfill| backfill.target.source(source)))
     }
 
     /// The source whose import is running.
     #[must_use]
-    pub fn running_import(&self) -> Option<&SourcePlan> {
-        self.source(self.backfill()?.request.import.as_ref()?.source)
+    pub fn running_import(self) -> Option<&'p SourcePlan> {
+        self.plan.source(self.plan.backfill()?.request.import.as_ref()?.source)
     }
 
     /// The exclusive upper bound of the source's imported event times, including a running import.
     #[must_use]
-    pub fn imported_until(&self, source: SourceId) -> Timestamp {
+    pub fn imported_until(self, source: SourceId) -> Timestamp {
         let imports = self.import_stages(source).filter_map(|source| source.past.import.as_ref());
         imports.map(ImportedPast::until).fold(Timestamp::MIN, Timestamp::max)
     }
 
     /// Like [`SourcePlan::is_replaced`], also for an import that is running.
     #[must_use]
-    pub fn is_replaced(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
+    pub fn is_replaced(self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
         self.import_stages(partition.source()).any(|source| source.is_replaced(partition, offset, ts))
     }
 
     /// Like [`SourcePlan::arrives_after_import`], also for an import that is running.
     #[must_use]
-    pub fn arrives_after_import(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
+    pub fn arrives_after_import(self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
         self.import_stages(partition.source()).any(|source| source.arrives_after_import(partition, offset, ts))
     }
 }

@@ -3,9 +3,9 @@
 //! Such a source is planned as a table without timestamps. The view of that table, its *row view*, holds the newest
 //! record of each row, and only the loader reads it. The feature views of the source aggregate the current rows.
 
-use super::{JoinKey, Operator, Plan, SourcePlan, ViewPlan};
+use super::{JoinKey, Operator, Plan, ViewPlan};
 use crate::expression::Expression;
-use crate::ids::{ColumnId, SourceId};
+use crate::ids::ColumnId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowKeyPlan {
@@ -13,13 +13,6 @@ pub struct RowKeyPlan {
     pub delete_if: Option<Expression>,
     /// A hash of `parts` and `delete_if`, including the definitions of the fields that they use.
     pub id: ColumnId,
-}
-
-impl SourcePlan {
-    #[must_use]
-    pub fn row_key(&self) -> Option<&RowKeyPlan> {
-        self.table.as_ref()?.row_key.as_ref()
-    }
 }
 
 impl ViewPlan {
@@ -30,11 +23,6 @@ impl ViewPlan {
 }
 
 impl Plan {
-    #[must_use]
-    pub fn has_row_key(&self, source: SourceId) -> bool {
-        self.source(source).is_some_and(|source| source.row_key().is_some())
-    }
-
     /// [`Self::views`], and then [`Self::row_views`].
     pub fn served_views(&self) -> impl Iterator<Item = &ViewPlan> + Clone {
         self.views.iter().chain(&self.row_views)

@@ -89,7 +89,7 @@ pub enum EventInput {
 /// What a sink reads from one view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SinkView {
-    /// A read index: see [`Plan::readable`].
+    /// A read index: see `ReadCatalog::readable`.
     pub view: usize,
     pub name: String,
     /// Whether the view's entity or source differs from the sink's, so that another node may hold its state. Always

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{FieldPlan, FieldSlot, ListType, Plan, RecordPart, ResultType, RowKeyPlan, RowShare, SourcePlan, ViewPlan};
+use super::{FieldPlan, FieldSlot, ListType, Plan, RecordPart, ResultType, RowShare, SourcePlan, ViewPlan};
 use crate::expression::{Expression, ValueType};
 use crate::ids::{PartitionId, SourceId};
 use crate::limits::{
@@ -30,7 +30,6 @@ pub struct TablePlan {
     pub max_missing: RowShare,
     /// The share of the rows of the source that a load may reject.
     pub max_rejected: RowShare,
-    pub row_key: Option<RowKeyPlan>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,7 +146,7 @@ impl SourcePlan {
     /// The file settings; `None` unless the source is a table that is loaded from files.
     #[must_use]
     pub fn files(&self) -> Option<&TableFiles> {
-        self.table.as_ref()?.files.as_ref()
+        self.table()?.files.as_ref()
     }
 
     /// The fields that a table reads from its files, each with the name of its column.
@@ -173,34 +172,6 @@ impl SourcePlan {
         [&self.origin(), &self.columns().join(" "), &created.unwrap_or_default(), mark, order].join("\n")
     }
 
-    /// The name of the source's log in metrics and dead letters: the topic, `table:NAME` or `derived:NAME`.
-    #[must_use]
-    pub fn log_name(&self) -> String {
-        match (&self.table, &self.derived) {
-            (Some(_), _) => format!("table:{}", self.name),
-            (None, Some(_)) => format!("derived:{}", self.name),
-            (None, None) => self.topic.clone(),
-        }
-    }
-
-    /// Whether its records have an event timestamp, unlike those of an undated table.
-    #[must_use]
-    pub fn has_own_times(&self) -> bool {
-        self.table.as_ref().is_none_or(|table| table.dated.is_some() || table.row_key.is_some())
-    }
-
-    /// The word for this kind of source in definitions and messages.
-    #[must_use]
-    pub fn noun(&self) -> &'static str {
-        if self.table.is_some() && self.row_key().is_none() { "table" } else { "source" }
-    }
-
-    /// Whether a loader writes its log to the object store, as for tables and derived sources.
-    #[must_use]
-    pub fn has_segments(&self) -> bool {
-        self.table.is_some() || self.derived.is_some()
-    }
-
     /// Where the rows of a table come from, for messages: its topic, or `CONNECTION/PATH`.
     #[must_use]
     pub fn origin(&self) -> String {
@@ -212,22 +183,6 @@ impl SourcePlan {
 }
 
 impl Plan {
-    #[must_use]
-    pub fn is_table(&self, source: SourceId) -> bool {
-        self.source(source).is_some_and(|source| source.table.is_some())
-    }
-
-    /// See [`SourcePlan::has_segments`].
-    #[must_use]
-    pub fn has_segments(&self, source: SourceId) -> bool {
-        self.source(source).is_some_and(SourcePlan::has_segments)
-    }
-
-    /// The sources whose topics the log readers consume.
-    pub fn event_sources(&self) -> impl Iterator<Item = &SourcePlan> + Clone {
-        self.sources.iter().filter(|source| !source.has_segments())
-    }
-
     /// The views of the tables that the definitions declare, with the row views.
     pub fn tables(&self) -> impl Iterator<Item = &ViewPlan> {
         self.served_views().filter(|view| view.table.is_some())
@@ -247,12 +202,6 @@ impl Plan {
             new.filter_map(|prepared| Some((&backfill.target, backfill.target.view(&prepared.name)?)))
         });
         self.tables().map(move |view| (self, view)).chain(added)
-    }
-
-    /// The views with state that a read needs: the view of the read index, or those of its joins.
-    pub fn stored_views(&self, read: usize) -> impl Iterator<Item = &ViewPlan> + Clone {
-        let joins = self.joined_view(read).into_iter().flat_map(|joined| &joined.joins);
-        self.views.get(read).into_iter().chain(joins.map(|join| &self.views[join.view]))
     }
 }
 

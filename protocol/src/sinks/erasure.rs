@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::SinkRecord;
 use crate::erasure::{Erasure, ErasureList};
 use crate::plan::sink::{EventInput, SinkPlan, SlotIndex};
-use crate::plan::{FieldPlan, Plan};
+use crate::plan::{ErasureRules, FieldPlan};
 use crate::value::Value;
 
 /// A slot of a sink's record that identifies an entity if it is named like a join key.
@@ -26,13 +26,13 @@ impl SinkKey<'_> {
     }
 }
 
-impl Plan {
+impl<'p> ErasureRules<'p> {
     /// The slots that may identify an entity: the join keys of the sink's views, and the fields of its event. A cache
     /// ignores the event fields, because dropping such a record would leave another entity with stale values.
-    pub fn sink_keys<'p>(&'p self, sink: &'p SinkPlan) -> impl Iterator<Item = SinkKey<'p>> {
+    pub fn sink_keys(self, sink: &'p SinkPlan) -> impl Iterator<Item = SinkKey<'p>> {
         let key =
             |slot: SlotIndex| SinkKey { slot, name: sink.slots[slot].name.trim_start_matches("event."), field: None };
-        let fields = self.source(sink.source).map_or(&[][..], |source| &source.fields);
+        let fields = self.plan.source(sink.source).map_or(&[][..], |source| &source.fields);
         let values = sink.inputs.iter().filter(|(_, input)| matches!(input, EventInput::Value(_)) && !sink.is_cache());
         let values = values.map(|(slot, _)| *slot).map(key);
         let values =
@@ -43,18 +43,21 @@ impl Plan {
 
     /// Whether a record with the slots of `sink` was evaluated or triggered before an erasure of one of its keys.
     #[must_use]
-    pub fn erases_sink_record(&self, sink: &SinkPlan, record: &SinkRecord) -> bool {
+    pub fn erases_sink_record(self, sink: &SinkPlan, record: &SinkRecord) -> bool {
         let precedes = |erasure: &Arc<Erasure>| {
             record.index < erasure.index
-                || record.event.is_some_and(|event| event.offset < erasure.at.get(self.root_partition(event.partition)))
+                || record.event.is_some_and(|event| {
+                    event.offset < erasure.at.get(self.plan.sources.root_partition(event.partition))
+                })
         };
         let erasure_of = |key: SinkKey<'_>| match record.values.get(key.slot)? {
             Value::Null => None,
-            Value::Text(text) => key.erasure(&self.erasures, text),
-            other => key.erasure(&self.erasures, &other.to_string()),
+            Value::Text(text) => key.erasure(&self.plan.erasures, text),
+            other => key.erasure(&self.plan.erasures, &other.to_string()),
         };
 
-        self.erasures.all().last().is_some_and(precedes) && self.sink_keys(sink).filter_map(erasure_of).any(precedes)
+        self.plan.erasures.all().last().is_some_and(precedes)
+            && self.sink_keys(sink).filter_map(erasure_of).any(precedes)
     }
 }
 
@@ -99,7 +102,7 @@ sinks:
                 event: offset.map(|offset| Position { partition, offset }),
                 ..SinkRecord::default()
             };
-            plan.erases_sink_record(&plan.sinks[0], &record)
+            plan.erasure_rules().erases_sink_record(&plan.sinks[0], &record)
         };
         assert!(is_erased("7", 0, None) && is_erased("7", 1, Some(9)) && is_erased("7.0", 0, Some(9)));
         assert!(!is_erased("7", 1, None) && !is_erased("7", 1, Some(10)) && !is_erased("007", 0, Some(9)));

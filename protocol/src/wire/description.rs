@@ -48,7 +48,7 @@ fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
 }
 
 fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescription {
-    let derived = source.derived.as_ref();
+    let derived = source.derived();
     let looked_up = derived.iter().flat_map(|derived| &derived.inputs).map(|input| &source.fields[input.slot]);
     let lookups = derived.iter().filter(|_| !source.past.is_pending).flat_map(|derived| &derived.lookups);
 
@@ -58,7 +58,7 @@ fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescripti
         fields: source.fields[..source.record_fields()].iter().chain(looked_up).map(describe_field).collect(),
         event_timestamp: Some(describe_field(&source.event_timestamp)),
         event_id: source.event_id.as_ref().map(describe_field),
-        is_table: source.table.is_some() && source.row_key().is_none(),
+        is_table: source.is_table(),
         row_key: source.row_key().iter().flat_map(|key| &key.parts).map(|(name, _)| name.clone()).collect(),
         metadata: plan.metadata.of(ObjectKind::Source, &source.name).map(Into::into),
         parent: derived.map(|derived| derived.parent_name.clone()).unwrap_or_default(),
@@ -97,7 +97,7 @@ fn describe_joined_view(plan: &Plan, view: &JoinedViewPlan) -> JoinedViewDescrip
     let describe = |join: &JoinPlan| JoinDescription {
         name: join.name.clone(),
         view: plan.views[join.view].name.clone(),
-        read: plan.read_name(join.read),
+        read: plan.reads().read_name(join.read),
     };
     JoinedViewDescription {
         name: view.name.clone(),
@@ -133,7 +133,7 @@ fn typed(name: &str, of: ResultType, sequence: Option<&str>) -> TypedName {
 }
 
 fn describe_service(plan: &Plan, service: &ServicePlan) -> ServiceDescription {
-    let features = service.results.iter().map(|result| plan.feature_reference(*result));
+    let features = service.results.iter().map(|result| plan.reads().feature_reference(*result));
     let metadata = plan.metadata.of(ObjectKind::Service, &service.name).map(Into::into);
     ServiceDescription { name: service.name.clone(), features: features.collect(), metadata }
 }

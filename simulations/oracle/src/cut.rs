@@ -232,7 +232,7 @@ impl<'a> ReferenceState<'a> {
         let ladders: Vec<Vec<&ReferenceRow>> =
             view.ladders.iter().map(|ladder| self.rows_of(ladder, &visible)).collect();
 
-        let source = &self.plan.sources[usize::from(view.source.0)];
+        let source = &self.plan.sources[view.source];
         // Without compaction, no evaluation time is out of range or rounded.
         let t_max = if is_exact { Timestamp::MIN } else { self.t_max(view.source) };
         let without_value = |status, t| {

@@ -72,7 +72,7 @@ impl ReferenceFold {
             let classified = classify(plan, partition, record, max_before, &[]);
             let max = classified.accepted_time.map_or(max_before, |ts| ts.max(max_before));
             prefix.steps.push(Step { offset: record.offset, verdict: classified.verdict, max });
-            let source = &plan.sources[usize::from(partition.source().0)];
+            let source = &plan.sources[partition.source()];
             let erased = erased_after(self.control.values(), partition, record.offset);
             for (view, keyed) in classified.views {
                 let outcome = keyed.map_or(RowOutcome::Rejected, |ReferenceKeyedRow { key, row }| {
@@ -99,7 +99,7 @@ impl ReferenceFold {
                     let (Some(view), Some(ReferenceKeyedRow { key, row })) = (view, keyed) else { continue };
                     let is_erased = names_entity(&erased, decoding, prepared, &key);
                     let rows = self.views.entry(view).or_default().entry(key).or_default();
-                    let source = &began.sources[usize::from(partition.source().0)];
+                    let source = &began.sources[partition.source()];
                     add_row(rows, ReferenceRow { backfill: Some(began.index), is_erased, ..row }, source, max_before);
                 }
             }

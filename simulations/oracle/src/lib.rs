@@ -150,7 +150,7 @@ impl ReferenceModel {
             if let Some(source) = plan.sources.iter().find(|source| source.past.import.is_some()) {
                 return Err(ReferenceError::UnsupportedImport(source.name.clone()));
             }
-            let sources = control.range(..=index).flat_map(|(_, activation)| activation.plan.event_sources());
+            let sources = control.range(..=index).flat_map(|(_, activation)| activation.plan.sources.event_sources());
             if let Some(field) = sources.flat_map(|source| source.slots()).find(|it| !field::is_supported(it)) {
                 return Err(ReferenceError::UnsupportedField(field.name.clone()));
             }

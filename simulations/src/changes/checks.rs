@@ -73,7 +73,11 @@ impl OrderWorld {
         let query = |view: usize| {
             let plan = &self.plan.views[view];
             let entity = self.run.random.below(if plan.keys[0].0 == "shop" { SHOPS } else { CUSTOMERS }).to_string();
-            EntityQuery { view, key: self.plan.encode_read_key(plan, [entity.as_str()].into_iter()), as_of }
+            EntityQuery {
+                view,
+                key: self.plan.key_encoder().encode_read_key(plan, [entity.as_str()].into_iter()),
+                as_of,
+            }
         };
         (0..self.plan.views.len()).map(query).collect()
     }

@@ -35,7 +35,7 @@ impl DerivedWorld {
         let mut offsets = decoder.next_offset()..stretch.until;
         if matches!(stretch.origin, StretchOrigin::History) {
             // A file of the event history has the records of one plan.
-            let switch = history.next_switch(backfill.target.root_partition(partition), offsets.start);
+            let switch = history.next_switch(backfill.target.sources.root_partition(partition), offsets.start);
             offsets.end = switch.map_or(offsets.end, |(at, _)| at.min(offsets.end));
             for record in self.history_records(&backfill.target, partition, offsets.clone()) {
                 decoder.records.set_filled_lookups(self.filled(&backfill.target, partition, record.offset));
@@ -57,7 +57,7 @@ impl DerivedWorld {
         offsets: Range<Offset>,
     ) -> impl Iterator<Item = RawRecord<'_>> {
         let start = start_offset(plan, partition).clamp(offsets.start, offsets.end);
-        let inherited = self.records(plan.root_partition(partition), offsets.start..start);
+        let inherited = self.records(plan.sources.root_partition(partition), offsets.start..start);
         let known = &self.reference.records[partition.number() as usize];
         let records = inherited.chain(self.records(partition, start..offsets.end));
         records.filter(|it| !known[it.offset as usize].is_late).map(|record| RawRecord { admit: true, ..record })

@@ -74,7 +74,7 @@ impl DerivedWorld {
     }
 
     pub(super) fn require_derived_source(&mut self) -> CheckResult {
-        if self.plan().loaded_derived().next().is_some() {
+        if self.plan().derivations().loaded_derived().next().is_some() {
             return Ok(());
         }
         self.mark("added_sources");
@@ -90,7 +90,7 @@ impl DerivedWorld {
             let heads: BTreeMap<_, _> = partitions(source).map(|it| (it, self.head(it))).collect();
             Some((source, DueRepair::of(&self.control.history, source, &heads)?))
         };
-        self.plan().derived_sources().into_iter().filter_map(due).collect()
+        self.plan().derivations().derived_sources().into_iter().filter_map(due).collect()
     }
 
     /// Each source has its own pauses, so the second one of a chain may be repaired first.
@@ -110,7 +110,7 @@ impl DerivedWorld {
     fn propose(&mut self, parts: DefinitionParts, mut request: BackfillRequest) -> CheckResult {
         let served = self.plan();
         let clock = |source| SourceBackfill::at(position::t_max(self.nodes[self.owner].positions(), source));
-        request.sources = (0..served.sources.len() as u16).map(SourceId).map(|it| (it, clock(it))).collect();
+        request.sources = served.sources.ids().map(|it| (it, clock(it))).collect();
         request.definitions = text(&parts).into();
         let target = loop {
             let target = compile_backfill(&request, "derived.yaml", &served, ControlIndex(served.index.0 + 1));
@@ -159,9 +159,10 @@ impl DerivedWorld {
         let plan = plan_after(Some(&history.latest().plan), change, at);
         Arc::make_mut(history).activate(plan.index, at.offsets.clone(), Arc::clone(&plan));
         let at = history.latest().at.clone();
-        let places: Vec<_> = at.0.iter().map(|(partition, next)| (plan.partition_name(*partition), next)).collect();
+        let places: Vec<_> =
+            at.0.iter().map(|(partition, next)| (plan.sources.partition_name(*partition), next)).collect();
         self.note(&format!("{} is active at {places:?}", plan.index));
-        if plan.loaded_derived().flat_map(partitions).any(|it| self.head(it).end > at.get(it)) {
+        if plan.derivations().loaded_derived().flat_map(partitions).any(|it| self.head(it).end > at.get(it)) {
             self.mark("segments_beyond_activations");
         }
         for node in &mut self.nodes {

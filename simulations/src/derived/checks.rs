@@ -35,8 +35,11 @@ impl DerivedWorld {
 
     pub(super) fn check_node(&mut self, node: usize) -> CheckResult {
         let plan = self.plan();
-        plan.loaded_derived().flat_map(partitions).try_for_each(|partition| self.check_clock(node, partition))?;
-        plan.derived_sources().into_iter().try_for_each(|source| self.check_token(node, source))?;
+        plan.derivations()
+            .loaded_derived()
+            .flat_map(partitions)
+            .try_for_each(|partition| self.check_clock(node, partition))?;
+        plan.derivations().derived_sources().into_iter().try_for_each(|source| self.check_token(node, source))?;
         let key = self.random.below(KEYS);
         self.check_reads(node, key)
     }
@@ -59,9 +62,9 @@ impl DerivedWorld {
     fn check_token(&mut self, node: usize, source: SourceId) -> CheckResult {
         let plan = self.plan();
         let mut token = self.ends();
-        token.0.retain(|partition, _| partition.source() == plan.root_source(source));
+        token.0.retain(|partition, _| partition.source() == plan.sources.root_source(source));
         let mut at_least = token.clone();
-        plan.follow_parent(source, &mut at_least);
+        plan.sources.follow_parent(source, &mut at_least);
         let reached = self.nodes[node].offsets();
         if !reached.covers(&at_least) {
             return Ok(());
@@ -79,10 +82,10 @@ impl DerivedWorld {
         let reached = self.nodes[node].offsets();
         let as_of = self.now + Span::TICK;
         let may_have_flag = !self.due_repairs().is_empty();
-        for (index, view) in plan.views.iter().enumerate().filter(|(_, view)| plan.derived(view.source).is_some()) {
+        for (index, view) in plan.views.iter().enumerate().filter(|(_, view)| plan.sources.is_derived(view.source)) {
             let ends = std::array::from_fn(|number| reached.get(PartitionId(number as u32).in_source(view.source)));
             let read = ReferenceRead { view: &view.name, key, ends, as_of };
-            let encoded = plan.encode_read_key(view, [key.to_string().as_str()].into_iter());
+            let encoded = plan.key_encoder().encode_read_key(view, [key.to_string().as_str()].into_iter());
             self.report.reads += 1;
             for (feature, found) in view.results().zip(self.nodes[node].read(index, &encoded, AsOf::At(as_of)).readings)
             {

@@ -26,7 +26,9 @@ pub(super) type FilledRecords = BTreeMap<(PartitionId, Offset), Vec<u8>>;
 impl DerivedWorld {
     /// Runs the fills whose records are there, and returns whether all have ended.
     pub(super) fn complete_fills(&mut self, backfill: &BackfillPlan) -> bool {
-        for source in backfill.target.derived_sources().into_iter().filter(|it| backfill.fills.contains_key(it)) {
+        for source in
+            backfill.target.derivations().derived_sources().into_iter().filter(|it| backfill.fills.contains_key(it))
+        {
             if self.fills.contains_key(&(source, backfill.index)) {
                 continue;
             }
@@ -46,12 +48,12 @@ impl DerivedWorld {
         let began = self.control.activated;
         let ends = self.ends();
         let has_caught_up = |partition| {
-            let mut unread = self.records(target.root_partition(partition), ends.get(partition)..Offset::MAX);
+            let mut unread = self.records(target.sources.root_partition(partition), ends.get(partition)..Offset::MAX);
             unread.next().is_none_or(|record| record.log_timestamp > began)
         };
         self.now - began >= WAIT
             && partitions(source).all(|partition| ends.get(partition) >= at.offsets.get(partition))
-            && target.looked_up(source).flat_map(|view| partitions(view.source)).all(has_caught_up)
+            && target.derivations().looked_up(source).flat_map(|view| partitions(view.source)).all(has_caught_up)
     }
 
     /// The lookups that replace those of a record under `plan`.
@@ -66,7 +68,7 @@ impl DerivedWorld {
     fn fill(&self, backfill: &BackfillPlan, source: SourceId) -> Result<FilledRecords, TrainingHistoryError> {
         let target = &backfill.target;
         let plan = self.plan_of_past(backfill);
-        let own = source_id(&plan, &target.sources[usize::from(source.0)].name);
+        let own = source_id(&plan, &target.sources[source].name);
         let Some(evaluator) = LookupEvaluator::of_past(&plan, own) else { unreachable!("the source is derived") };
         let mut filled = self.last_fill(&self.plan(), source).cloned().unwrap_or_default();
         let mut places = Vec::new();
@@ -105,7 +107,7 @@ impl DerivedWorld {
         for source in &mut plan.sources {
             source.past.earlier_formats =
                 self.control.history.earlier_formats(source_id(&backfill.target, &source.name));
-            source.past.derived.is_recorded = source.derived.is_some();
+            source.past.derived.is_recorded = source.is_derived();
         }
         Arc::new(plan)
     }
@@ -148,8 +150,8 @@ impl DerivedWorld {
         own: SourceId,
         history: &mut TrainingHistory,
     ) -> Result<(), TrainingHistoryError> {
-        let source = source_id(target, &history.plan().sources[usize::from(own.0)].name);
-        if target.is_table(source) {
+        let source = source_id(target, &history.plan().sources[own].name);
+        if target.sources.has_table_log(source) {
             let mut rows = self.records(PartitionId::of_table(source), 0..Offset::MAX);
             return rows.try_for_each(|row| history.record(PartitionId::of_table(own), &row, None).map(drop));
         }

@@ -43,7 +43,7 @@ impl DerivedWorld {
         if !self.is_slow(500) {
             std::mem::take(&mut self.delayed_writes).into_iter().try_for_each(|write| self.create(write).map(drop))?;
         }
-        for source in self.plan().loaded_derived() {
+        for source in self.plan().derivations().loaded_derived() {
             if !self.is_slow(200) {
                 self.load(self.owner, source)?;
             }
@@ -61,7 +61,7 @@ impl DerivedWorld {
         let round = round.unwrap_or_else(|| {
             partitions(source).for_each(|partition| self.read_parent(node, partition, &mut loader));
             self.load_orders();
-            SimLookupRound { began: self.monotonic(), ends: self.plan().with_derived_ends(self.ends()) }
+            SimLookupRound { began: self.monotonic(), ends: self.plan().derivations().with_derived_ends(self.ends()) }
         });
         let is_complete = self.answer_reads(node, &round, &mut loader);
         if is_complete {
@@ -75,7 +75,7 @@ impl DerivedWorld {
         if loader.next_offset(partition).is_none() {
             loader.start(partition, &self.head(partition), 0);
         }
-        let parent = loader.plan().root_partition(partition);
+        let parent = loader.plan().sources.root_partition(partition);
         let offsets = loader.next_offset(partition).unwrap_or(0)..self.nodes[node].offsets().get(parent);
         for record in self.records(parent, offsets) {
             let arrived = MonotonicTime(record.log_timestamp.0);
@@ -146,7 +146,7 @@ impl DerivedWorld {
         if self.control.history.iter().filter(|it| it.at.get(*partition) > segment.head.first).count() > 1 {
             self.mark("segments_behind_activations");
         }
-        let name = self.plan().partition_name(*partition);
+        let name = self.plan().sources.partition_name(*partition);
         self.note(&format!("{name} has {}..{}, with the marks {marks:?}", segment.head.first, segment.head.end));
     }
 }

@@ -72,7 +72,7 @@ pub(super) fn partitions(source: SourceId) -> impl Iterator<Item = PartitionId> 
 }
 
 pub(super) fn source_id(plan: &Plan, name: &str) -> SourceId {
-    plan.source_id(name).unwrap_or_else(|| unreachable!("the definitions have `{name}`"))
+    plan.sources.id_of(name).unwrap_or_else(|| unreachable!("the definitions have `{name}`"))
 }
 
 /// The offset from which a derived partition has its own records; 0 for all others.

@@ -24,7 +24,7 @@ fn value(number: Option<i64>) -> Value {
 impl TableWorld {
     fn read(&mut self, replica: usize, view: SimTable, user: &str, as_of: AsOf) -> FeatureReading {
         self.run.report.reads += 1;
-        let key = self.plan.encode_read_key(&self.plan.views[view as usize], [user].into_iter());
+        let key = self.plan.key_encoder().encode_read_key(&self.plan.views[view as usize], [user].into_iter());
         self.replicas[replica].read(view as usize, &key, as_of).readings.remove(0)
     }
 

@@ -13,12 +13,12 @@ use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, ExponentialDecay, FeaturePlan, FieldKind,
     FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, Operator, Plan, ReadingVersion,
     ResultType, SessionWindow, SourcePlan, UndatedPolicy, ViewPlan, Window, WindowShift,
 };
+use featuregrid_protocol::plan::{MissingPolicy, SourceKind};
 use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -61,7 +61,7 @@ pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>
     let mut plan = Plan {
         index: ControlIndex(0),
         project: "p".into(),
-        sources,
+        sources: sources.into(),
         views: views.into(),
         services: SharedVec::default(),
         coverage: Vec::new(),
@@ -131,8 +131,7 @@ fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> Source
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
-        table: None,
-        derived: None,
+        kind: SourceKind::Events,
     }
 }
 

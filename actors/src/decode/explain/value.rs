@@ -87,11 +87,8 @@ pub(super) fn consequence(source: &SourcePlan, field: &FieldPlan, fault: &FieldF
 
     let rejection = (field.rules.on_error == ErrorPolicy::Reject).then(|| {
         let setting = if source.reading == ReadingVersion::One { "reading: 2" } else { "on_error: ignore" };
-        let loss = if source.table.is_some() && source.row_key().is_none() {
-            "the table loses the row"
-        } else {
-            "all features of the view lose the whole event"
-        };
+        let loss =
+            if source.is_table() { "the table loses the row" } else { "all features of the view lose the whole event" };
         format!("{loss}; `{setting}` leaves out only the value")
     });
     suffix(rejection) + &suffix(as_null)

@@ -71,7 +71,7 @@ impl SchemaDecoder {
             kind: format.kind,
             message: format.message.clone(),
             level: source.level,
-            is_table: source.table.is_some(),
+            is_table: source.has_table_log(),
             prefix_id: format.prefix_id,
             payload,
             key: PathTree::new(in_key(), None, source.reading == ReadingVersion::Two),

@@ -88,7 +88,7 @@ impl KeyVersion {
     fn new(named: &NamedKey, former: Option<&Arc<SourcePlan>>, source: &SourcePlan) -> Self {
         let definition = former.map_or(source, |former| former);
         let lookup_at =
-            |slot| definition.derived.as_ref().and_then(|derived| Some(derived.inputs[derived.input_at(slot)?].id));
+            |slot| definition.derived().and_then(|derived| Some(derived.inputs[derived.input_at(slot)?].id));
         let origin = |slot: FieldSlot| match lookup_at(slot) {
             Some(id) => Some(InputOrigin::Lookup(id)),
             None => source.slot_like(&definition.fields[slot]).map(InputOrigin::Field),
@@ -179,8 +179,10 @@ impl ErasureFilter {
 
         let current = &source.past.keys;
         let declared = uses_declared.then(|| compile(&current.declared, None, &current.fallbacks, EVERY_ERASURE));
-        let former =
-            plan.former_keys(id).map(|old| compile(&old.keys, Some(&old.source), &old.fallbacks, old.erasures.clone()));
+        let former = plan
+            .sources
+            .former_keys(id)
+            .map(|old| compile(&old.keys, Some(&old.source), &old.fallbacks, old.erasures.clone()));
 
         let mut keys: Vec<ErasableKey> = Vec::new();
         for key in declared.into_iter().chain(former).flatten() {

@@ -94,7 +94,7 @@ impl RawRecord<'_> {
 /// each erasure, because it has deletions only for the rows that the erasure could recognize (trace X8).
 pub(super) fn filter_of(plan: &Plan, partition: PartitionId) -> Option<Box<ErasureFilter>> {
     let source = source_of(plan, partition);
-    ErasureFilter::new(plan, partition.source(), source.row_key().is_none() || source.past.keys.log.is_none())
+    ErasureFilter::new(plan, partition.source(), !source.has_row_key() || source.past.keys.log.is_none())
 }
 
 impl RecordDecoder {
@@ -205,7 +205,9 @@ impl RecordDecoder {
 
     /// A cheap pre-check, which excludes the records after the last erasure.
     fn may_be_erased(&self, offset: Offset, log_timestamp: Timestamp) -> bool {
-        self.has_erasures() && self.skips_erased && self.plan.may_erase(self.partition, offset, log_timestamp)
+        self.has_erasures()
+            && self.skips_erased
+            && self.plan.erasure_rules().may_erase(self.partition, offset, log_timestamp)
     }
 
     /// Checks a record against the erased keys. Unlike normal decoding, this also reads a record that is too large or

@@ -42,7 +42,7 @@ struct DoubtRule {
 impl LookupSlots {
     pub(super) fn new(plan: &Plan, partition: PartitionId) -> Option<Box<Self>> {
         let source = plan.source(partition.source())?;
-        let derived = source.derived.as_ref()?;
+        let derived = source.derived()?;
         let rules = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
             by: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
             doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)).collect(),

@@ -38,7 +38,7 @@ impl RecordDecoder {
 
     #[cold]
     fn change_format(&mut self, offset: Offset) {
-        let earlier = &source_of(&self.plan, self.plan.root_partition(self.partition)).past.earlier_formats;
+        let earlier = &source_of(&self.plan, self.plan.sources.root_partition(self.partition)).past.earlier_formats;
         let end = |old: &EarlierFormat| old.ends.get(&self.partition.number()).copied().unwrap_or(0);
         let (passed, remaining) = earlier.split_at(earlier.partition_point(|old| end(old) <= offset));
         self.format_offsets = passed.last().map_or(0, end)..remaining.first().map_or(Offset::MAX, end);

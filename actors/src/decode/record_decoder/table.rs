@@ -141,7 +141,7 @@ impl RecordDecoder {
     }
 
     pub(in crate::decode) fn dated_rows(&self) -> Option<DatedRows> {
-        self.source_plan().table.as_ref()?.dated
+        self.source_plan().table()?.dated
     }
 
     /// Passes the row of the last record to `take`, and forgets it. For a caller that needs no chunks.

@@ -3,7 +3,7 @@
 use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
-    MeasureType, MissingPolicy, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan,
+    MeasureType, MissingPolicy, ReadingVersion, SourceKind, SourcePlan, UndatedPolicy, ViewPlan,
 };
 use featuregrid_protocol::shared::SharedVec;
 use proptest::prelude::*;
@@ -82,9 +82,9 @@ fn plan() -> Arc<Plan> {
             level: Default::default(),
             dedup_window: None,
             past: Default::default(),
-            table: None,
-            derived: None,
-        }],
+            kind: SourceKind::Events,
+        }]
+        .into(),
         views: vec![view("user", 1, None, 0), view("shop", 2, Some(buys), 1)].into(),
         services: SharedVec::default(),
         coverage: Vec::new(),

@@ -25,7 +25,7 @@ impl EvaluatedEvent {
 
     fn live(definitions: &str, served: &str) -> Self {
         let definitions = plan(definitions);
-        let source = definitions.source_id("enriched").unwrap();
+        let source = definitions.sources.id_of("enriched").unwrap();
         Self::new(LookupEvaluator::live(definitions, source, plan(served)).unwrap())
     }
 
@@ -33,7 +33,7 @@ impl EvaluatedEvent {
     fn in_fill(definitions: &str, marks: [Option<LookupMark>; 2], listed: &[usize]) -> Self {
         let plan = plan(definitions);
         let id = |input| input_id(&plan, "enriched", input);
-        let mut past = Self::new(LookupEvaluator::of_past(&plan, plan.source_id("enriched").unwrap()).unwrap());
+        let mut past = Self::new(LookupEvaluator::of_past(&plan, plan.sources.id_of("enriched").unwrap()).unwrap());
         let recorded = [(MERCHANT, text("food")), (BEFORE, Value::Float(25.0))];
         let recorded = recorded.map(|(input, value)| LookupValue { id: id(input), mark: marks[input], value });
         let recomputed = listed.iter().map(|input| (id(*input), Timestamp::MIN..Timestamp::MAX)).collect();

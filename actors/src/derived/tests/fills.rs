@@ -43,7 +43,7 @@ fn planned(edit: impl FnOnce(&mut BackfillRequest)) -> PlannedFills {
     let mut fills = BTreeMap::new();
     let mut recomputed = BTreeMap::new();
     for (source, fill) in FillPlan::all(&served, &target, &request) {
-        let derived = target.derived(source).unwrap();
+        let derived = target.sources.derived(source).unwrap();
         for input in &derived.inputs {
             let name = derived.lookups[input.lookup].name.clone();
             recomputed.extend(fill.recomputed.get(&input.id).map(|times| (name, times.clone())));
@@ -60,7 +60,7 @@ fn for_all_time(lookups: &[&str]) -> BTreeMap<String, Range<Timestamp>> {
 /// Payments until noon.
 fn import(scope: ImportScope) -> ImportChange {
     ImportChange {
-        source: plan(&chain()).source_id("payments").unwrap(),
+        source: plan(&chain()).sources.id_of("payments").unwrap(),
         scope,
         id: ImportId(1),
         until: at("12:00:00"),

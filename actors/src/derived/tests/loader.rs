@@ -175,7 +175,9 @@ fn loader_that_is_behind_an_erasure_copies_only_remains() {
     let request = Box::new(served.erasures.request(&keys, ErasureSalt::default(), at("12:01:00")));
     let change = ControlChange::Erase { definitions: SHOP.into(), request };
     let entry = ControlEntry { index: ControlIndex(1), change, coordinator: Incarnation::default(), nonce: Nonce(0) };
-    let point = served.aligned(&ActivationPoint::start(OffsetVector([(partition(served, "payments"), 2)].into())));
+    let point = served
+        .derivations()
+        .aligned(&ActivationPoint::start(OffsetVector([(partition(served, "payments"), 2)].into())));
     let erasing = next_plan(Some(served), &entry, FormatLevel::NEWEST, &point).unwrap();
     let mut history = ActivationHistory::new(Arc::clone(served));
     history.activate(entry.index, point.offsets, Arc::new(erasing));

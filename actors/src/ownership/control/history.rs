@@ -47,11 +47,13 @@ impl ActivationHistory {
         }
 
         // A derived partition and its parent are aligned to switch at the greater of their offsets.
-        let mut at = latest.plan.aligned(&at.into()).offsets;
+        let mut at = latest.plan.derivations().aligned(&at.into()).offsets;
         // The decision includes the previous activation's offsets only as they were before alignment, so raise them
         // again.
-        for (partition, next) in latest.at.0.iter().filter(|(id, _)| latest.plan.derived(id.source()).is_some()) {
-            at.raise(&OffsetVector([*partition, latest.plan.root_partition(*partition)].map(|id| (id, *next)).into()));
+        for (partition, next) in latest.at.0.iter().filter(|(id, _)| latest.plan.sources.is_derived(id.source())) {
+            at.raise(&OffsetVector(
+                [*partition, latest.plan.sources.root_partition(*partition)].map(|id| (id, *next)).into(),
+            ));
         }
         debug_assert!(
             at.covers(&latest.at)

@@ -35,7 +35,7 @@ impl ErasureRig {
     fn at(end: Offset) -> Self {
         let old = two_level_plan(0);
         let key = ErasureKey { join_key: "user_id".into(), value: format!("user-{ERASED}") };
-        let new = Arc::new(Plan { index: ControlIndex(1), ..old.searching(&[key]) });
+        let new = Arc::new(Plan { index: ControlIndex(1), ..old.erasure_rules().searching(&[key]) });
         let event = |(offset, key)| ShardTestEvent { offset, key: Some(key), ..six_events().remove(0) };
         let log = ShardTestLog::new(&Vec::from_iter((0..).zip((0..USERS as u8).chain([ERASED])).map(event)));
         let (mut shard, ranges) = shard(&old, 1);

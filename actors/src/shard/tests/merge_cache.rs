@@ -80,7 +80,7 @@ feature_views: {{ v: {{ entity: e, source: s, features: {{ {features} }} }} }}")
         let plan = Arc::new(compile(&text, "test", None, ControlIndex(0)).unwrap_or_else(|mistakes| panic!("{mistakes}")));
         let [(mut cached, ranges), (mut plain, _)] = [(); 2].map(|()| shard(&plan, 1));
         plain.set_caching(false);
-        let key = plan.encode_read_key(&plan.views[0], ["a"].into_iter());
+        let key = plan.key_encoder().encode_read_key(&plan.views[0], ["a"].into_iter());
         let mut decoder = RecordDecoder::new(Arc::clone(&plan), PartitionId(0), PartitionPosition::start(0));
         let mut now = Timestamp(1_767_268_800 * SECOND);
         let mut has_cached = false;

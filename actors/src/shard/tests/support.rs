@@ -13,8 +13,8 @@ use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, FieldPlan, JoinKey,
     LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, MissingPolicy, Operator,
-    OperatorArgument, Plan, ReadingVersion, SessionWindow, SourcePlan, UndatedPolicy, VarianceKind, ViewPlan, Window,
-    WindowShift,
+    OperatorArgument, Plan, ReadingVersion, SessionWindow, SourceKind, SourcePlan, UndatedPolicy, VarianceKind,
+    ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -89,8 +89,7 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
-        table: None,
-        derived: None,
+        kind: SourceKind::Events,
     }
 }
 
@@ -318,7 +317,7 @@ pub(super) fn plan(index: u64, source: SourcePlan, views: Vec<ViewPlan>) -> Arc<
     Arc::new(Plan {
         index: ControlIndex(index),
         project: "test".into(),
-        sources: vec![source],
+        sources: vec![source].into(),
         views: views.into(),
         services: SharedVec::default(),
         coverage: Vec::new(),

@@ -37,7 +37,8 @@ impl SinkEvaluator {
     /// its derived sources have the same events; other sources are left out.
     #[must_use]
     pub fn offsets_of_events(&self, read: usize, ends: &OffsetVector) -> OffsetVector {
-        let sources = self.plan.stored_views(read).map(|view| view.source).filter(|source| self.shares_events(*source));
+        let sources =
+            self.plan.reads().stored_views(read).map(|view| view.source).filter(|source| self.shares_events(*source));
         OffsetVector(
             sources
                 .flat_map(|source| ends.0.iter().map(move |(partition, end)| (partition.in_source(source), *end)))
@@ -48,22 +49,25 @@ impl SinkEvaluator {
     /// Whether a source has the events that trigger the sink.
     #[must_use]
     pub fn shares_events(&self, source: SourceId) -> bool {
-        self.plan.root_source(source) == self.plan.root_source(self.sink.source)
+        self.plan.sources.root_source(source) == self.plan.sources.root_source(self.sink.source)
     }
 
     /// Whether the sink reads a view of a source that is derived from the sink's source. Such a sink must not delay
     /// frames, because the lookups of the derived source wait for them.
     #[must_use]
     pub fn reads_derived_copy(&self) -> bool {
-        let mut views = self.sink.views.iter().flat_map(|view| self.plan.stored_views(view.view));
-        views.any(|view| self.plan.derived(view.source).is_some_and(|derived| derived.parent == self.sink.source))
+        let mut views = self.sink.views.iter().flat_map(|view| self.plan.reads().stored_views(view.view));
+        views.any(|view| {
+            self.plan.sources.derived(view.source).is_some_and(|derived| derived.parent == self.sink.source)
+        })
     }
 
     /// The time at which a view of another entity is read. Rounding in the sink's own views may have moved the record
     /// to a later time, at which a table would show rows that arrived after the event.
     #[must_use]
     pub fn lookup_time(&self, view: &SinkView, record: &SinkRecord) -> Timestamp {
-        let has_table = || self.plan.stored_views(view.view).any(|view| self.plan.is_table(view.source));
+        let has_table =
+            || self.plan.reads().stored_views(view.view).any(|view| self.plan.sources.has_table_log(view.source));
         match record.values[self.sink.columns - 1] {
             Value::Int(time)
                 if record.event.is_some() && !record.is_correction && !self.sink.is_cache() && has_table() =>
@@ -106,7 +110,7 @@ impl SinkEvaluator {
     /// Records the time and the offsets at which the view `read` was read, if the sink has a `tokens` slot.
     pub fn add_token(&self, record: &mut SinkRecord, read: usize, as_of: Timestamp, token: &OffsetVector) {
         let Some(slot) = self.sink.tokens else { return };
-        let offsets: BTreeMap<&str, BTreeMap<u32, Offset>> = match self.plan.readable(read) {
+        let offsets: BTreeMap<&str, BTreeMap<u32, Offset>> = match self.plan.reads().readable(read) {
             ReadableView::Stored(view) => {
                 let of_source = token.0.iter().filter(|(partition, _)| partition.source() == view.source);
                 let by_partition = of_source.map(|(partition, next)| (partition.number(), *next)).collect();
@@ -117,7 +121,9 @@ impl SinkEvaluator {
 
         let known = if let Value::Text(json) = &record.values[slot] { serde_json::from_str(json).ok() } else { None };
         let mut tokens: serde_json::Map<_, _> = known.unwrap_or_default();
-        tokens.entry(self.plan.read_name(read)).or_insert(json!({ "as_of": as_of.to_string(), "offsets": offsets }));
+        tokens
+            .entry(self.plan.reads().read_name(read))
+            .or_insert(json!({ "as_of": as_of.to_string(), "offsets": offsets }));
         record.values[slot] = Value::Text(serde_json::Value::Object(tokens).to_string().into());
     }
 
@@ -132,7 +138,7 @@ impl SinkEvaluator {
             }
         };
         let parts = view.keys.iter().map(part).collect::<Option<Vec<_>>>()?;
-        Some(self.plan.encode_read_key(view, parts.into_iter()))
+        Some(self.plan.key_encoder().encode_read_key(view, parts.into_iter()))
     }
 
     /// The request values for reading `view`, one row per record. A field that does not fit the declared type is null.
@@ -153,10 +159,16 @@ impl SinkEvaluator {
             (value, _) => RawRequestValue::Text(value.to_string().into()),
         };
 
-        let columns = self.plan.readable(read).request().iter().map(|declared| {
+        let columns = self.plan.reads().readable(read).request().iter().map(|declared| {
             let has_same_name = |other: &RequestValue| other.name == declared.name;
-            let slot =
-                &self.plan.readable(view.view).request().iter().position(has_same_name).and_then(|at| view.request[at]);
+            let slot = &self
+                .plan
+                .reads()
+                .readable(view.view)
+                .request()
+                .iter()
+                .position(has_same_name)
+                .and_then(|at| view.request[at]);
             let typed =
                 |record: &SinkRecord| TypedRequestValue::read(&raw((*slot)?, &record.values[(*slot)?]), declared.kind);
             records.iter().map(|record| typed(record).unwrap_or_default()).collect()

@@ -259,9 +259,10 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
             file.last_good += u64::from(fate == OrphanFate::IsKept && is_compared);
             file.facts.times.extend(TimeRange::at(orphan.time));
             if file.is_gone && file_of(&orphan).is_some_and(|file| self.scope.recounted.contains(&file)) {
-                file.facts.returned_rows += u64::from(
-                    self.table.is_some_and(|table| self.plan.erases_entity(table, &orphan.key, ControlIndex(0))),
-                );
+                file.facts.returned_rows +=
+                    u64::from(self.table.is_some_and(|table| {
+                        self.plan.erasure_rules().erases_entity(table, &orphan.key, ControlIndex(0))
+                    }));
             }
         }
         Ok(Some(orphan))

@@ -148,7 +148,7 @@ impl TableRig {
     }
 
     pub(super) fn read(&self, key: &str, at: i64) -> Option<i64> {
-        let key = self.plan.encode_read_key(&self.plan.views[0], [key].into_iter());
+        let key = self.plan.key_encoder().encode_read_key(&self.plan.views[0], [key].into_iter());
         let reading = self.shard.borrow_mut().read(0, &key, AsOf::At(hour(at))).unwrap().readings.pop().unwrap();
         assert_ne!(reading.status, ValueStatus::OutOfRange);
         reading.value.to_string().parse().ok()

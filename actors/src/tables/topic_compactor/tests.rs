@@ -34,7 +34,7 @@ fn broken(id: &str) -> TableRecord {
 /// The records before the offset `loaded` are loaded, and those before `old` precede the cutoff.
 fn obsolete(tables: &[&str], records: &[TableRecord], loaded: Offset, old: Offset) -> Vec<Offset> {
     let plan = Arc::new(compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap());
-    let tables = Vec::from_iter(tables.iter().map(|name| plan.source_id(name).unwrap()));
+    let tables = Vec::from_iter(tables.iter().map(|name| plan.sources.id_of(name).unwrap()));
     let partition = PartitionId(0);
     let time = |offset: Offset| Timestamp(1_000_000 + offset as i64);
 

@@ -36,13 +36,14 @@ fn remains(times: &str) -> TableRecord {
 /// The loader was held at `end`.
 fn erase(key: &str, end: Offset, records: &[TableRecord]) -> Vec<TableRecord> {
     let plan = compile(DEFINITIONS, "test", None, ControlIndex(0)).unwrap();
-    let table = plan.source_id("rows").unwrap();
-    let partition = PartitionId::of(plan.source_id("events").unwrap(), 0).unwrap();
+    let table = plan.sources.id_of("rows").unwrap();
+    let partition = PartitionId::of(plan.sources.id_of("events").unwrap(), 0).unwrap();
     let keys = [ErasureKey { join_key: "k".into(), value: key.into() }];
     let mut request = plan.erasures.request(&keys, ErasureSalt::default(), Timestamp(0));
     let topic = Some(HeldTopic { id: TopicId::default(), ends: [(0, end)].into() });
     request.tables.insert(table, HeldTable { log_end: 0, topic });
-    let mut eraser = TopicEraser::new(&Arc::new(plan.erasing_all(&request)), TopicId::default(), &[table]);
+    let mut eraser =
+        TopicEraser::new(&Arc::new(plan.erasure_rules().erasing_all(&request)), TopicId::default(), &[table]);
 
     let raw = Vec::from_iter((0..).zip(records).map(|(offset, record)| RawRecord { offset, ..record.into() }));
     eraser.prepare(partition, &raw[0], |_| Err("JSON has no schemas")).unwrap();

@@ -18,9 +18,9 @@ use crate::{ListedHistoryFile, PastError};
 pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
     let Some(retention) = sweep.settings.history else { return Ok(()) };
     let plan = &sweep.activations.latest().plan;
-    for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+    for (id, source) in plan.sources.with_ids() {
         // Tables are never trimmed, because the only record of a current row may be of any age (trace T15).
-        if !plan.is_table(id) {
+        if !plan.sources.has_table_log(id) {
             trim(sweep, id, &source.name, UtcDay::of(sweep.now - retention)).await?;
         }
     }
@@ -44,7 +44,7 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
 
         // Record the new starts first, or readers would report the deleted files as lost.
         if sweep.level >= FormatLevel::HISTORY_STARTS && !files.is_empty() {
-            let has_import = plan.imported_until(id) > Timestamp::MIN;
+            let has_import = plan.imports().imported_until(id) > Timestamp::MIN;
             let replays = if has_import { replayed_events(store, &files).await? } else { Vec::new() };
             let raise = |starts: &mut HistoryStarts| {
                 for file in &files {

@@ -54,7 +54,7 @@ fn unused_imports(listed: &[ListedObject], used: &BTreeSet<ImportId>) -> Vec<Obj
 pub(super) async fn sweep_fills(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
     let store = &**sweep.store;
     let served = &sweep.activations.latest().plan;
-    if served.sources.iter().all(|source| source.derived.is_none()) {
+    if served.sources.iter().all(|source| !source.is_derived()) {
         return Ok(());
     }
 

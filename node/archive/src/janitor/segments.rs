@@ -18,7 +18,7 @@ pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
     let plan = &sweep.activations.latest().plan;
     let durable = (sweep.durable)().ok_or(SweepError::Superseded)?;
     let mut logs: Vec<PartitionId> = durable.0.keys().copied().collect();
-    logs.retain(|partition| plan.has_segments(partition.source()) && !partition.is_import());
+    logs.retain(|partition| plan.sources.has_segments(partition.source()) && !partition.is_import());
 
     // A log that fails must not keep the others from being swept.
     let mut outcome = Ok(());
@@ -34,7 +34,7 @@ pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
 async fn sweep_log(sweep: &JanitorSweep<'_>, partition: PartitionId, durable: Offset) -> Result<(), SweepError> {
     let Ok(Some(archived)) = bookmark(&**sweep.store, partition).await? else { return Ok(()) };
     let plan = &sweep.activations.latest().plan;
-    let folder = match plan.derived(partition.source()) {
+    let folder = match plan.sources.derived(partition.source()) {
         Some(_) => ObjectPrefix::DerivedSegments(partition),
         None => ObjectPrefix::Segments(partition.source()),
     };

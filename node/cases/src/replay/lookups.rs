@@ -26,7 +26,7 @@ impl CaseReplay<'_> {
         let mut decoders = BTreeMap::new();
         for at in 0..self.records.len() {
             let ReplayedRecord { written, partition, raw, .. } = self.records[at];
-            if written.source != plan.root_source(source) {
+            if written.source != plan.sources.root_source(source) {
                 continue;
             }
 

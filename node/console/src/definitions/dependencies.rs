@@ -23,7 +23,7 @@ pub(crate) struct CompiledFeature<'p> {
 impl CurrentDefinitions {
     pub(crate) fn compiled(&self, name: FeatureName<'_>) -> Option<CompiledFeature<'_>> {
         let plan = self.plan.as_ref()?;
-        let view = plan.readable(plan.readable_index(name.view)?);
+        let view = plan.reads().readable(plan.reads().readable_index(name.view)?);
         Some(CompiledFeature { plan, view, result: view.results().position(|feature| feature == name.feature)? })
     }
 }
@@ -44,7 +44,9 @@ impl<'p> CompiledFeature<'p> {
                 let inputs = joined.derived.get(result).into_iter().flat_map(|computed| computed.formula.inputs());
                 let input = |(input, _)| match (joined.formula_input(input), joined.inputs.get(input)) {
                     (FormulaInput::Request(index), _) => request(index),
-                    (_, Some(from_join)) => feature(plan.readable(joined.joins[from_join.join].view), from_join.result),
+                    (_, Some(from_join)) => {
+                        feature(plan.reads().readable(joined.joins[from_join.join].view), from_join.result)
+                    }
                     (_, None) => feature(view, input - joined.inputs.len()),
                 };
                 inputs.filter_map(input).collect()
@@ -62,8 +64,9 @@ impl<'p> CompiledFeature<'p> {
 
                     // A field that a derived source looks up is shown as the feature that supplies its value.
                     let looked_up = |slot| {
-                        let derived = plan.derived(stored.source)?;
-                        let (view, result) = plan.result_of_input(derived, &derived.inputs[derived.input_at(slot)?])?;
+                        let derived = plan.sources.derived(stored.source)?;
+                        let (view, result) =
+                            plan.derivations().result_of_input(derived, &derived.inputs[derived.input_at(slot)?])?;
                         feature(ReadableView::Stored(view), result)
                     };
                     fields.map(|(slot, field)| looked_up(slot).unwrap_or(FeatureInput::Field(&field.name))).collect()
@@ -83,7 +86,7 @@ impl<'p> CompiledFeature<'p> {
     /// The features that have this feature as an input.
     pub(crate) fn dependents(self) -> Vec<FeatureName<'p>> {
         let Self { plan, view: this_view, .. } = self;
-        let views = plan.readable_views().filter(|candidate| match candidate {
+        let views = plan.reads().readable_views().filter(|candidate| match candidate {
             ReadableView::Stored(view) => view.name == this_view.name() || view.uses_lookups(),
             ReadableView::Joined(_) => true,
         });
@@ -95,7 +98,7 @@ impl<'p> CompiledFeature<'p> {
 
     /// The names of the sinks that send this feature.
     pub(crate) fn sinks(self) -> Vec<&'p str> {
-        let is_this_view = |view: usize| self.plan.readable(view).name() == self.view.name();
+        let is_this_view = |view: usize| self.plan.reads().readable(view).name() == self.view.name();
         let sinks = self.plan.sinks.iter().filter(|sink| {
             sink.views.iter().any(|sent| is_this_view(sent.view) && sent.current.results.contains(&self.result))
         });

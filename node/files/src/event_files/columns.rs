@@ -56,11 +56,12 @@ impl FieldUse {
     pub(super) fn of(plan: &Plan, id: SourceId, source: &SourcePlan, slot: usize) -> Self {
         let mut expressions = Vec::new();
         // Derived sources read the same cells.
-        let is_related =
-            |other: SourceId| plan.root_source(other) == plan.root_source(id) && slot < source.fields.len();
+        let is_related = |other: SourceId| {
+            plan.sources.root_source(other) == plan.sources.root_source(id) && slot < source.fields.len()
+        };
         let mut keys: Vec<&JoinKey> = Vec::new();
-        let related_ids = plan.derived_sources().into_iter().filter(|other| is_related(*other));
-        for derived in related_ids.filter_map(|other| plan.derived(other)) {
+        let related_ids = plan.derivations().derived_sources().into_iter().filter(|other| is_related(*other));
+        for derived in related_ids.filter_map(|other| plan.sources.derived(other)) {
             keys.extend(derived.lookups.iter().flat_map(|lookup| &lookup.key));
             expressions.extend(derived.lookups.iter().flat_map(|lookup| lookup.request.values()));
         }
@@ -164,7 +165,7 @@ impl<'p> FieldColumn<'p> {
     /// The columns of the key fields of earlier definitions. These fields follow the slots, and only erasures need
     /// them.
     pub(super) fn former(plan: &'p Plan, id: SourceId, source: &SourcePlan, columns: &[String]) -> Vec<Option<Self>> {
-        let fields = plan.sources[usize::from(id.0)].past.keys.former_fields.iter();
+        let fields = plan.sources[id].past.keys.former_fields.iter();
         fields.map(|field| Self::find(source, columns, &field.name, field, FieldUse::Key).ok()).collect()
     }
 

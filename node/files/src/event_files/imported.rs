@@ -93,7 +93,7 @@ struct TablePlaces<'p> {
 
 impl<'p> ImportReader<'p> {
     pub fn new(plan: &'p Plan, source: SourceId, tables: &[ImportTable]) -> Self {
-        let declared = &plan.sources[usize::from(plan.root_source(source).0)];
+        let declared = &plan.sources[plan.sources.root_source(source)];
         let places = |table: &ImportTable| TablePlaces {
             typed: table.typed,
             slots: FieldColumn::each(plan, source, declared, &table.columns),

@@ -94,9 +94,10 @@ impl<'a> FileRecord<'a> {
     pub fn source(&self, plan: &Plan, default: SourceId) -> anyhow::Result<SourceId> {
         let Some(name) = &self.source else { return Ok(default) };
         let source = plan
-            .source_id(name)
-            .with_context(|| format!("there is no source `{name}`; available: {}", plan.source_names()))?;
-        plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(anyhow::Error::msg)
+            .sources
+            .id_of(name)
+            .with_context(|| format!("there is no source `{name}`; available: {}", plan.sources.names()))?;
+        plan.sources[source].require_own_events().map(|()| source).map_err(anyhow::Error::msg)
     }
 
     /// Converts the record for the decoder, with defaults for missing parts. `next` supplies a missing offset.
@@ -135,7 +136,7 @@ impl<'a> FileRecord<'a> {
         next: impl FnOnce(PartitionId) -> Offset,
     ) -> anyhow::Result<(PartitionId, ParsedRecord<'f>)> {
         let (partition, RawRecord { offset, log_timestamp, admit, .. }) = self.to_raw(plan, source, next)?;
-        let source = &plan.sources[usize::from(source.0)];
+        let source = &plan.sources[source];
         let event_time = fields[source.record_fields()].event_time(&source.event_timestamp.rules, source.level);
         Ok((partition, ParsedRecord { offset, log_timestamp, admit, event_time, fields }))
     }

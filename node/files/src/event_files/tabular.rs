@@ -143,7 +143,7 @@ impl TableBlock<'_> {
                 continue;
             }
 
-            if record.source.as_ref().and_then(|name| file.plan.source_id(name)).is_some_and(|id| id != file.id) {
+            if record.source.as_ref().and_then(|name| file.plan.sources.id_of(name)).is_some_and(|id| id != file.id) {
                 bail!("{at}: the row is of another source than its file; write one file for each, as SOURCE=FILE");
             }
             fields.clear();

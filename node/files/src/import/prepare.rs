@@ -13,7 +13,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::import::{ImportFile, ImportIndex};
 use featuregrid_protocol::limits::IMPORT_FILE_BYTES;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourceKind};
 use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -119,21 +119,20 @@ pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<Source
 
 /// The source with this name, unless it is a table or a derived source.
 pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
-    if plan.source_id(name).is_some_and(|source| plan.has_row_key(source)) {
-        return Err(ClassifiedError::invalid(format!(
-            "`{name}` has `row_key`, so it gets all its rows from its topic, however old; write a snapshot of them to that"
-        )));
-    }
-    if plan.source_id(name).is_some_and(|source| plan.is_table(source)) {
-        return Err(ClassifiedError::invalid(format!(
-            "`{name}` is a table, which gets its rows from its topic or its files"
-        )));
-    }
-
-    let source = plan.source_id(name).ok_or_else(|| {
-        ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.source_names()))
+    let source = plan.sources.id_of(name).ok_or_else(|| {
+        ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.sources.names()))
     })?;
-    plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(ClassifiedError::invalid)
+    match plan.sources[source].kind {
+        SourceKind::ChangingRows(..) => Err(ClassifiedError::invalid(format!(
+            "`{name}` has `row_key`, so it gets all its rows from its topic, however old; write a snapshot of them to that"
+        ))),
+        SourceKind::Table(_) => Err(ClassifiedError::invalid(format!(
+            "`{name}` is a table, which gets its rows from its topic or its files"
+        ))),
+        SourceKind::Events | SourceKind::Derived(_) => {
+            plan.sources[source].require_own_events().map(|()| source).map_err(ClassifiedError::invalid)
+        }
+    }
 }
 
 fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {

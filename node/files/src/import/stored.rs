@@ -110,7 +110,7 @@ impl StoredImport {
 
     /// Finds where `time` divides the import of a source. Reads one file, unless the time lies between two intervals.
     pub async fn cut(store: &dyn ObjectStore, plan: &Plan, id: SourceId, time: Timestamp) -> anyhow::Result<ImportCut> {
-        let source = &plan.sources[usize::from(id.0)];
+        let source = &plan.sources[id];
         let import = source.past.import.as_ref().context("the source has no import")?;
         let mut cut = ImportCut { row: import.rows(), newest_before: time - Span::TICK, oldest_after: None };
         let Some(interval) = import.intervals().find(|interval| interval.rows() > 0 && interval.newest >= time) else {

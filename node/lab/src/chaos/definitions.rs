@@ -73,7 +73,11 @@ mod tests {
         let mut expected = compile(&text, "before", None, ControlIndex(0)).unwrap();
         let plan = compile(&rewrite(&text, "run"), "after", None, ControlIndex(0)).unwrap();
         for source in &mut expected.sources {
-            match source.table.as_mut().and_then(|table| table.files.as_mut()) {
+            let files = match &mut source.kind {
+                SourceKind::Table(table) => table.files.as_mut(),
+                SourceKind::Events | SourceKind::ChangingRows(..) | SourceKind::Derived(_) => None,
+            };
+            match files {
                 Some(files) => (files.connection, files.path) = ("chaos".to_owned(), format!("{}.jsonl", source.name)),
                 None => source.topic = format!("run-{}", source.name),
             }

@@ -77,7 +77,7 @@ impl ChaosLoad {
         began: Instant,
         seed: u64,
     ) -> anyhow::Result<Arc<Self>> {
-        let sources = (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| has_topic(source));
+        let sources = plan.sources.with_ids().filter(|(_, source)| has_topic(source));
         let logs = sources.map(|(id, source)| Ok((id, KafkaLog::new(brokers, SourceTopics::one(&source.topic))?)));
         let logs = logs.collect::<anyhow::Result<_>>()?;
 
@@ -157,13 +157,13 @@ impl ChaosLoad {
 
     /// The views that have an entity with rows, by their read indexes.
     fn readable_views(&self) -> Vec<usize> {
-        let count = self.plan.readable_views().count();
+        let count = self.plan.reads().readable_views().count();
         (0..count).filter(|view| self.entity(*view, &mut |_, _| 0).is_some()).collect()
     }
 
     /// The stored views whose rows supply the keys for reading `view`: the view itself, or the inputs of a joined view.
     fn key_views(&self, view: usize) -> Vec<usize> {
-        let Some(joined) = self.plan.joined_view(view) else { return vec![view] };
+        let Some(joined) = self.plan.reads().joined_view(view) else { return vec![view] };
         joined.joins.iter().filter(|join| join.key.is_none()).map(|join| join.view).collect()
     }
 
@@ -174,11 +174,11 @@ impl ChaosLoad {
         for view in self.key_views(view).into_iter().filter(|view| !self.rows[*view].is_empty()) {
             let (record, row) = self.rows[view][choose(view, self.rows[view].len())];
             let parts = key::parts(&self.sample.records[record].rows[row].1);
-            for (name, part) in self.plan.readable(view).join_keys().into_iter().zip(parts) {
+            for (name, part) in self.plan.reads().readable(view).join_keys().into_iter().zip(parts) {
                 keys.entry(name.to_owned()).or_insert(part);
             }
         }
-        (keys.len() == self.plan.readable(view).join_keys().len()).then_some(keys)
+        (keys.len() == self.plan.reads().readable(view).join_keys().len()).then_some(keys)
     }
 
     /// The time just after the newest event in the log.
@@ -189,7 +189,8 @@ impl ChaosLoad {
     /// Returns `wanted`, but at least the current time if the view depends on a source with a row key. The state of
     /// such a source advances with its load time, so a much earlier read would be out of range.
     fn time_in_range(&self, view: usize, wanted: Timestamp) -> Timestamp {
-        let has_changing_rows = self.plan.stored_views(view).any(|stored| self.plan.has_row_key(stored.source));
+        let has_changing_rows =
+            self.plan.reads().stored_views(view).any(|stored| self.plan.sources.has_row_key(stored.source));
         if has_changing_rows { wanted.max(clock::wall()) } else { wanted }
     }
 
@@ -258,7 +259,7 @@ impl ChaosLoad {
             }
 
             // The joins of a joined view may change between two reads.
-            if self.plan.joined_view(entity.view).is_some() || !random.chance(MONOTONIC_PER_MILLE) {
+            if self.plan.reads().joined_view(entity.view).is_some() || !random.chance(MONOTONIC_PER_MILLE) {
                 return;
             }
             at_least = Some(token);
@@ -273,7 +274,7 @@ impl ChaosLoad {
         as_of: Timestamp,
         at_least: Option<&OffsetVector>,
     ) -> GetFeaturesRequest {
-        let view = self.plan.readable(view);
+        let view = self.plan.reads().readable(view);
         let column = |name: &str| KeyColumn {
             name: name.to_owned(),
             values: entities.iter().map(|keys| keys[name].clone()).collect(),

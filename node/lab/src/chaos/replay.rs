@@ -78,7 +78,7 @@ impl ServedRow {
         elapsed: Duration,
     ) -> Self {
         let tokens = reply.views.iter().filter_map(|column| {
-            let read = plan.read_index(&column.view)?;
+            let read = plan.reads().read_index(&column.view)?;
             let mut token = encode::offsets(reply.tokens.get(*column.tokens.get(at)? as usize).cloned());
             token.0.retain(|partition, next| *next > 0 && Some(partition.source()) == source_of_read(plan, read));
             Some((read, token))
@@ -104,7 +104,7 @@ impl ServedRow {
     fn spine_row(&self, plan: &Plan, known: TrainingMode) -> Json {
         let as_of = self.as_of.to_string();
         let position = |(read, token): &(usize, OffsetVector)| {
-            (plan.read_name(*read), json!({ "as_of": as_of, "offsets": token_json(plan, token) }))
+            (plan.reads().read_name(*read), json!({ "as_of": as_of, "offsets": token_json(plan, token) }))
         };
 
         let mut row: Map<String, Json> =
@@ -151,11 +151,11 @@ impl ChaosReplay<'_> {
 
         let mut sampled = Vec::new();
         let mut logged = Vec::new();
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.derived.is_none()) {
+        for (id, source) in plan.sources.with_ids().filter(|(_, source)| !source.is_derived()) {
             let input = |path: &Path| EventInput::File(format!("{}={}", source.name, path.display()));
             let path = self.folder.join(format!("{}.parquet", source.name));
             write_log(&self.sample.of_source(id), &path)?;
-            if source.table.is_none() {
+            if !source.has_table_log() {
                 logged.push(input(&path));
                 continue;
             }
@@ -174,9 +174,9 @@ impl ChaosReplay<'_> {
 
         let history = [EventInput::History(reader)];
         let served_plan = Arc::new(StoredPast::read(plan, &history)?.apply(plan, &history)?);
-        let needs_history = |view: &ViewPlan| plan.derived(view.source).is_some() || plan.has_row_key(view.source);
+        let needs_history = |view: &ViewPlan| plan.source_of(view).has_enriched_records();
         let (of_history, others): (Vec<_>, Vec<_>) =
-            replies.iter().partition(|row| plan.stored_views(row.entity.view).any(needs_history));
+            replies.iter().partition(|row| plan.reads().stored_views(row.entity.view).any(needs_history));
 
         let mut outcome = ReplayOutcome::default();
         self.compare_rows(&served_plan, &of_history, &history, TrainingMode::AsKnown, &mut outcome)?;
@@ -214,9 +214,9 @@ impl ChaosReplay<'_> {
         let set = featuregrid_training::evaluate(plan, spine, events, options).context("the replay failed")?;
 
         for (at, row) in rows.iter().enumerate() {
-            let view = plan.readable(row.entity.view);
+            let view = plan.reads().readable(row.entity.view);
             let mut lines = row.values.lines();
-            let may_be_in_doubt = plan.stored_views(row.entity.view).any(is_placed_by_lookups);
+            let may_be_in_doubt = plan.reads().stored_views(row.entity.view).any(is_placed_by_lookups);
             for (result, column) in view.results().zip(set.answers.of_view(row.entity.view)) {
                 let mark = column.mark(at);
                 let served = lines.next().unwrap_or_default();
@@ -255,21 +255,25 @@ impl ChaosReplay<'_> {
     /// listed regardless of their offsets.
     fn events_before(&self, row: &ServedRow) -> Vec<String> {
         let token = OffsetVector(
-            row.token().0.into_iter().map(|(partition, next)| (self.plan.root_partition(partition), next)).collect(),
+            row.token()
+                .0
+                .into_iter()
+                .map(|(partition, next)| (self.plan.sources.root_partition(partition), next))
+                .collect(),
         );
         let is_of_entity = |(view, key): &(usize, Vec<u8>)| {
-            let names = self.plan.readable(*view).join_keys().into_iter();
+            let names = self.plan.reads().readable(*view).join_keys().into_iter();
             row.tokens.iter().any(|(read, _)| read == view)
                 && names.zip(key::parts(key)).all(|(name, part)| row.entity.keys.get(name) == Some(&part))
         };
         let is_included = |placed: &PlacedRecord| {
-            placed.offset < token.get(placed.partition) || self.plan.is_table(placed.record.source)
+            placed.offset < token.get(placed.partition) || self.plan.sources.has_table_log(placed.record.source)
         };
         let records =
             self.sample.records.iter().filter(|placed| is_included(placed) && placed.rows.iter().any(is_of_entity));
 
         let line = |placed: &PlacedRecord| {
-            let source = &self.plan.sources[usize::from(placed.record.source.0)].name;
+            let source = &self.plan.sources[placed.record.source].name;
             let payload = String::from_utf8_lossy(placed.record.payload.as_deref().unwrap_or(b"null"));
             format!("{source} partition {} offset {}: {payload:.300}", placed.partition.number(), placed.offset)
         };

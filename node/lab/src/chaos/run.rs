@@ -18,7 +18,7 @@ use featuregrid_object_store::open::open;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::definition;
-use featuregrid_protocol::ids::{ControlIndex, SourceId};
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{DerivedPlan, Plan, SourcePlan};
 use featuregrid_protocol::wire::v1::activity_client::ActivityClient;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
@@ -187,8 +187,7 @@ impl<'s> ChaosRun<'s> {
         injector.fault_duration = FAULT_DURATION_MIN;
         injector.patience = settings.recover;
         injector.is_thorough = true;
-        injector.derived_delay =
-            plan.sources.iter().filter_map(|source| source.derived.as_ref()).map(longest_delay).sum();
+        injector.derived_delay = plan.sources.iter().filter_map(|source| source.derived()).map(longest_delay).sum();
         injector.timeline.title = format!("chaos run of {}, seed {}", plan.project, size.seed);
         injector.timeline.notes.push(format!(
             "{} nodes, {} ranges with {} replicas, {} partitions. The log is in {}, and the object store in {}.",
@@ -312,7 +311,7 @@ impl<'s> ChaosRun<'s> {
     }
 
     async fn sync_tables(&mut self) -> anyhow::Result<()> {
-        for table in Arc::clone(&self.plan).sources.iter().filter(|source| source.table.is_some()) {
+        for table in Arc::clone(&self.plan).sources.iter().filter(|source| source.has_table_log()) {
             let request = SyncTableRequest { table: table.name.clone(), ..SyncTableRequest::default() };
             let send = async |node, request| TablesClient::new(node).sync_table(request).await;
             self.call(&format!("the load of `{}`", table.name), self.first_node(), request, send).await?;
@@ -344,7 +343,7 @@ impl<'s> ChaosRun<'s> {
             self.plan
                 .views
                 .get(view)
-                .and_then(|view| self.plan.source_of(view).table.as_ref())
+                .and_then(|view| self.plan.source_of(view).table())
                 .is_some_and(|table| table.dated.is_none())
         };
         let table_rows = self.load.read_all(&client, is_undated, clock::wall(), &ends).await?;
@@ -388,17 +387,17 @@ impl<'s> ChaosRun<'s> {
     }
 
     async fn check_derived_counts(&mut self) -> anyhow::Result<()> {
-        if self.plan.derived_sources().is_empty() {
+        if self.plan.derivations().derived_sources().is_empty() {
             return Ok(());
         }
         let send = async |node, request| TablesClient::new(node).list_tables(request).await;
         let tables = self.call("the derived sources", self.first_node(), ListTablesRequest {}, send).await?.tables;
 
-        for id in self.plan.derived_sources() {
-            let name = &self.plan.sources[usize::from(id.0)].name;
+        for id in self.plan.derivations().derived_sources() {
+            let name = &self.plan.sources[id].name;
             let summary = tables.iter().find(|table| table.name == *name).and_then(|table| table.derived.clone());
             let DerivedSummary { copied, refused, .. } = summary.unwrap_or_default();
-            let records = self.load.sample.of_source(self.plan.root_source(id)).len() as u64;
+            let records = self.load.sample.of_source(self.plan.sources.root_source(id)).len() as u64;
             let verdict = RunVerdict::failed_if(copied + refused != records);
             let detail = format!("`{name}` has copied {copied} and refused {refused} of {records}");
             self.injector.timeline.check("each record is derived one time", verdict, detail);
@@ -536,7 +535,7 @@ fn longest_delay(derived: &DerivedPlan) -> Duration {
 /// Writes the sample's rows of each file-backed table to a file in `folder`.
 fn write_tables(plan: &Plan, sample: &ChaosSample, folder: &Path) -> anyhow::Result<StoreLocation> {
     std::fs::create_dir_all(folder)?;
-    for (id, table) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.files().is_some()) {
+    for (id, table) in plan.sources.with_ids().filter(|(_, source)| source.files().is_some()) {
         let rows: Vec<&[u8]> =
             sample.of_source(id).into_iter().filter_map(|placed| placed.record.payload.as_deref()).collect();
         std::fs::write(folder.join(definitions::table_file(&table.name)), rows.join(&b'\n'))?;

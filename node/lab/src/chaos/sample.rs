@@ -53,12 +53,12 @@ pub struct ChaosSample {
 }
 
 pub(super) fn has_topic(source: &SourcePlan) -> bool {
-    source.files().is_none() && source.derived.is_none()
+    source.has_topic()
 }
 
 /// The partition count of the source's topic. A table gets one partition, so that its records have a total order.
 pub(super) fn partitions_of(source: &SourcePlan, partitions: u32) -> u32 {
-    if source.table.is_some() { 1 } else { partitions }
+    if source.has_table_log() { 1 } else { partitions }
 }
 
 impl ChaosSample {
@@ -82,7 +82,7 @@ impl ChaosSample {
             Ok(())
         })?;
 
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.derived.is_none()) {
+        for (id, source) in plan.sources.with_ids().filter(|(_, source)| !source.is_derived()) {
             let mut of_source = records.iter().filter(|sampled| sampled.record.source == id).peekable();
             ensure!(of_source.peek().is_some(), "`{0}` has no events; add --events {0}=FILE", source.name);
             if plan.views.iter().any(|view| view.source == id)
@@ -95,7 +95,7 @@ impl ChaosSample {
                 bail!([warnings, vec![advice]].concat().join("\n"));
             }
 
-            if source.row_key().is_some() {
+            if source.has_row_key() {
                 let newest = records
                     .iter()
                     .filter(|sampled| sampled.record.source == id)
@@ -143,7 +143,7 @@ impl ChaosSample {
         let mut order = Vec::new();
         let mut counts: BTreeMap<Option<SourceId>, usize> = BTreeMap::new();
         for (at, AppendableRecord { record, event_time, .. }) in records.iter_mut().enumerate() {
-            let table = plan.is_table(record.source).then_some(record.source);
+            let table = plan.sources.has_table_log(record.source).then_some(record.source);
             let latest: &mut Timestamp = latest.entry((record.source, record.partition)).or_insert(EARLIEST);
             if record.timestamp == Timestamp::MAX {
                 record.timestamp = event_time.filter(|_| table.is_none()).unwrap_or(*latest);
@@ -173,7 +173,9 @@ impl ChaosSample {
         records.sort_by(|one, other| one.0.total_cmp(&other.0));
 
         // Assign partitions and offsets in the final order.
-        let time_of = |sampled: &AppendableRecord| sampled.event_time.filter(|_| !plan.is_table(sampled.record.source));
+        let time_of = |sampled: &AppendableRecord| {
+            sampled.event_time.filter(|_| !plan.sources.has_table_log(sampled.record.source))
+        };
         let now = clock::wall();
         let mut newest = records.iter().find_map(|(_, sampled)| time_of(sampled)).unwrap_or(now);
         let mut ends = OffsetVector::default();
@@ -181,8 +183,8 @@ impl ChaosSample {
         for (_, sampled) in records {
             newest = newest.max(time_of(&sampled).unwrap_or(newest));
             let AppendableRecord { mut record, rows, .. } = sampled;
-            let source = &plan.sources[usize::from(record.source.0)];
-            if source.row_key().is_some() {
+            let source = &plan.sources[record.source];
+            if source.has_row_key() {
                 // The replay uses this timestamp as the load time, against which `max_skew` is checked.
                 record.timestamp = now.floor(Span::millis(1));
                 // Records from history files carry these headers from another cluster's loader.
@@ -210,7 +212,7 @@ impl ChaosSample {
         }
 
         for (partition, bytes) in bytes {
-            let source = &plan.sources[usize::from(partition.source().0)];
+            let source = &plan.sources[partition.source()];
             ensure!(
                 bytes <= MOCK_PARTITION_BYTES || !has_topic(source),
                 "a partition of `{}` would have {:.1} MiB, and the built-in brokers keep 5 MiB; use real ones with --brokers, or take fewer --events or more --partitions",

@@ -162,7 +162,7 @@ fn plan_of(compiler: &mut ControlLogCompiler, version: &Definitions, previous: O
 fn coverage(plan: &Plan, start: &v1::CoverageStart) -> Option<CoverageStart> {
     Some(CoverageStart {
         since: ControlIndex(start.control_index),
-        source: plan.source_id(&start.source)?,
+        source: plan.sources.id_of(&start.source)?,
         newest_missing: start.newest_missing_micros.map_or(Timestamp::MIN, Timestamp),
     })
 }

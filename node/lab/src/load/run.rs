@@ -142,7 +142,7 @@ impl LoadTest {
         };
         let plan = &history.latest().plan;
         for view in self.settings.workload.request(std::iter::empty()).views {
-            if plan.view(&view).is_some_and(|view| plan.has_row_key(view.source)) {
+            if plan.view(&view).is_some_and(|view| plan.sources.has_row_key(view.source)) {
                 bail!("the source of `{view}` has `row_key`, and --verify needs events; use `featuregrid chaos`");
             }
         }

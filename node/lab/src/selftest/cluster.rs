@@ -121,11 +121,11 @@ async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<ProbeR
     let has_name = |source: &&SourcePlan| source.name == name;
     plan.sources.iter().filter(has_name).try_for_each(SourcePlan::require_own_events).map_err(anyhow::Error::msg)?;
     ensure!(
-        plan.sources.iter().filter(has_name).all(|source| source.row_key().is_none()),
+        plan.sources.iter().filter(has_name).all(|source| !source.has_row_key()),
         "`{name}` has `row_key`, so a test record could replace a real row; name a source of events, or omit --push"
     );
-    let Some(source) = plan.event_sources().find(has_name) else {
-        bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
+    let Some(source) = plan.sources.event_sources().find(has_name) else {
+        bail!("the cluster has no source `{name}`; available: {}", plan.sources.names());
     };
 
     let request = record(source, clock::wall());

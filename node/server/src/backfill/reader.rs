@@ -135,7 +135,7 @@ impl BackfillReader<'_> {
         let NodeServices { runtime, objects, .. } = self.services;
         for id in self.backfill.fills.keys() {
             let Entry::Vacant(unknown) = self.fills.entry(*id) else { continue };
-            let source = self.backfill.target.sources[usize::from(id.0)].name.clone();
+            let source = self.backfill.target.sources[*id].name.clone();
             match runtime.block_on(StoredFills::find(&**objects, &source, self.backfill.index)) {
                 Ok(Some(index)) => {
                     let blocks = StoredFills { store: Arc::clone(objects), runtime: runtime.clone(), source };
@@ -181,7 +181,7 @@ impl BackfillReader<'_> {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
                 let target = &self.backfill.target;
-                let source = &target.sources[usize::from(partition.source().0)].name;
+                let source = &target.sources[partition.source()].name;
                 unknown.insert(runtime.block_on(self.services.history_of(target, source))?)
             }
         };
@@ -213,7 +213,7 @@ impl BackfillReader<'_> {
     fn read_import(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
         let NodeServices { runtime, objects, .. } = self.services;
         let id = stretch.partition.source();
-        let source = &self.backfill.target.sources[usize::from(id.0)];
+        let source = &self.backfill.target.sources[id];
         let lacks_rows = || PastError::Unreadable(format!("`{}` has no imported rows", source.name));
         let mut decoder = self.decoder(stretch);
 

@@ -128,7 +128,7 @@ impl<'a> FrameSender<'a> {
         // Derived sources are ignored, because their staleness includes the pauses of their loaders.
         let plan = self.services.plans.latest();
         let running =
-            progress.running_partitions().into_iter().filter(|partition| plan.derived(partition.source()).is_none());
+            progress.running_partitions().into_iter().filter(|partition| !plan.sources.is_derived(partition.source()));
         running
             .filter(|partition| progress.log_end(*partition) > visible.get(*partition))
             .any(|partition| is_stale(partition.source()))

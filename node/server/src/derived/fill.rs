@@ -65,9 +65,14 @@ impl DerivedSources {
     /// Fills the sources one after the other. A transient error is retried, and any other fails the backfill.
     async fn fill_all(&self, served: &Arc<Plan>, backfill: &Arc<BackfillPlan>) {
         let began = clock::monotonic();
-        for source in backfill.target.derived_sources().into_iter().filter(|source| backfill.fills.contains_key(source))
+        for source in backfill
+            .target
+            .derivations()
+            .derived_sources()
+            .into_iter()
+            .filter(|source| backfill.fills.contains_key(source))
         {
-            let name = &backfill.target.sources[usize::from(source.0)].name;
+            let name = &backfill.target.sources[source].name;
             let fill = RunningFill { node: self, services: &self.services, served, backfill, source, name, began };
             while let Err(error) = fill.run().await {
                 if error.kind() == ErrorKind::Unavailable {
@@ -104,8 +109,10 @@ impl RunningFill<'_> {
         self.await_second_reads().await;
         let target = &self.backfill.target;
         let mut needed = self.backfill.at.offsets.clone();
-        needed.0.retain(|partition, _| [self.source, target.root_source(self.source)].contains(&partition.source()));
-        for view in target.looked_up(self.source) {
+        needed.0.retain(|partition, _| {
+            [self.source, target.sources.root_source(self.source)].contains(&partition.source())
+        });
+        for view in target.derivations().looked_up(self.source) {
             needed.raise(&self.ends_of(view).await.map_err(ClassifiedError::unavailable)?);
         }
 
@@ -118,8 +125,12 @@ impl RunningFill<'_> {
     async fn await_second_reads(&self) {
         let target = &self.backfill.target;
         let age = clock::wall() - self.backfill.at.max_event_time(self.source).unwrap_or(Timestamp::MAX);
-        let waits =
-            target.derived(self.source).into_iter().flat_map(|derived| &derived.lookups).map(|lookup| lookup.wait);
+        let waits = target
+            .sources
+            .derived(self.source)
+            .into_iter()
+            .flat_map(|derived| &derived.lookups)
+            .map(|lookup| lookup.wait);
         let wait = waits.filter(|wait| age < *wait).max().unwrap_or(Span(0));
 
         self.show("their `wait`");
@@ -134,7 +145,7 @@ impl RunningFill<'_> {
             let mut ends = self.backfill.request.ends.clone();
             ends.0.retain(|partition, _| partition.source() == view.source);
             ends.raise(&self.node.ends_after(clock::monotonic(), &self.backfill.target, view, false).await?);
-            let is_loaded = !self.served.is_table(view.source)
+            let is_loaded = !self.served.sources.has_table_log(view.source)
                 || self.services.progress.first_loads.read().contains_key(&view.source);
             return is_loaded.then_some(ends).ok_or_else(|| format!("the first load of `{}`", view.name));
         }
@@ -154,9 +165,9 @@ impl RunningFill<'_> {
     async fn await_history(&self, needed: OffsetVector) {
         let NodeServices { objects, visible, progress, history_flush, .. } = self.services;
         let target = &self.backfill.target;
-        let name = |source: SourceId| &target.sources[usize::from(source.0)].name;
+        let name = |source: SourceId| &target.sources[source].name;
         for (partition, end) in &needed.0 {
-            self.show(&format!("{}; see `featuregrid tables`", target.partition_name(*partition)));
+            self.show(&format!("{}; see `featuregrid tables`", target.sources.partition_name(*partition)));
             while visible.offsets().get(*partition).max(progress.start_offset(*partition)) < *end {
                 clock::next_tick(CHECK_INTERVAL).await;
             }
@@ -170,7 +181,10 @@ impl RunningFill<'_> {
                 coverage.sources.get(name(partition.source())).is_some_and(|known| known.end(partition.number()) >= end)
             };
             // A source without events must be listed too.
-            let are_listed = target.looked_up(self.source).all(|view| coverage.sources.contains_key(name(view.source)));
+            let are_listed = target
+                .derivations()
+                .looked_up(self.source)
+                .all(|view| coverage.sources.contains_key(name(view.source)));
             if are_listed && needed.0.iter().all(|(partition, end)| is_covered(partition, *end)) {
                 return;
             }

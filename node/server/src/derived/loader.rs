@@ -62,7 +62,7 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
         node,
         services,
         source,
-        name: loader.plan().sources[usize::from(source.0)].name.clone(),
+        name: loader.plan().sources[source].name.clone(),
         loader,
         parent: ParentReader::new(services, source, node.buffer_bytes),
         partitions: Vec::new(),
@@ -99,8 +99,9 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
 
 /// The normal lag of the derived sources that `source` looks up, accumulated along the longest chain of lookups.
 fn delay_of_chain(plan: &Plan, source: SourceId) -> Duration {
-    let delays = plan.looked_up(source).filter_map(|view| {
-        let wait = plan.derived(view.source)?.lookups.iter().map(|lookup| lookup.wait.0.unsigned_abs()).max()?;
+    let delays = plan.derivations().looked_up(source).filter_map(|view| {
+        let wait =
+            plan.sources.derived(view.source)?.lookups.iter().map(|lookup| lookup.wait.0.unsigned_abs()).max()?;
         Some(every(plan, view.source) + Duration::from_micros(wait) + delay_of_chain(plan, view.source))
     });
     delays.max().unwrap_or_default()
@@ -158,9 +159,9 @@ impl LoaderThread<'_> {
 
         let plan = Arc::clone(self.loader.plan());
         let mut assigned = progress.partitions_of(self.source);
-        let is_running = progress.rebuild.has_begun() && plan.declaring(self.source).next().is_some();
+        let is_running = progress.rebuild.has_begun() && plan.derivations().declaring(self.source).next().is_some();
         assigned.retain(|partition| {
-            let parent = plan.root_partition(*partition);
+            let parent = plan.sources.root_partition(*partition);
             is_running
                 && progress.contains(parent)
                 && progress.halted(parent).is_none()
@@ -178,7 +179,7 @@ impl LoaderThread<'_> {
                 let head = runtime
                     .block_on(segment_logs.of_derived(partition).refresh())
                     .map_err(|error| error.to_string())?;
-                self.loader.start(partition, &head, progress.start_offset(plan.root_partition(partition)));
+                self.loader.start(partition, &head, progress.start_offset(plan.sources.root_partition(partition)));
                 self.parent.reassign();
             }
         }

@@ -74,7 +74,7 @@ impl<'a> ParentReader<'a> {
         OffsetVector(
             partitions
                 .iter()
-                .map(|partition| (*partition, of_parent(loader.plan().root_partition(*partition))))
+                .map(|partition| (*partition, of_parent(loader.plan().sources.root_partition(*partition))))
                 .collect(),
         )
     }
@@ -142,7 +142,7 @@ impl<'a> ParentReader<'a> {
         if !self.is_assigned {
             self.is_assigned = true;
             let start = |partition: &PartitionId| {
-                Some((loader.plan().root_partition(*partition), loader.next_offset(*partition)?))
+                Some((loader.plan().sources.root_partition(*partition), loader.next_offset(*partition)?))
             };
             self.consumer.assign(partitions.iter().filter_map(start).collect());
         }
@@ -188,7 +188,7 @@ impl<'a> ParentReader<'a> {
         earliest: Offset,
     ) -> Result<(), PastError> {
         let plan = Arc::clone(loader.plan());
-        let parent = plan.root_partition(partition);
+        let parent = plan.sources.root_partition(partition);
         let Some(first) = loader.next_offset(partition).filter(|_| loader.bytes() < self.buffer_bytes) else {
             return Ok(());
         };
@@ -196,7 +196,7 @@ impl<'a> ParentReader<'a> {
         let history = match &mut self.history {
             Some(opened) => opened,
             unopened => {
-                let name = &plan.sources[usize::from(parent.source().0)].name;
+                let name = &plan.sources[parent.source()].name;
                 unopened.insert(self.services.runtime.block_on(self.services.history_of(&plan, name))?)
             }
         };
@@ -205,7 +205,7 @@ impl<'a> ParentReader<'a> {
             let advice = "restore its files, or remove the derived source and add it again";
             PastError::Unreadable(format!(
                 "{}: the topic has deleted offset {offset}, and the event history lacks it{detail}; {advice}",
-                plan.partition_name(parent)
+                plan.sources.partition_name(parent)
             ))
         };
 
@@ -249,7 +249,7 @@ fn pass_to_loader(
     partition: PartitionId,
     record: &RawRecord<'_>,
 ) -> Result<(), String> {
-    let sampled = services.progress.arrival(loader.plan().root_partition(partition), record.offset);
+    let sampled = services.progress.arrival(loader.plan().sources.root_partition(partition), record.offset);
     let in_backlog = backlog.filter(|sample| record.offset < sample.ends.get(partition)).map(|sample| sample.at);
     let arrived = in_backlog.into_iter().chain(sampled).min();
 

@@ -88,7 +88,7 @@ impl DerivedSources {
             return Err(format!("a partition of `{}` is halted: {why}", plan.source_of(view).name));
         }
 
-        if !plan.is_table(view.source) {
+        if !plan.sources.has_table_log(view.source) {
             let unknown = "the ends of the topics are unknown; check the brokers";
             let mut ends = sample_after(&self.services, time).await.ok_or(unknown)?;
             ends.0

@@ -35,7 +35,7 @@ pub(super) async fn run(node: Arc<DerivedSources>) {
     let mut all: BTreeMap<SourceId, SourceRepairs> = BTreeMap::new();
     loop {
         clock::next_tick(CHECK_INTERVAL).await;
-        for source in node.services.plans.latest().derived_sources() {
+        for source in node.services.plans.latest().derivations().derived_sources() {
             let new = || SourceRepairs { schedule: RepairSchedule::new(node.repair_pause), backlog: None };
             all.entry(source).or_insert_with(new).check(&node, source).await;
         }
@@ -48,7 +48,7 @@ impl SourceRepairs {
         let services = &node.services;
         let history = services.plans.history();
         let served = &history.latest().plan;
-        let name = &served.sources[usize::from(source.0)].name;
+        let name = &served.sources[source].name;
 
         let may_repair =
             services.is_coordinator() && served.backfill().is_none() && services.progress.rebuild.has_ended();
@@ -58,7 +58,8 @@ impl SourceRepairs {
             return node.report(name, TaskKind::Repairs, None);
         };
 
-        let backlog = self.backlog.get_or_insert_with(|| served.with_derived_ends(services.progress.log_ends()));
+        let backlog =
+            self.backlog.get_or_insert_with(|| served.derivations().with_derived_ends(services.progress.log_ends()));
         let has_caught_up = node.log_ends(source).0.iter().all(|(partition, end)| *end >= backlog.get(*partition));
         let began = clock::monotonic();
         if !has_caught_up || !self.schedule.allows(began, &due) {

@@ -20,13 +20,13 @@ impl DerivedSources {
     /// The summaries from local state alone, which lack the loaders' nodes, the size of the last fill and the warnings.
     pub(crate) fn known(&self) -> Vec<v1::TableSummary> {
         let history = self.services.plans.history();
-        history.latest().plan.loaded_derived().map(|source| self.describe(&history, source)).collect()
+        history.latest().plan.derivations().loaded_derived().map(|source| self.describe(&history, source)).collect()
     }
 
     fn describe(&self, history: &ActivationHistory, id: SourceId) -> v1::TableSummary {
         let progress = &self.services.progress;
         let plan = &history.latest().plan;
-        let source = &plan.sources[usize::from(id.0)];
+        let source = &plan.sources[id];
 
         // The last segment of each partition carries that partition's cumulative counts.
         let heads = self.heads(id);
@@ -38,14 +38,14 @@ impl DerivedSources {
 
         let visible = self.services.visible.offsets();
         let behind = heads.iter().map(|(partition, head)| {
-            let parent = plan.root_partition(*partition);
+            let parent = plan.sources.root_partition(*partition);
             progress.log_end(parent).max(visible.get(parent)).saturating_sub(head.end)
         });
         let due = DueRepair::of(history, id, &heads);
 
-        let halted = heads
-            .keys()
-            .find_map(|partition| progress.halted(*partition).or(progress.halted(plan.root_partition(*partition))));
+        let halted = heads.keys().find_map(|partition| {
+            progress.halted(*partition).or(progress.halted(plan.sources.root_partition(*partition)))
+        });
         let (state, reason) = match (halted, self.logs(id).iter().find_map(|log| log.obstacle())) {
             (Some(why), _) => ("halted", why),
             (None, Some(why)) => ("waiting", why.to_string()),
@@ -81,7 +81,8 @@ impl DerivedSources {
     /// The complete summaries of the derived sources in force, and of those that a backfill is adding. Queries the
     /// other nodes and the object store.
     pub(crate) async fn summarize(&self) -> Vec<v1::TableSummary> {
-        let logs: Vec<_> = self.services.plans.latest().loaded_derived().flat_map(|source| self.logs(source)).collect();
+        let logs: Vec<_> =
+            self.services.plans.latest().derivations().loaded_derived().flat_map(|source| self.logs(source)).collect();
         if logs.is_empty() {
             return self.known();
         }

@@ -58,14 +58,17 @@ async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) 
         get_stored(&*services.objects, &ObjectKey::HistoryCoverage).await?.unwrap_or_default();
     for (partition, end) in ends(services, erasure) {
         let id = partition.source();
-        let Some(source) = plan.source(id).filter(|_| services.has_history || plan.needs_history(id)) else { continue };
-        let written = if plan.is_removed_derived(id) {
+        let Some(source) = plan.source(id).filter(|_| services.has_history || plan.derivations().needs_history(id))
+        else {
+            continue;
+        };
+        let written = if plan.derivations().is_removed_derived(id) {
             chain_end(services, &source.name, partition).await.map_err(ClassifiedError::unavailable)?
         } else {
             coverage.sources.get(&source.name).map(|written| written.end(partition.number()))
         };
         if written < Some(end) {
-            let name = plan.partition_name(partition);
+            let name = plan.sources.partition_name(partition);
             return Err(ClassifiedError::unavailable(format!("waiting for the event history of {name}")));
         }
     }
@@ -94,7 +97,8 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
 
     // A sink that is behind reads segments again, also for the records of other entities.
     let is_concerned = |sink: &SinkPlan| {
-        plan.has_segments(sink.source) || plan.sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name))
+        plan.sources.has_segments(sink.source)
+            || plan.erasure_rules().sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name))
     };
     for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && sink.since < erasure.index && is_concerned(sink))
     {

@@ -25,9 +25,9 @@ impl ErasureService {
     pub(crate) async fn status(&self) -> Result<v1::GetErasuresResponse, ClassifiedError> {
         let plan = self.services.plans.latest();
         let erasures = self.statuses(plan.erasures.all()).await?;
-        let join_keys = plan.erasable_keys().into_iter().map(String::from).collect();
+        let join_keys = plan.sources.erasable_keys().into_iter().map(String::from).collect();
         let mut warnings = self.tables.erasure_warnings().await;
-        warnings.extend(plan.lost_join_keys().into_iter().map(lost_key_warning));
+        warnings.extend(plan.erasure_rules().lost_join_keys().into_iter().map(lost_key_warning));
         Ok(v1::GetErasuresResponse {
             complete: erasures.iter().all(|status| status.complete),
             erasures,

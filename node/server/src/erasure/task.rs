@@ -3,7 +3,6 @@
 //! for the next control entry.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use featuregrid_actors::erasure::{ErasureState, poll_pause};
 use featuregrid_actors::ports::ObjectKey;

@@ -109,7 +109,7 @@ impl StretchReader<'_> {
     fn start_decoder(&mut self, start: LogCursor, is_log: bool) -> Offset {
         let history = self.services.plans.history();
         let partition = self.stretch.partition;
-        let root = self.bounds.plan.root_partition(partition);
+        let root = self.bounds.plan.sources.root_partition(partition);
         let in_force = history.plan_at(root, start.next);
         if in_force.index != self.bounds.plan.index {
             self.report.has_other_plans = true;
@@ -126,7 +126,7 @@ impl StretchReader<'_> {
     fn read_log(&mut self, past: &mut PastReader<'_>, first: Offset) -> Result<ControlFlow<()>, PastError> {
         let log = &self.services.log;
         let ScanStretch { partition, ref cursors, .. } = *self.stretch;
-        let name = self.bounds.plan.partition_name(partition);
+        let name = self.bounds.plan.sources.partition_name(partition);
         let retained = OutagePolicy::Fail.request(|| log.bounds(partition));
         let retained = retained.map_err(PastError::LogUnavailable)?;
         let end = cursors.end.next;
@@ -154,7 +154,7 @@ impl StretchReader<'_> {
             }
             // Skip the time checks for a derived log: the parent source has already accepted each record, under the
             // rules of its time.
-            match record.raw().filter(|_| self.bounds.source().derived.is_some()) {
+            match record.raw().filter(|_| self.bounds.source().is_derived()) {
                 Some(raw) => self.take(&PastRecord::of_log(&RawRecord { admit: true, ..*raw })),
                 None => self.take(record),
             }

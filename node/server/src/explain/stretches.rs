@@ -140,7 +140,7 @@ async fn of_partition(
     end: LogCursor,
     history: &PartitionHistory,
 ) -> Result<Vec<ScanStretch>, PastError> {
-    let start = services.progress.start_offset(bounds.plan.root_partition(partition));
+    let start = services.progress.start_offset(bounds.plan.sources.root_partition(partition));
     let mut older = history.footers_before(end.next);
     let mut walk = BackwardWalk::new(bounds, partition, end);
     while walk.needs_more() {

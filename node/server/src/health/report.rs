@@ -93,7 +93,7 @@ impl HealthMonitor {
                 .enumerate()
                 .filter(|(result_index, _)| result.is_none_or(|result| result == *result_index))
             {
-                let result_type = plan.readable(view_index).result_type(result_index);
+                let result_type = plan.reads().readable(view_index).result_type(result_index);
                 let measure = ProfileMeasure::of(result_type);
                 let served = self.profile(&stored, &now.current(), series);
                 let (kind, reference) =
@@ -189,7 +189,7 @@ impl HealthMonitor {
         let Some(series) = all.get(view).and_then(|series| series.get(result)) else { return (Vec::new(), true) };
 
         // The last series of each view is its staleness, which is skipped.
-        let measures: BTreeMap<&HealthSeries, ProfileMeasure> = (all.iter().zip(plan.readable_views()))
+        let measures: BTreeMap<&HealthSeries, ProfileMeasure> = (all.iter().zip(plan.reads().readable_views()))
             .flat_map(|(series, view)| {
                 series[..series.len() - 1]
                     .iter()

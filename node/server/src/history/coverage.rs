@@ -7,7 +7,6 @@ use featuregrid_base::clock;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::record::{RecordError, amend};
 use featuregrid_protocol::history::{HistoryCoverage, SourceCoverage};
-use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
@@ -24,14 +23,15 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVector) -> HistoryCoverage {
     let written = progress.with_starts(written);
     let now = clock::wall();
-    let sources = (0..).map(SourceId).zip(&plan.sources).filter_map(|(id, source)| {
+    let sources = plan.sources.with_ids().filter_map(|(id, source)| {
         let ends = written.0.iter().filter(|(partition, _)| partition.source() == id);
         let coverage = SourceCoverage {
             complete_until: progress.staleness(id, &written).map(|age| now - age),
             ends: ends.map(|(partition, end)| (partition.number(), *end)).collect(),
         };
         // The partitions of a new source may not have been found yet.
-        (!coverage.ends.is_empty() && !plan.is_removed_derived(id)).then(|| (source.name.clone(), coverage))
+        (!coverage.ends.is_empty() && !plan.derivations().is_removed_derived(id))
+            .then(|| (source.name.clone(), coverage))
     });
     HistoryCoverage { sources: sources.collect() }
 }

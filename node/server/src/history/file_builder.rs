@@ -58,7 +58,9 @@ impl HistoryFileBuilder {
         let decoder = self.segment.decoder();
         // Sources with segments are exempt: an erasure rewrites the segments themselves, and needs a derived record
         // until the fills of that record have been rewritten.
-        if later.erasures.last_index() > decoder.plan().index && !later.has_segments(decoder.partition().source()) {
+        if later.erasures.last_index() > decoder.plan().index
+            && !later.sources.has_segments(decoder.partition().source())
+        {
             let plan = Arc::new(later.as_under(decoder.plan()));
             self.eraser = Some(RecordDecoder::without_views(plan, decoder.partition(), PartitionPosition::start(0)));
         }

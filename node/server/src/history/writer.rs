@@ -85,7 +85,8 @@ impl HistoryContext {
         if self.is_minimal {
             let plan = self.plans.latest();
             let sources: BTreeSet<_> = offsets.0.keys().map(|partition| partition.source()).collect();
-            let needed: Vec<_> = sources.into_iter().filter(|source| plan.needs_history(*source)).collect();
+            let needed: Vec<_> =
+                sources.into_iter().filter(|source| plan.derivations().needs_history(*source)).collect();
             offsets.0.retain(|partition, _| needed.contains(&partition.source()));
         }
         offsets
@@ -370,7 +371,9 @@ impl WriterThread<'_> {
         let plan = plans.latest();
         let mut covered = coverage::measure(&plan, progress, written);
         if self.context.is_minimal {
-            covered.sources.retain(|name, _| plan.source_id(name).is_some_and(|source| plan.needs_history(source)));
+            covered.sources.retain(|name, _| {
+                plan.sources.id_of(name).is_some_and(|source| plan.derivations().needs_history(source))
+            });
             if covered.sources.is_empty() {
                 return;
             }
@@ -541,7 +544,8 @@ impl WriterThread<'_> {
 
         // If the history begins late, its bookmark tells readers which events it lacks, even before the next record.
         // The backfill of a derived source reads no log, and so needs a file for every offset.
-        let is_needed = visibility.next() > next && source.table.is_none() && plan.needs_history(partition.source());
+        let is_needed =
+            visibility.next() > next && !source.has_table_log() && plan.derivations().needs_history(partition.source());
         let begins_without_record = is_whole && (max > Timestamp::MIN || is_needed);
         let Some(logged) = first.or_else(|| begins_without_record.then(clock::wall)) else {
             // Offsets without records, such as those of aborted transactions, need no file.

@@ -62,11 +62,13 @@ impl CombinedLog {
     }
 
     fn add_tables(&self, plan: &Plan) {
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources).filter(|(_, source)| source.has_segments()) {
+        for (id, source) in plan.sources.with_ids().filter(|(_, source)| source.has_segments()) {
             self.tables[usize::from(id.0)].get_or_init(|| SegmentedSource {
                 log_name: source.log_name(),
-                parent: source.derived.as_ref().map(|derived| derived.parent),
-                logs: Mutex::new(source.table.iter().map(|_| (PartitionId::of_table(id), self.logs.of(id))).collect()),
+                parent: source.derived().map(|derived| derived.parent),
+                logs: Mutex::new(
+                    source.table().into_iter().map(|_| (PartitionId::of_table(id), self.logs.of(id))).collect(),
+                ),
             });
         }
     }

@@ -116,14 +116,16 @@ impl TopicWatcher {
         }
 
         let found = self.log.identities()?;
-        let topics: Vec<_> = known.iter().copied().filter(|partition| !plan.has_segments(partition.source())).collect();
+        let topics: Vec<_> =
+            known.iter().copied().filter(|partition| !plan.sources.has_segments(partition.source())).collect();
         let count = |source: SourceId| known.iter().filter(|partition| partition.source() == source).count();
-        let mut sources = (0..plan.sources.len() as u16).map(SourceId);
+        let mut sources = plan.sources.ids();
         // A derived source has as many partitions as its root source, and a table has one.
         let is_complete = has_all_partitions(&topics, &found)
-            && found.len() == plan.event_sources().count()
-            && sources
-                .all(|source| !plan.has_segments(source) || count(source) == count(plan.root_source(source)).max(1));
+            && found.len() == plan.sources.event_sources().count()
+            && sources.all(|source| {
+                !plan.sources.has_segments(source) || count(source) == count(plan.sources.root_source(source)).max(1)
+            });
 
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));

@@ -384,7 +384,7 @@ impl IngestWorker {
                 let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
                 let Some(decoder) = state.feed.decoder() else { return };
                 begun.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
-                if decoder.record_decoder().source_plan().derived.is_none() {
+                if !decoder.record_decoder().source_plan().is_derived() {
                     newest = record.log_timestamp;
                 }
                 if let Some(traced) = traced {
@@ -690,7 +690,7 @@ impl PartitionState {
     /// Counts a start in Kafka that cannot be verified, because a position from before format level 3 lacks the last
     /// record.
     fn count_unverified(&self, context: &IngestContext, partition: PartitionId) {
-        let is_kafka = !context.log.is_embedded() && !context.plans.latest().has_segments(partition.source());
+        let is_kafka = !context.log.is_embedded() && !context.plans.latest().sources.has_segments(partition.source());
         if is_kafka
             && self
                 .feed

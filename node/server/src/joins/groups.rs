@@ -34,7 +34,8 @@ pub(crate) fn group_by_join_keys<'p, E>(
         let view = &plan.views[selection.view];
         let names: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
 
-        let is_alike = |group: &ViewGroup| plan.spell_keys_alike(&plan.views[group.selections[0].view], view);
+        let is_alike =
+            |group: &ViewGroup| plan.key_encoder().spell_keys_alike(&plan.views[group.selections[0].view], view);
         let mut found = groups.iter().position(|(known, group)| *known == names && is_alike(group));
         let mut keys = Vec::new();
         if found.is_none() {
@@ -103,7 +104,7 @@ feature_views:
         let mut encodings = 0;
         let Ok(groups) = group_by_join_keys(&plan, views.into_iter(), |view, _| {
             encodings += 1;
-            Ok::<_, Infallible>(vec![plan.encode_read_key(view, [key].into_iter()).into()])
+            Ok::<_, Infallible>(vec![plan.key_encoder().encode_read_key(view, [key].into_iter()).into()])
         });
         let names = |group: &ViewGroup| {
             group.selections.iter().map(|it| plan.views[it.view].name.as_str()).collect::<Vec<_>>().join(" ")

@@ -49,7 +49,7 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
     let mut served = plans.latest();
     let scope = files.owner().map(ObjectScope::of_owner);
     let must_wait = |served: &Plan| {
-        served.running_import().is_some()
+        served.imports().running_import().is_some()
             || scope.as_ref().is_some_and(|scope| !is_backfill_within(served, &plans.text(served.index), scope))
     };
     // If the files name an owner, changes to the objects of other owners are ignored.
@@ -59,7 +59,7 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
     };
 
     if must_wait(&served) {
-        let awaited = if served.running_import().is_some() { "import" } else { "backfill" };
+        let awaited = if served.imports().running_import().is_some() { "import" } else { "backfill" };
         tracing::info!(file = files.name(), "the changed definitions wait for the running {awaited}");
         served = Arc::clone(&plans.wait_for(ControlIndex(served.index.0 + 1)).await.latest().plan);
     }

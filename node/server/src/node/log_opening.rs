@@ -163,7 +163,7 @@ impl LogOpening {
 
 #[must_use]
 pub fn source_topics(plan: &Plan) -> Vec<String> {
-    plan.event_sources().map(|source| source.topic.clone()).collect()
+    plan.sources.event_sources().map(|source| source.topic.clone()).collect()
 }
 
 impl DeadLetterTopicName {
@@ -190,7 +190,8 @@ async fn require_records(
     };
 
     let known = snapshots.iter().map(RangeInventory::offsets).chain(samples.iter().map(|sample| sample.ends.clone()));
-    let mut known = known.flat_map(|offsets| offsets.0).filter(|(partition, _)| !plan.has_segments(partition.source()));
+    let mut known =
+        known.flat_map(|offsets| offsets.0).filter(|(partition, _)| !plan.sources.has_segments(partition.source()));
     match known.find(|(partition, needed)| *needed > ends.get(*partition)) {
         Some((partition, needed)) => {
             let file = log.name(partition).to_owned();

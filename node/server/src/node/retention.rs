@@ -112,7 +112,7 @@ impl RetentionTask {
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;
 
         for (holder, tables) in readers {
-            if !plan.is_table(holder) {
+            if !plan.sources.has_table_log(holder) {
                 let topic = plan.source(holder).map(|source| source.topic.as_str());
                 tracing::warn!(
                     topic,
@@ -142,7 +142,11 @@ impl RetentionTask {
 
         for partition in durable.0.keys().copied().filter(|partition| has_only_events(partition.source())) {
             let mut needed_from = durable.get(partition).min(self.needed_by_history(plan, partition).await?);
-            for derived in plan.loaded_derived().filter(|derived| plan.root_source(*derived) == partition.source()) {
+            for derived in plan
+                .derivations()
+                .loaded_derived()
+                .filter(|derived| plan.sources.root_source(*derived) == partition.source())
+            {
                 needed_from = needed_from.min(durable.get(partition.in_source(derived)));
             }
 
@@ -167,7 +171,7 @@ impl RetentionTask {
 
     /// The first offset that the event history may still have to write.
     async fn needed_by_history(&self, plan: &Plan, partition: PartitionId) -> anyhow::Result<Offset> {
-        if !self.services.has_history && !plan.needs_history(partition.source()) {
+        if !self.services.has_history && !plan.derivations().needs_history(partition.source()) {
             return Ok(Offset::MAX);
         }
         let key = ObjectKey::Bookmark(partition);

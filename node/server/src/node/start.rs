@@ -161,7 +161,7 @@ impl Node {
             metrics: context.metrics,
         });
         let NodeServices { router, objects, plans, cluster_members, .. } = &*services;
-        for source in plan.truncated_sources(clock::wall()) {
+        for source in plan.feature_coverage().truncated_sources(clock::wall()) {
             tracing::warn!("{}", truncation_warning(&source.name));
         }
 

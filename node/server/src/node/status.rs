@@ -148,7 +148,7 @@ pub async fn status(node: &Node) -> NodeStatus {
     let mut can_check_views = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
     let mut first_loads = BTreeMap::new();
-    let ends = plan.with_derived_ends(node.progress.log_ends());
+    let ends = plan.derivations().with_derived_ends(node.progress.log_ends());
 
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
@@ -158,7 +158,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         let mut position = positions().min_by_key(|position| position.next).unwrap_or(&start).clone();
         can_check_views &= positions().all(|other| *other == position);
 
-        if plan.is_table(partition.source()) {
+        if plan.sources.has_table_log(partition.source()) {
             // No view answers while a backfill loads a new table, but the prepared one takes every row.
             let rows = std::mem::take(&mut position.counters.unmatched);
             position.counters.routed += rows;

@@ -142,7 +142,7 @@ impl<'a> PastReader<'a> {
                 last_progress = Instant::now();
             } else if last_progress.elapsed() >= STALL_TIMEOUT {
                 return Err(PastError::LogUnavailable(LogError::Unavailable {
-                    what: format!("offset {next} in {}", self.plan.partition_name(partition)),
+                    what: format!("offset {next} in {}", self.plan.sources.partition_name(partition)),
                     why: "it did not arrive in time".to_owned(),
                     help: "check the brokers, then try again",
                 }));
@@ -155,7 +155,7 @@ impl<'a> PastReader<'a> {
         PastError::Unreadable(match error {
             LogError::Retention { wanted, earliest, .. } => format!(
                 "{}: offset {wanted} is needed, but retention has deleted the records before {earliest}; increase the retention, then try again",
-                self.plan.partition_name(partition)
+                self.plan.sources.partition_name(partition)
             ),
             other => other.to_string(),
         })

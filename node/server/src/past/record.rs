@@ -61,7 +61,7 @@ impl<'a> PastRecord<'a> {
             RecordContent::Parsed(event) => {
                 let outcome = decoder.event(event);
                 if outcome.is_some_and(|outcome| outcome.is_accepted()) && decoder.erased().is_none() {
-                    let fields = decoder.source_plan().derived.as_ref().map(|_| decoder.all_fields(event));
+                    let fields = decoder.source_plan().derived().map(|_| decoder.all_fields(event));
                     inspect(&ParsedRecord { fields: fields.as_deref().unwrap_or(event.fields), ..*event });
                 }
                 outcome

@@ -50,7 +50,7 @@ impl ChangePlanner {
         mut visitor: V,
     ) -> Result<V, ClassifiedError> {
         let past = PastEvents::list(&self.services, served).await?;
-        let partitions = past.find_files(source, &served.sources[usize::from(source.0)], from, allow_gap).await?;
+        let partitions = past.find_files(source, &served.sources[source], from, allow_gap).await?;
         let ends = past.reached.offsets;
 
         let services = Arc::clone(&self.services);

@@ -54,7 +54,7 @@ impl ChangePlanner {
         index: ImportIndex,
         allow_gap: bool,
     ) -> Result<PlannedImport, ClassifiedError> {
-        let source = &served.sources[usize::from(id.0)];
+        let source = &served.sources[id];
         let draft = ImportDraft { services: &self.services, served: &served, id, source, proposal };
         let earlier = draft.earlier().await?;
         let mut log_ends = self.services.progress.log_ends();
@@ -190,7 +190,7 @@ impl ImportDraft<'_> {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
         let is_oldest = self.proposal.replaces_all() || self.proposal.from <= missing_before;
         let missing = if missing_before == Timestamp::MIN { oldest - Span::TICK } else { missing_before };
-        let longer = self.served.features_reaching(self.id, missing, clock::wall());
+        let longer = self.served.feature_coverage().features_reaching(self.id, missing, clock::wall());
         let mut names: Vec<String> =
             longer.map(|(view, feature)| format!("`{}:{}`", view.name, feature.name)).collect();
         if is_complete || !is_oldest || names.is_empty() {

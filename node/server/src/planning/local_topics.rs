@@ -100,7 +100,7 @@ impl LocalChange<'_> {
             losses.push(format!(
                 "without Kafka, {} loses the records that it has shared with `{}`; push its rows again after this change",
                 self.describe(table),
-                self.served.sources[usize::from(former.0)].name
+                self.served.sources[former].name
             ));
         }
         losses
@@ -114,14 +114,14 @@ impl LocalChange<'_> {
         }
 
         let holder = self.holder(table);
-        let (_, removed) = (0..).map(SourceId).zip(&self.target.sources).find(|(id, source)| {
-            let is_removed = self.target.is_table(*id) && self.target.table_of(*id).is_none();
+        let (_, removed) = self.target.sources.with_ids().find(|(id, source)| {
+            let is_removed = self.target.sources.has_table_log(*id) && self.target.table_of(*id).is_none();
             is_removed && source.topic == *topic && *id != holder && self.topics.has_records(*id)
         })?;
         Some(format!(
             "without Kafka, {} gets the records that were pushed to `{}`, and not those of `{}`, although both have the topic `{topic}`; use the name `{2}` for those, or push them again after this change",
             self.describe(table),
-            self.target.sources[usize::from(holder.0)].name,
+            self.target.sources[holder].name,
             removed.name
         ))
     }
@@ -141,7 +141,7 @@ impl LocalChange<'_> {
     fn check_compacted(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
         for table in tables {
             let holder = self.holder(table);
-            if !self.topics.has_records(holder) || !self.served.is_table(holder) {
+            if !self.topics.has_records(holder) || !self.served.sources.has_table_log(holder) {
                 continue;
             }
 

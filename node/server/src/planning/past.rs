@@ -130,7 +130,7 @@ impl<'c> PastEvents<'c> {
             let newest = history.newest_files(skip_before).await?;
             damaged = damaged.or(newest.damaged);
 
-            let past = if source.derived.is_some() {
+            let past = if source.is_derived() {
                 let bookmark = history.extent.bookmark();
                 PartitionPast::in_history(&newest.footers, bookmark, log, skip_before, clock::wall() + source.max_skew)
             } else {

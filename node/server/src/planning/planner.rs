@@ -31,7 +31,7 @@ use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::import::{ImportChange, ImportIndex, ImportScope};
 use featuregrid_protocol::plan::sink::SinkDestination;
-use featuregrid_protocol::plan::{LadderPlan, Plan, RecordFormat, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{LadderPlan, Plan, RecordFormat, SourceKind, SourcePlan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::time::Timestamp;
@@ -168,8 +168,7 @@ impl ChangePlanner {
     /// Describes a schema override that conflicts with the stored rows of a source with `row_key`. Under another schema
     /// for the same id, a row would be retracted with different values than it was added with.
     async fn find_schema_conflict(&self, served: &Plan, target: &Plan) -> Result<Option<String>, ClassifiedError> {
-        for (before, now) in served.sources.iter().zip(&target.sources).filter(|(source, _)| source.row_key().is_some())
-        {
+        for (before, now) in served.sources.iter().zip(&target.sources).filter(|(source, _)| source.has_row_key()) {
             let (RecordFormat::Binary(old_format), RecordFormat::Binary(new_format)) = (&before.format, &now.format)
             else {
                 continue;
@@ -270,7 +269,7 @@ impl ChangePlanner {
 }
 
 fn check_refill(target: &Plan, fill: &FillRequest) -> Result<(), ClassifiedError> {
-    let known: Vec<&str> = target.derived_sources().iter().map(|id| &*target.sources[usize::from(id.0)].name).collect();
+    let known: Vec<&str> = target.derivations().derived_sources().iter().map(|id| &*target.sources[*id].name).collect();
     let Some(name) = fill.refill.iter().find(|name| !known.contains(&name.as_str())) else { return Ok(()) };
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
     Err(ClassifiedError::refused(format!("--refill: there is no derived source `{name}`; available: {known}")))
@@ -281,10 +280,6 @@ pub(super) fn new_or_changed_tables<'p>(served: &Plan, target: &'p Plan) -> Vec<
     let rules = |plan: &Plan, name: &str| plan.view(name).map(|table| plan.source_of(table).loading_rules());
     let differs = |table: &ViewPlan| rules(served, &table.name) != rules(target, &table.name);
     target.tables().filter(|table| table.is_backfilled_at(target.index) || differs(table)).collect()
-}
-
-fn with_ids(sources: &[SourcePlan]) -> impl Iterator<Item = (SourceId, &SourcePlan)> {
-    (0..).map(SourceId).zip(sources)
 }
 
 impl BackfillDraft<'_> {
@@ -325,10 +320,10 @@ impl BackfillDraft<'_> {
 
     /// Records the clock of each source, and schedules a rebuild of the views whose windows overlap an import.
     fn set_clocks(&mut self, past: &PastEvents<'_>) {
-        for (id, source) in with_ids(&self.served.sources) {
+        for (id, source) in self.served.sources.with_ids() {
             self.source(id).clock = past.clock(id, source);
             let Some(import) =
-                self.request.import.clone().filter(|import| import.source == self.served.root_source(id))
+                self.request.import.clone().filter(|import| import.source == self.served.sources.root_source(id))
             else {
                 continue;
             };
@@ -351,7 +346,8 @@ impl BackfillDraft<'_> {
             let target = self.compile()?;
             let outdated = fills::outdated_views(self.served, &target, &self.request);
             if outdated.is_subset(&self.request.rebuild) {
-                self.request.fill.allow_gap = self.change.allow_gap && !target.derived_sources().is_empty();
+                self.request.fill.allow_gap =
+                    self.change.allow_gap && !target.derivations().derived_sources().is_empty();
                 self.warnings.extend(fills::warnings(self.served, &target));
                 return Ok(target);
             }
@@ -399,8 +395,8 @@ impl BackfillDraft<'_> {
         }
 
         // A derived source is live from its first record on only if its parent is new too.
-        ends.0.retain(|partition, _| target.derived(partition.source()).is_none());
-        self.request.ends.raise(&target.with_derived_ends(ends));
+        ends.0.retain(|partition, _| !target.sources.is_derived(partition.source()));
+        self.request.ends.raise(&target.derivations().with_derived_ends(ends));
         for (id, newest) in deleted {
             self.source(id).newest_missing = newest;
             if let Some(source) = target.source(id) {
@@ -412,16 +408,16 @@ impl BackfillDraft<'_> {
 
     /// Finds what to read for the new ladders of the known sources, and what they will lack.
     async fn add_partitions(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<(), ClassifiedError> {
-        for (id, source) in with_ids(&target.sources) {
-            let root = target.root_source(id);
+        for (id, source) in target.sources.with_ids() {
+            let root = target.sources.root_source(id);
             if self.served.source(root).is_none() {
                 self.source(id).newest_missing = self.source(root).newest_missing;
                 continue;
             }
 
             // The past of a new derived source is all in the history of its parent.
-            let stored = if self.served.derived_sources().contains(&id) { id } else { root };
-            let source = &SourcePlan { name: target.sources[usize::from(stored.0)].name.clone(), ..source.clone() };
+            let stored = if self.served.derivations().derived_sources().contains(&id) { id } else { root };
+            let source = &SourcePlan { name: target.sources[stored].name.clone(), ..source.clone() };
             let views =
                 || target.served_views().filter(|view| view.source == id && view.is_backfilled_at(target.index));
             if views().next().is_none() {
@@ -441,26 +437,28 @@ impl BackfillDraft<'_> {
                 lacking = lacking.max(past.lacking(source, partition, &found));
             }
 
-            if source.row_key().is_some() && missing > Timestamp::MIN && missing >= from {
-                let advice = "restore its files, or rename the source, which loads its topic again";
-                return Err(ClassifiedError::refused(format!(
-                    "the event history lacks changes of `{}`, which has `row_key`; {advice}",
-                    source.name
-                )));
-            }
-            if source.table.is_some()
-                && source.row_key().is_none()
-                && missing > Timestamp::MIN
-                && !self.change.allow_gap
-            {
-                let advice = "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
-                return Err(ClassifiedError::refused(format!(
-                    "the event history lacks rows of table `{}`; {advice}",
-                    source.name
-                )));
+            let has_gap = missing > Timestamp::MIN;
+            match source.kind {
+                SourceKind::ChangingRows(..) if has_gap && missing >= from => {
+                    let advice = "restore its files, or rename the source, which loads its topic again";
+                    return Err(ClassifiedError::refused(format!(
+                        "the event history lacks changes of `{}`, which has `row_key`; {advice}",
+                        source.name
+                    )));
+                }
+                SourceKind::Table(_) if has_gap && !self.change.allow_gap => {
+                    let advice =
+                        "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
+                    return Err(ClassifiedError::refused(format!(
+                        "the event history lacks rows of table `{}`; {advice}",
+                        source.name
+                    )));
+                }
+
+                SourceKind::Events | SourceKind::Table(_) | SourceKind::ChangingRows(..) | SourceKind::Derived(_) => {}
             }
 
-            self.lacks_records |= missing >= from.max(target.imported_until(id));
+            self.lacks_records |= missing >= from.max(target.imports().imported_until(id));
             let skipped = self.add_import(target, id, from - source.id_retention()).await?;
             self.source(id).newest_missing = lacking.max(skipped);
         }
@@ -474,7 +472,7 @@ impl BackfillDraft<'_> {
         id: SourceId,
         skip_before: Timestamp,
     ) -> Result<Timestamp, ClassifiedError> {
-        let source = &target.sources[usize::from(id.0)];
+        let source = &target.sources[id];
         let Some(import) = &source.past.import else { return Ok(Timestamp::MIN) };
         let (older, needed): (Vec<_>, _) = import.intervals().partition(|interval| interval.newest < skip_before);
         let unstored = self.change.import.as_ref().map(|new| (new.change.id, &new.index));
@@ -496,7 +494,7 @@ impl BackfillDraft<'_> {
     async fn add_addition(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         let new = self.change.import.as_ref().filter(|new| new.change.scope == ImportScope::Addition);
         let Some(NewImport { change, index }) = new else { return Ok(()) };
-        let source = &self.served.sources[usize::from(change.source.0)];
+        let source = &self.served.sources[change.source];
         let from = change.from(source.past.import.as_ref());
         let ids_from = if source.event_id.is_some() { from - source.id_retention() } else { from };
         let cut = StoredImport::cut(&*self.services.objects, self.served, change.source, ids_from)
@@ -504,7 +502,7 @@ impl BackfillDraft<'_> {
             .map_err(PastError::of)?;
 
         let sources: BTreeSet<SourceId> = target.views.iter().map(|view| view.source).chain([change.source]).collect();
-        for source in sources.into_iter().filter(|source| target.root_source(*source) == change.source) {
+        for source in sources.into_iter().filter(|source| target.sources.root_source(*source) == change.source) {
             self.read_import(target, source, cut.row, index);
         }
         Ok(())
@@ -514,7 +512,7 @@ impl BackfillDraft<'_> {
     fn read_import(&mut self, target: &Plan, id: SourceId, first_row: Offset, index: &ImportIndex) {
         self.request.partitions.insert(PartitionId::import(id), PartitionBackfill::from_offset(first_row));
 
-        let name = target.sources[usize::from(id.0)].import_name();
+        let name = target.sources[id].import_name();
         let reader = ImportReader::new(target, id, &index.tables);
         let warning =
             |column| format!("the import of `{name}` has no column `{column}`, so it is null in those events");
@@ -534,7 +532,7 @@ impl BackfillDraft<'_> {
         self.check_coverage(target)?;
 
         let is_backfilled = |source| {
-            self.request.import.as_ref().is_some_and(|import| import.source == target.root_source(source))
+            self.request.import.as_ref().is_some_and(|import| import.source == target.sources.root_source(source))
                 || target.views.iter().any(|view| view.source == source && view.is_backfilled_at(target.index))
         };
         let redis_sinks = target.sinks.iter().filter(|sink| matches!(sink.destination, SinkDestination::Redis(_)));
@@ -558,7 +556,7 @@ impl BackfillDraft<'_> {
         if let Some(source) = fills::replacing_table(self.served, target).map(|view| target.source_of(view)) {
             let kind = source.noun();
             let name = &source.name;
-            let lack = if source.row_key().is_some() { "earlier versions" } else { "`timestamp`" };
+            let lack = if source.has_row_key() { "earlier versions" } else { "`timestamp`" };
             return Err(ClassifiedError::refused(format!(
                 "{kind} `{name}` is new and has no {lack}, so all past events would lose the rows that they have looked up, and get today's; keep the name of the earlier {kind}, or add --allow-gap"
             )));
@@ -573,7 +571,7 @@ impl BackfillDraft<'_> {
             return Err(ClassifiedError::refused(format!(
                 "`{}` must be computed again with its lookups, and would lose the events up to {}, which the event history lacks; import them, or add --allow-gap",
                 view.name,
-                target.newest_missing(view.source, target.index)
+                target.feature_coverage().newest_missing(view.source, target.index)
             )));
         }
 
@@ -583,7 +581,7 @@ impl BackfillDraft<'_> {
             let why = format!(
                 "the events of `{}` from the beginning to {} are not all in the event history or the topic",
                 target.source_of(view).name,
-                target.newest_missing(view.source, target.index)
+                target.feature_coverage().newest_missing(view.source, target.index)
             );
             let view = &view.name;
             let feature = &feature.name;

@@ -27,7 +27,7 @@ impl ChangePlanner {
         proposal: ImportProposal,
         allow_gap: bool,
     ) -> Result<ImportSeam, ClassifiedError> {
-        let source = &served.sources[usize::from(id.0)];
+        let source = &served.sources[id];
         let found = past.find(id, source, proposal.from, true).await?;
         let missing =
             found.values().map(|partition| partition.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
@@ -50,7 +50,7 @@ impl ChangePlanner {
         id: SourceId,
         times: Range<Timestamp>,
     ) -> Result<u64, ClassifiedError> {
-        let source = &served.sources[usize::from(id.0)];
+        let source = &served.sources[id];
         let imported_until = source.past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
         if times.start >= imported_until {
             return Ok(0);
@@ -65,7 +65,7 @@ impl ChangePlanner {
     /// the files of an earlier attempt, which the janitor may have deleted before the backfill began.
     pub(crate) async fn check_import(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
         if let Some(import) = backfill.request.import.as_ref().filter(|import| import.rows > 0) {
-            let source = &backfill.target.sources[usize::from(import.source.0)];
+            let source = &backfill.target.sources[import.source];
             let stored = require_stored(&*self.services.objects, &source.name, import.id).await;
             stored.map_err(PastError::of)?;
         }
@@ -76,7 +76,7 @@ impl ChangePlanner {
     /// arrived between the planning and the backfill's control entry (trace G16).
     async fn check_addition(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
         let Some(import) = backfill.request.import.as_ref().filter(|_| backfill.is_addition()) else { return Ok(()) };
-        let from = served.sources[usize::from(import.source.0)].past.import.as_ref().map(|earlier| earlier.until());
+        let from = served.sources[import.source].past.import.as_ref().map(|earlier| earlier.until());
         let from = from.unwrap_or(Timestamp::MIN);
         if backfill.at.max_event_time(import.source).is_some_and(|newest| newest < from) {
             return Ok(());

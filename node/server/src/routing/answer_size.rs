@@ -16,12 +16,13 @@ pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s 
     for ResultSelection { view, results } in selections {
         size.fixed += VIEW_BYTES;
         for result in results.iter() {
-            size.fixed += size_of::<PackedReading>() + plan.readable(*view).result_type(*result).vector_bytes();
+            size.fixed += size_of::<PackedReading>() + plan.reads().readable(*view).result_type(*result).vector_bytes();
         }
 
         let variable_max: usize = results.iter().map(|result| variable_bytes_max(plan, *view, *result)).sum();
         let length = |result_type| if let ResultType::List(list) = result_type { usize::from(list.max) } else { 0 };
-        let values: usize = results.iter().map(|result| 1 + length(plan.readable(*view).result_type(*result))).sum();
+        let values: usize =
+            results.iter().map(|result| 1 + length(plan.reads().readable(*view).result_type(*result))).sum();
         // A table also limits the size of a row as a whole.
         let is_table = plan.views.get(*view).is_some_and(|view| view.table.is_some());
         size.variable_max +=
@@ -34,7 +35,7 @@ pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s 
 pub(crate) fn variable_bytes_max(plan: &Plan, view: usize, result: usize) -> usize {
     let is_aggregate = plan.views.get(view).is_some_and(|view| result < view.features.len());
     let text = if is_aggregate { TEXT_BYTES_MAX } else { TABLE_TEXT_BYTES_MAX };
-    let content = match plan.readable(view).result_type(result) {
+    let content = match plan.reads().readable(view).result_type(result) {
         ResultType::Scalar(ValueType::Text) => text,
         ResultType::Scalar(ValueType::Timestamp) | ResultType::Vector(_) => 0,
         ResultType::Scalar(_) => return 0,

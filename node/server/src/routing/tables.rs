@@ -114,12 +114,12 @@ impl ReadRouter {
         let views = read.selections.iter().filter_map(|selection| plan.views.get(selection.view));
         if has_requested_offsets {
             for view in views.clone() {
-                plan.follow_parent(view.source, &mut read.at_least);
+                plan.sources.follow_parent(view.source, &mut read.at_least);
             }
         }
 
         let mut behind = None;
-        for table in views.filter(|view| plan.is_table(view.source)) {
+        for table in views.filter(|view| plan.sources.has_table_log(view.source)) {
             let partition = PartitionId::of_table(table.source);
             let loading = || ReadError::Loading {
                 table: plan.source_of(table).name.clone(),

@@ -81,7 +81,7 @@ impl Activity for ActivityService {
         let rights = CallerRights::of(request.extensions(), &plan, &[Operate]);
         rights.require(ObjectKind::Source, name)?;
 
-        let source = plan.source_id(name).ok_or_else(|| unknown("source", name))?;
+        let source = plan.sources.id_of(name).ok_or_else(|| unknown("source", name))?;
         let visible_views = plan.views.iter().map(|view| rights.covers(ObjectKind::View, &view.name)).collect();
         let records = NewestRecords::new(Arc::clone(&plan), checked_limit(*limit)?, visible_views);
         let tail = SourceTail { plan: Arc::clone(&plan), source };
@@ -110,7 +110,7 @@ impl Activity for ActivityService {
             .sources
             .iter()
             .filter(|source| rights.sees_source(&source.name))
-            .filter_map(|source| plan.source_id(&source.name));
+            .filter_map(|source| plan.sources.id_of(&source.name));
         Ok(Response::new(v1::GetTrafficResponse {
             reads: (!rights.is_limited()).then(|| self.traffic.reads()),
             lag: self.traffic.lag(&visible.collect()),

@@ -30,7 +30,7 @@ pub(super) async fn show(
     let mut reply = v1::GetActorResponse { node: node.me.node.0.into(), boot: node.me.boot, ..Default::default() };
     for view in views(&plan, &CallerRights::new(caller, &plan, &[AccessRole::Operate]), request)? {
         let view_plan = &plan.views[view];
-        let bytes = plan.encode_read_key(
+        let bytes = plan.key_encoder().encode_read_key(
             view_plan,
             view_plan.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str),
         );

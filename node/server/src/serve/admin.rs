@@ -13,7 +13,7 @@ use featuregrid_object_store::meter::ANSWERS;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::lifetime_limits::LifetimeLimit;
-use featuregrid_protocol::plan::ObjectKind;
+use featuregrid_protocol::plan::{ObjectKind, SourceKind};
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
 use tokio::sync::Semaphore;
@@ -121,7 +121,8 @@ fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
 
 /// Flushes the event history, and waits until it is complete up to now.
 async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), Status> {
-    let for_lookups = node.table_history.as_ref().filter(|_| !node.plans.latest().derived_sources().is_empty());
+    let for_lookups =
+        node.table_history.as_ref().filter(|_| !node.plans.latest().derivations().derived_sources().is_empty());
     let Some(writer) = node.history_writer.as_ref().or(for_lookups) else {
         return Err(Status::failed_precondition("the node writes no event history; set --store and --history-every"));
     };
@@ -181,7 +182,11 @@ impl Admin for AdminService {
             newest_format_level: FormatLevel::NEWEST.0,
             partial_features: apply::partial_features(&plan),
             backfill: backfill::notable(&self.node, &rights, policy).await,
-            truncated_sources: plan.truncated_sources(clock::wall()).map(|source| source.name.clone()).collect(),
+            truncated_sources: plan
+                .feature_coverage()
+                .truncated_sources(clock::wall())
+                .map(|source| source.name.clone())
+                .collect(),
             lifetime_limits: LifetimeLimit::ALL.map(|limit| lifetime_limit(&self.node, limit)).into(),
             imports: import::intervals(&plan),
             derived_sources: self
@@ -384,20 +389,23 @@ impl Admin for AdminService {
         let node = Arc::clone(&self.node);
         let plan = node.plans.latest();
 
-        let source = filter.source.as_ref().and_then(|name| plan.source(plan.source_id(name)?));
+        let source = filter.source.as_ref().and_then(|name| plan.source(plan.sources.id_of(name)?));
         let advice = "An event whose looked-up key is null needs a default with coalesce(...), or a dated row and `apply --refill`";
         if let Some(source) = source {
             source.require_own_events().map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
         }
-        if let Some(name) = source.filter(|source| source.row_key().is_some()).map(|source| &source.name) {
-            return Err(Status::failed_precondition(format!(
-                "the records of a source with `row_key` are not replayed, because newer ones may exist; write the rows again, or correct the definitions and run `featuregrid tables sync {name} --compare`"
-            )));
-        }
-        if source.is_some_and(|source| source.table.is_some()) {
-            return Err(Status::failed_precondition(
-                "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
-            ));
+        match source.map(|source| (&source.kind, &source.name)) {
+            Some((SourceKind::ChangingRows(..), name)) => {
+                return Err(Status::failed_precondition(format!(
+                    "the records of a source with `row_key` are not replayed, because newer ones may exist; write the rows again, or correct the definitions and run `featuregrid tables sync {name} --compare`"
+                )));
+            }
+            Some((SourceKind::Table(_), _)) => {
+                return Err(Status::failed_precondition(
+                    "the rows of a table are not replayed, because newer ones may exist; correct the source or the definitions",
+                ));
+            }
+            Some((SourceKind::Events | SourceKind::Derived(_), _)) | None => {}
         }
 
         let done = tokio::task::spawn_blocking(move || replay(&node, &selection, dry_run)).await;

@@ -189,7 +189,7 @@ impl ApplyAttempt<'_> {
         for owner in definition::removed_owners(served, &planned.target).filter(|_| !request.only) {
             planned.losses.push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
         }
-        let lost_keys = &planned.target.lost_join_keys() - &served.lost_join_keys();
+        let lost_keys = &planned.target.erasure_rules().lost_join_keys() - &served.erasure_rules().lost_join_keys();
         planned.losses.extend(lost_keys.into_iter().map(lost_key_warning));
         if must_wait {
             planned.warnings.push("this change has to wait for a backfill or an import of another owner".to_owned());
@@ -203,7 +203,7 @@ impl ApplyAttempt<'_> {
     /// A warning if this change cancels a running import or an owner's backfill. Replacing one's own backfill needs
     /// none.
     fn ended_backfill(self) -> Option<String> {
-        if let Some(source) = self.served.running_import() {
+        if let Some(source) = self.served.imports().running_import() {
             return Some(format!(
                 "this change cancels the running import of `{}`, so its events do not count; wait until it has ended (`featuregrid status`), or repeat the import afterwards",
                 source.name
@@ -264,7 +264,7 @@ impl ApplyAttempt<'_> {
             let sources = plan
                 .sources
                 .iter()
-                .filter(|source| source.topic == *topic && source.derived.is_none() && !source.past.is_pending);
+                .filter(|source| source.topic == *topic && !source.is_derived() && !source.past.is_pending);
             sources.map(|source| source.name.clone()).chain(sinks.map(|sink| sink.name.clone())).collect()
         };
 
@@ -345,7 +345,7 @@ pub(super) fn partial_features(plan: &Plan) -> Vec<v1::PartialFeature> {
     let now = clock::wall();
     let features = plan.views.iter().flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
     let partial = features.filter_map(|(view, feature)| {
-        let whole_from = plan.whole_from(view, feature);
+        let whole_from = plan.feature_coverage().whole_from(view, feature);
         (now < whole_from).then(|| v1::PartialFeature {
             view: view.name.clone(),
             feature: feature.name.clone(),

@@ -53,7 +53,7 @@ pub(super) async fn status(
         control_index: began.index.0,
         state: state.to_owned(),
         failure: failure.map(|why| why.text_for(policy)).unwrap_or_default(),
-        imported_source: began.plan.running_import().map(|source| source.name.clone()).unwrap_or_default(),
+        imported_source: began.plan.imports().running_import().map(|source| source.name.clone()).unwrap_or_default(),
         is_repair: began.plan.requested_backfill().is_none(),
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),

@@ -76,7 +76,7 @@ pub(super) async fn erase(
     }
     tracing::info!(%index, keys = response.keys, "keys are erased");
 
-    if sources.iter().any(|source| source.row_key().is_some()) {
+    if sources.iter().any(|source| source.has_row_key()) {
         await_deletions(node, index, deadline.min(Instant::now() + DELETIONS_TIMEOUT)).await;
     }
     Ok(v1::EraseResponse { control_index: Some(index.0), ..response })

@@ -119,7 +119,7 @@ impl Explainer<'_> {
     async fn explain(&mut self, view: usize) -> Result<v1::ExplainResponse, Status> {
         let plan = Arc::clone(&self.plan);
         let request = self.request;
-        let names = plan.readable(view).join_keys();
+        let names = plan.reads().readable(view).join_keys();
         if names.len() != request.keys.len() || !names.iter().all(|name| request.keys.contains_key(*name)) {
             return Err(Status::invalid_argument(format!(
                 "the join keys of `{}` are: {}",
@@ -131,13 +131,13 @@ impl Explainer<'_> {
             return Err(Status::invalid_argument(format!("a key has at most {KEY_PART_BYTES_MAX} bytes")));
         }
         let wants_events = request.events || request.tile_micros.is_some();
-        let has_events = matches!(plan.readable(view), ReadableView::Stored(view) if view.table.is_none());
+        let has_events = matches!(plan.reads().readable(view), ReadableView::Stored(view) if view.table.is_none());
         if wants_events && (self.result.is_none() || !has_events && request.served.is_none()) {
             let why = "only the features of feature views have events; for a joined view, explain its inputs";
             return Err(Status::invalid_argument(why));
         }
 
-        let mut reply = match plan.readable(view) {
+        let mut reply = match plan.reads().readable(view) {
             ReadableView::Joined(_) => joined::explain(self, view).await?,
             ReadableView::Stored(_) => {
                 let sent = sent(&plan, &[view], 1, &request.request)?.remove(0);
@@ -165,7 +165,7 @@ impl Explainer<'_> {
     fn key_of(&self, view: usize) -> Vec<u8> {
         let view = &self.plan.views[view];
         let parts = view.keys.iter().filter_map(|(name, _)| self.request.keys.get(name));
-        self.plan.encode_read_key(view, parts.map(String::as_str))
+        self.plan.key_encoder().encode_read_key(view, parts.map(String::as_str))
     }
 
     fn query(&self, view: usize, key: Vec<u8>, sent: TypedRequestColumns) -> ExplainQuery {
@@ -175,7 +175,7 @@ impl Explainer<'_> {
 
     /// The time and offsets at which the earlier reply made this read, if the request includes such a reply.
     fn served(&self, read: usize) -> Result<Option<&v1::ServedPosition>, Status> {
-        let name = self.plan.read_name(read);
+        let name = self.plan.reads().read_name(read);
         let lacks = || Status::invalid_argument(format!("the reply has no offsets of `{name}`; it is of another view"));
         self.request.served.as_ref().map(|served| served.views.get(&name).ok_or_else(lacks)).transpose()
     }
@@ -417,9 +417,9 @@ impl Explainer<'_> {
         let mut check = match reply.check.take() {
             Some(of_events) if of_events.verdict != "equal" => of_events,
             of_events => {
-                let view = self.plan.readable_index(&self.request.view);
+                let view = self.plan.reads().readable_index(&self.request.view);
                 let has_table =
-                    view.is_some_and(|view| self.plan.stored_views(view).any(|stored| stored.table.is_some()));
+                    view.is_some_and(|view| self.plan.reads().stored_views(view).any(|stored| stored.table.is_some()));
                 let lack =
                     (has_table && difference.is_some()).then(|| "a table has its old rows only for `keep`".to_owned());
                 let (value, events) = of_events.map_or((explained.value, 0), |check| (check.value, check.events));

@@ -69,7 +69,7 @@ async fn check_or_begin(
         return Err(ClassifiedError::refused("keys were erased while the files were sent; repeat the import"));
     }
 
-    let earlier = served.sources[usize::from(source.0)].past.import.as_ref();
+    let earlier = served.sources[source].past.import.as_ref();
     // A plain import would drop the other intervals, so it counts as done only if there are no others.
     let is_all_of = |past: &ImportedPast| request.append || !proposal.replaces_all() || past.intervals().len() == 1;
     let is_imported =
@@ -95,7 +95,7 @@ async fn check_or_begin(
 
     if let Some(running) = served.requested_backfill() {
         let is_same = running.request.import.as_ref().is_some_and(|import| (import.source, import.id) == (source, id));
-        if !is_same || !is_imported(running.target.sources[usize::from(source.0)].past.import.as_ref()) {
+        if !is_same || !is_imported(running.target.sources[source].past.import.as_ref()) {
             let may_cancel =
                 rights.scope().is_none_or(|scope| is_backfill_within(&served, &node.plans.text(served.index), scope));
             let otherwise =
@@ -204,6 +204,6 @@ pub(super) fn intervals(plan: &Plan) -> Vec<v1::ImportedInterval> {
         has_gap: interval.gap.is_some(),
         import: interval.id.0,
     };
-    let imports = plan.event_sources().filter_map(|source| Some((source, source.past.import.as_ref()?)));
+    let imports = plan.sources.event_sources().filter_map(|source| Some((source, source.past.import.as_ref()?)));
     imports.flat_map(|(source, import)| import.intervals().map(move |interval| describe(source, interval))).collect()
 }

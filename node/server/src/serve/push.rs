@@ -23,7 +23,7 @@ use featuregrid_base::convert::encode;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{FieldPlan, ObjectKind, Plan};
+use featuregrid_protocol::plan::{FieldPlan, ObjectKind, Plan, SourceKind};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::row::RowBatch;
@@ -102,8 +102,11 @@ async fn push_in_stages(
     let plan = node.router.plan();
     let source = find_source(&plan, caller, &request.source)?;
     CallerRights::new(caller, &plan, &[AccessRole::Read]).require_read(&request.views, &[], &request.service)?;
-    if plan.is_table(source) {
-        return table::push(node, &plan, source, request, deadline, stage).await;
+    match plan.sources[source].kind {
+        SourceKind::Table(_) | SourceKind::ChangingRows(..) => {
+            return table::push(node, &plan, source, request, deadline, stage).await;
+        }
+        SourceKind::Events | SourceKind::Derived(_) => {}
     }
     if request.delete {
         return Err(Status::invalid_argument(format!(
@@ -135,11 +138,11 @@ async fn push_in_stages(
     let read_sources: BTreeSet<SourceId> =
         views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
     // The keys in the views of a derived source are known only after its loader has made the lookups for the event.
-    for derived in read_sources.into_iter().filter(|id| *id != source && plan.root_source(*id) == source) {
+    for derived in read_sources.into_iter().filter(|id| *id != source && plan.sources.root_source(*id) == source) {
         let rows = node.derived.rows_of(&plan, at.partition.in_source(derived), at.offset, deadline).await;
         let rows = rows.ok_or_else(|| read_failure_status(ReadError::Behind))?;
         decoded.add_keys(&plan, &rows);
-        let name = &plan.sources[usize::from(derived.0)].name;
+        let name = &plan.sources[derived].name;
         if rows.is_empty() {
             decoded.warnings.push(format!(
                 "no view of `{name}` counts the event; if a looked-up join key is null, `featuregrid dlq ls` has it"
@@ -159,7 +162,7 @@ async fn push_in_stages(
 
     let positions_after = lateness::positions(node, &token, deadline).await;
     let history = node.plans.history();
-    let source = &plan.sources[usize::from(source.0)];
+    let source = &plan.sources[source];
     let plan_at_event = history.plan_at(at.partition, at.offset);
     let by_import = PushLateness::of_import(plan_at_event, at, decoded.oldest, times.is_none());
     let lateness = match (by_import, times) {
@@ -199,10 +202,10 @@ fn deprecations(plan: &Plan, source: &str) -> Vec<String> {
 
 fn find_source(plan: &Plan, caller: &CallerIdentity, name: &str) -> Result<SourceId, Status> {
     CallerRights::new(caller, plan, &[AccessRole::Push]).require(ObjectKind::Source, name)?;
-    let source = plan
-        .source_id(name)
-        .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))?;
-    plan.sources[usize::from(source.0)].require_own_events().map(|()| source).map_err(Status::invalid_argument)
+    let source = plan.sources.id_of(name).ok_or_else(|| {
+        Status::not_found(format!("there is no source `{name}`; available: {}", plan.sources.names()))
+    })?;
+    plan.sources[source].require_own_events().map(|()| source).map_err(Status::invalid_argument)
 }
 
 /// Fails if the partition to which an event was appended is halted.
@@ -221,7 +224,7 @@ async fn decode_event(
     let mut checker = EventChecker::new(plan, new.source);
     checker.load_schemas(node, new, deadline).await?;
 
-    let declared = &plan.sources[usize::from(new.source.0)].fields;
+    let declared = &plan.sources[new.source].fields;
     let mut fields = None;
     let checked = checker.check(new, |event| {
         let key = |(field, value): (&FieldPlan, &DecodedField<'_>)| {
@@ -268,7 +271,7 @@ async fn read(
     let event_key =
         |view: usize| decoded.keys.iter().find(|(key_view, _)| *key_view == view).map(|(_, key)| Arc::clone(key));
     // A view that does not accept the event has no entity to read, nor has a joined view if the event lacks its keys.
-    let has_entity = |selection: &ResultSelection| match plan.joined_view(selection.view) {
+    let has_entity = |selection: &ResultSelection| match plan.reads().joined_view(selection.view) {
         Some(joined) => joined.keys.iter().all(|name| decoded.named_keys.contains_key(name)),
         None if plan.views[selection.view].table.is_some() => {
             plan.views[selection.view].keys.iter().all(|(name, _)| decoded.named_keys.contains_key(name))
@@ -283,7 +286,7 @@ async fn read(
     for (selection, sent) in read.direct.iter().cloned().zip(sent.iter().cloned()) {
         let view = &plan.views[selection.view];
         let named = view.keys.iter().filter_map(|(name, _)| decoded.named_keys.get(name).map(String::as_str));
-        let key = event_key(selection.view).unwrap_or_else(|| plan.encode_read_key(view, named).into());
+        let key = event_key(selection.view).unwrap_or_else(|| plan.key_encoder().encode_read_key(view, named).into());
         match groups.iter_mut().find(|group| group.keys[0] == key) {
             Some(group) => {
                 group.selections.push(selection);

@@ -45,7 +45,7 @@ impl DeadLetterExaminer {
 
     fn decode<'a>(&'a mut self, dead_letter: &'a DeadLetter) -> Option<DecodedLetter<'a>> {
         let partition = dead_letter.partition;
-        let is_table = self.plan.source(partition.source())?.table.is_some();
+        let is_table = self.plan.source(partition.source())?.has_table_log();
         let create = || {
             RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0))
                 .of_log()
@@ -79,10 +79,11 @@ impl DeadLetterExaminer {
     /// covers.
     pub(super) fn import_overlap(&mut self, dead_letter: &DeadLetter) -> Option<ImportOverlap> {
         let DeadLetter { partition, offset, .. } = *dead_letter;
-        let until = Some(self.plan.imported_until(partition.source())).filter(|until| *until > Timestamp::MIN)?;
+        let until =
+            Some(self.plan.imports().imported_until(partition.source())).filter(|until| *until > Timestamp::MIN)?;
         let decoded = self.decode(dead_letter).filter(|decoded| decoded.outcome.is_accepted())?;
         let time = decoded.decoder.last_event_time();
-        let is_replaced = self.plan.is_replaced(partition, offset, time);
+        let is_replaced = self.plan.imports().is_replaced(partition, offset, time);
         (time < until).then_some(if is_replaced { ImportOverlap::Replaced } else { ImportOverlap::Later })
     }
 

@@ -54,7 +54,7 @@ impl DeadLetterSelection {
         let ids = names
             .into_iter()
             .filter(|name| rights.covers(ObjectKind::Source, name))
-            .filter_map(|name| plan.source_id(name));
+            .filter_map(|name| plan.sources.id_of(name));
         Ok(Self { sources: (rights.is_limited() || filter.source.is_some()).then(|| ids.collect()), filter })
     }
 
@@ -110,7 +110,7 @@ impl DeadLetterReplay<'_> {
         let node = self.node;
         // Records of tables and derived sources are never replayed: an old row would replace a newer one, and the
         // parent of a derived source would get the event twice.
-        let is_loaded = node.plans.latest().has_segments(dead_letter.partition.source());
+        let is_loaded = node.plans.latest().sources.has_segments(dead_letter.partition.source());
         if is_loaded
             || dead_letter.payload.is_none()
             || !self.selection.matches(&dead_letter)

@@ -30,7 +30,7 @@ impl RequestedResults {
 
         let mut results = Vec::new();
         for entry in features {
-            results.extend(plan.results_of_entry(entry)?);
+            results.extend(plan.reads().results_of_entry(entry)?);
             check_count(&results)?;
         }
         Ok(Self { results })
@@ -45,7 +45,7 @@ impl RequestedResults {
             (false, true) => {
                 let mut results = Vec::new();
                 for name in views {
-                    results.extend(plan.results_of_view(plan.find_readable(name)?));
+                    results.extend(plan.reads().results_of_view(plan.reads().find_readable(name)?));
                     check_count(&results)?;
                 }
                 Ok(Self { results })
@@ -55,14 +55,14 @@ impl RequestedResults {
 
     /// The results of a service.
     pub(super) fn of_service(plan: &Plan, name: &str) -> Result<Self, UnknownName> {
-        Ok(Self { results: plan.results_of_service(name)?.to_vec() })
+        Ok(Self { results: plan.reads().results_of_service(name)?.to_vec() })
     }
 
     /// Single results, each by view and name.
     pub(super) fn of_features(plan: &Plan, features: &[(&str, &str)]) -> Result<Self, UnknownName> {
         let mut found = Vec::with_capacity(features.len());
         for &(view, name) in features {
-            found.extend(plan.results_of_feature(view, name)?);
+            found.extend(plan.reads().results_of_feature(view, name)?);
         }
         Ok(Self { results: found })
     }
@@ -112,13 +112,15 @@ pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result
         Status::not_found(advised.unwrap_or(message))
     };
 
-    let views = plan.readable_views().map(ReadableView::name);
-    let at = plan.find_readable(view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
+    let views = plan.reads().readable_views().map(ReadableView::name);
+    let at = plan.reads().find_readable(view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
     let found = (!feature.is_empty()).then(|| RequestedResults::of_features(plan, &[(view, feature)])).transpose();
-    let found = found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.readable(at).results())))?;
+    let found =
+        found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.reads().readable(at).results())))?;
 
     let result = found.map(|found| found.results[0].result);
-    if let Some(first) = result.and_then(|index| plan.readable(at).results().nth(index)).filter(|name| *name != feature)
+    if let Some(first) =
+        result.and_then(|index| plan.reads().readable(at).results().nth(index)).filter(|name| *name != feature)
     {
         return Err(Status::not_found(format!("`{feature}` has a result for each field; name one, such as `{first}`")));
     }

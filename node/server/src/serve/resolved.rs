@@ -82,8 +82,7 @@ impl ResolvedRead {
         let selections = || read.direct.iter().chain(read.joined.iter().map(|(selection, _)| selection));
         let column = |&ServiceResult { view, result }: &ServiceResult| {
             let place = selections().find(|selection| selection.view == view)?.index_of(result)?;
-            let is_bounded_list =
-                matches!(plan.readable(view).result_type(result), ResultType::List(list) if list.needs_level_four());
+            let is_bounded_list = matches!(plan.reads().readable(view).result_type(result), ResultType::List(list) if list.needs_level_four());
             Some(ReplyColumn {
                 view,
                 result,
@@ -100,12 +99,12 @@ impl ResolvedRead {
             answers: answer_size(plan, selections().chain(keyed)),
             vector_bytes: columns
                 .iter()
-                .map(|column| plan.readable(column.view).result_type(column.result).vector_bytes())
+                .map(|column| plan.reads().readable(column.view).result_type(column.result).vector_bytes())
                 .sum(),
             variable_bytes_max: columns.iter().map(|column| variable_bytes_max(plan, column.view, column.result)).sum(),
-            has_timestamps: columns
-                .iter()
-                .any(|column| plan.readable(column.view).result_type(column.result).item() == ValueType::Timestamp),
+            has_timestamps: columns.iter().any(|column| {
+                plan.reads().readable(column.view).result_type(column.result).item() == ValueType::Timestamp
+            }),
             has_join_keys: read.direct.iter().any(|selection| !plan.views[selection.view].keys.is_empty()),
             has_keyless_view: read.direct.iter().any(|selection| plan.views[selection.view].keys.is_empty()),
             columns,
@@ -124,7 +123,7 @@ impl ResolvedRead {
     }
 
     pub(super) fn deprecations(&self, plan: &Plan) -> Vec<String> {
-        plan.deprecations(&self.requested.results, &self.service)
+        plan.reads().deprecations(&self.requested.results, &self.service)
     }
 
     /// Records that the caller has read these features. Not inlined, so that a profile shows the cost.

@@ -80,7 +80,7 @@ impl ReplyLayout {
         let mut heads = Vec::with_capacity(resolved.columns.len());
         let mut columns = Vec::with_capacity(resolved.columns.len());
         for run in resolved.columns_by_view() {
-            let view = plan.readable(run[0].view);
+            let view = plan.reads().readable(run[0].view);
             let results: Vec<&str> = view.results().collect();
             for ReplyColumn { result, .. } in run {
                 let mut column = v1::FeatureColumn {

@@ -119,8 +119,8 @@ impl<'p> CallerRights<'p> {
     }
 
     fn is_in_service(&self, view: &str, feature: &str) -> bool {
-        let view = self.plan.readable_index(view);
-        self.of_services().any(|result| Some(result.view) == view && self.plan.result_name(result) == feature)
+        let view = self.plan.reads().readable_index(view);
+        self.of_services().any(|result| Some(result.view) == view && self.plan.reads().result_name(result) == feature)
     }
 
     /// The features that the caller may access through granted services.
@@ -153,7 +153,7 @@ impl<'p> CallerRights<'p> {
                     let sources =
                         plan.sources.iter().filter(|source| kind == ObjectKind::Source && source.name == name);
                     names.extend(
-                        sources.filter(|source| source.derived.is_none()).map(|source| &*source.topic).chain([name]),
+                        sources.filter(|source| !source.is_derived()).map(|source| &*source.topic).chain([name]),
                     );
                 }
             }

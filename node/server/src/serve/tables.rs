@@ -54,7 +54,7 @@ impl Tables for TableService {
         let kind = kind_of(&plan, table);
         rights.require(kind, table)?;
         // The usual error lists all tables, which a caller with limited rights must not see.
-        if rights.is_limited() && plan.source_id(table).and_then(|source| plan.table_of(source)).is_none() {
+        if rights.is_limited() && plan.sources.id_of(table).and_then(|source| plan.table_of(source)).is_none() {
             return Err(Status::not_found(format!("`{table}` is no table")));
         }
 
@@ -78,7 +78,7 @@ impl Tables for TableService {
 /// The kind of object whose rights apply. A table counts as a view, but a source with `row_key` does not, because a
 /// view of another owner may have the same name.
 fn kind_of(plan: &Plan, table: &str) -> ObjectKind {
-    if plan.source_id(table).is_some_and(|source| plan.has_row_key(source)) {
+    if plan.sources.id_of(table).is_some_and(|source| plan.sources.has_row_key(source)) {
         ObjectKind::Source
     } else {
         ObjectKind::View

@@ -32,7 +32,8 @@ pub(super) async fn of_change(
     target: &Plan,
 ) -> v1::GetUsageResponse {
     let redefined = redefined_results(served, target);
-    let results = served.all_results().filter(|result| !served.with_inputs([*result]).is_disjoint(&redefined));
+    let results =
+        served.reads().all_results().filter(|result| !served.lineage().with_inputs([*result]).is_disjoint(&redefined));
     let services = redefined_services(served, target).map(|service| UsageSubject::Service(service.name.clone()));
     let subjects: Vec<_> = results.map(|result| UsageSubject::of_result(served, result)).chain(services).collect();
     if subjects.is_empty() {
@@ -57,7 +58,7 @@ async fn report(
         let name = if rights.covers(ObjectKind::Sink, &sink.name) { &sink.name } else { HIDDEN };
         record.add_results(
             served,
-            served.results_of_sink(sink),
+            served.lineage().results_of_sink(sink),
             &LastRead { time: clock::wall(), identity: format!("sink:{name}") },
         );
     }

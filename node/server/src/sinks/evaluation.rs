@@ -260,10 +260,10 @@ fn needed_offsets(
     records: &[&SinkRecord],
 ) -> (OffsetVector, bool) {
     let plan = &evaluator.plan;
-    let reads = |source| plan.stored_views(view.view).any(|view| view.source == source);
+    let reads = |source| plan.reads().stored_views(view.view).any(|view| view.source == source);
     let mut at_least = evaluator.offsets_of_events(view.view, &ends_of_events(records.iter().copied()));
 
-    let has_table = plan.stored_views(view.view).any(|view| plan.is_table(view.source));
+    let has_table = plan.reads().stored_views(view.view).any(|view| plan.sources.has_table_log(view.source));
     let accepts_backlog = (has_table || !at_least.0.is_empty()) && !router.replicas().view().recovering.is_empty();
     if accepts_backlog {
         let mut at_start = router.progress().reachable(router.progress().rebuild.target());

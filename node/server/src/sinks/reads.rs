@@ -119,7 +119,7 @@ fn record(
         let of_joined_view = || {
             let (selection, table) = joined.iter().find(|(selection, _)| selection.view == view.view)?;
             let parts: Vec<String> =
-                evaluator.plan.joined_view(view.view)?.keys.iter().map(key_part).collect::<Option<_>>()?;
+                evaluator.plan.reads().joined_view(view.view)?.keys.iter().map(key_part).collect::<Option<_>>()?;
             let mut key = Vec::new();
             key::encode(parts.iter().map(String::as_str), &mut key);
             Some((selection, table.row(row), key))

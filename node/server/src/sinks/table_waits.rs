@@ -56,8 +56,9 @@ impl TableWaits {
         read: usize,
         events: &OffsetVector,
     ) -> Result<OffsetVector, LookupError> {
-        let follows_topic = |view: &&ViewPlan| plan.is_table(view.source) && plan.source_of(view).files().is_none();
-        let tables: Vec<&ViewPlan> = plan.stored_views(read).filter(follows_topic).collect();
+        let follows_topic =
+            |view: &&ViewPlan| plan.sources.has_table_log(view.source) && plan.source_of(view).files().is_none();
+        let tables: Vec<&ViewPlan> = plan.reads().stored_views(read).filter(follows_topic).collect();
         let mut offsets = OffsetVector::default();
         for table in tables {
             offsets.0.insert(PartitionId::of_table(table.source), self.wait(progress, table, events).await?);

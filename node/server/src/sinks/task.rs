@@ -231,10 +231,10 @@ fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTree
     let plan = plans.latest();
     // A derived log grows only when the node answers lookups, so its replay must not wait for more than it has.
     let cannot_grow =
-        |partition: PartitionId| plan.derived(partition.source()).is_some() && !progress.rebuild.has_ended();
+        |partition: PartitionId| plan.sources.is_derived(partition.source()) && !progress.rebuild.has_ended();
     let describe = |partition| SourcePartition {
         // An event has the same id in a derived source as in its parent.
-        topic: log.topic(plan.root_partition(partition)),
+        topic: log.topic(plan.sources.root_partition(partition)),
         start: progress.start_offset(partition),
         end: match &sample {
             Some(_) if cannot_grow(partition) => progress.log_end(partition),

@@ -180,8 +180,8 @@ impl IngestProgress {
     /// Like [`Self::record_log_ends`]. A derived source is as stale as it is behind its parent (PROTOCOLS L R9).
     pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
         ends.0.extend(self.unreachable_ends());
-        ends.0.retain(|partition, _| !plan.is_removed_derived(partition.source()));
-        self.record_log_ends(LogEndSample { at, ends: plan.with_derived_ends(ends) });
+        ends.0.retain(|partition, _| !plan.derivations().is_removed_derived(partition.source()));
+        self.record_log_ends(LogEndSample { at, ends: plan.derivations().with_derived_ends(ends) });
     }
 
     fn unreachable_ends(&self) -> impl Iterator<Item = (PartitionId, Offset)> {

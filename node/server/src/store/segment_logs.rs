@@ -12,7 +12,8 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::{get, list};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::history::HistoryBookmark;
-use featuregrid_protocol::ids::{Offset, SourceId};
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::plan::SourceKind;
 use featuregrid_protocol::table_log::TableSegment;
 use futures_util::future::try_join_all;
 use tokio::runtime::Handle;
@@ -35,18 +36,22 @@ impl NeededRecords {
     ) -> Result<Vec<Self>, StoreTimeoutError> {
         let plan = cluster.log.served();
         let read = cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
-        let roots: BTreeSet<_> =
-            read.filter(|partition| !partition.is_import()).map(|partition| plan.root_partition(*partition)).collect();
+        let roots: BTreeSet<_> = read
+            .filter(|partition| !partition.is_import())
+            .map(|partition| plan.sources.root_partition(*partition))
+            .collect();
 
         let mut logs = Vec::new();
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+        for (id, source) in plan.sources.with_ids() {
             let mut add = |log| logs.push(Self::of(&**store, cluster, log, source.log_name()));
-            if let Some(derived) = &source.derived {
-                for parent in roots.iter().filter(|partition| partition.source() == derived.parent) {
-                    add(SegmentLog::derived(Arc::clone(store), parent.in_source(id)));
+            match &source.kind {
+                SourceKind::Events => {}
+                SourceKind::Table(_) | SourceKind::ChangingRows(..) => add(SegmentLog::new(Arc::clone(store), id)),
+                SourceKind::Derived(derived) => {
+                    for parent in roots.iter().filter(|partition| partition.source() == derived.parent) {
+                        add(SegmentLog::derived(Arc::clone(store), parent.in_source(id)));
+                    }
                 }
-            } else if source.table.is_some() {
-                add(SegmentLog::new(Arc::clone(store), id));
             }
         }
         try_join_all(logs).await

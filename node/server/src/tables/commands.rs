@@ -241,7 +241,7 @@ impl NodeTables {
 }
 
 fn find(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
-    if let Some(derived) = plan.source_id(name).and_then(|source| plan.derived(source)) {
+    if let Some(derived) = plan.sources.id_of(name).and_then(|source| plan.sources.derived(source)) {
         let advice =
             format!("it follows `{}` by itself, and `featuregrid tables` shows how far it is", derived.parent_name);
         return Err(ClassifiedError::refused(format!("`{name}` is a derived source, and no table; {advice}")));
@@ -262,11 +262,11 @@ fn last_load(LoadReport { time, loaded, changed, deleted, rejected, incomplete }
 fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
     let lost = cursor.retained_rows.map(|rows| {
         let retained = if rows > 0 { format!("; {rows} rows that it lacks stay") } else { String::new() };
-        let advice = if source.row_key().is_some() { "; write a snapshot of all rows to it" } else { "" };
+        let advice = if source.has_row_key() { "; write a snapshot of all rows to it" } else { "" };
         format!("retention has deleted records of the topic, so older rows may be absent{retained}{advice}")
     });
 
-    let delay = source.table.as_ref().and_then(|table| table.dated).map(|dated| dated.delay);
+    let delay = source.table().and_then(|table| table.dated).map(|dated| dated.delay);
     let late = cursor.arrival_delay.zip(delay).filter(|(arrival, delay)| arrival > delay).map(|(arrival, delay)| {
         let arrival = Span::seconds(arrival.0 / 1_000_000);
         format!("the last files came {arrival} after their timestamp, but training counts them after `delay`, {delay}")

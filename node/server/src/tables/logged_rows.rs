@@ -76,7 +76,7 @@ impl LoggedRows<'_> {
 
     fn read_history(&mut self, offsets: Range<Offset>) -> Result<(), PastError> {
         let source = self.partition.source();
-        let name = &self.plan.sources[usize::from(source.0)].name;
+        let name = &self.plan.sources[source].name;
         let history = self.services.runtime.block_on(self.services.history_of(self.plan, name))?;
         let history = history.partition(self.partition.number());
         let reader = PastReader::new(self.plan, self.services, self.is_cancelled);

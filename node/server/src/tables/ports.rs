@@ -104,7 +104,7 @@ impl<'a> NodePorts<'a> {
     }
 
     fn source_plan(&self) -> &SourcePlan {
-        &self.plan.sources[usize::from(self.source.0)]
+        &self.plan.sources[self.source]
     }
 
     /// Repeats `attempt` until it succeeds or the grant ends. The error of an attempt describes what it is waiting for.

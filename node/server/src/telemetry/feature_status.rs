@@ -48,7 +48,7 @@ impl FeatureStatusMeter {
 fn counters(series: &Family<MetricLabels, IntCounter, fn() -> IntCounter>, plan: &Plan) -> FeatureStatusCounters {
     let of_view =
         |view: &str| ValueStatus::ALL.map(|status| of(series, &names::FEATURE_STATUS, &[view, status.name()]));
-    plan.readable_views().map(|view| of_view(view.name())).collect()
+    plan.reads().readable_views().map(|view| of_view(view.name())).collect()
 }
 
 /// Adds values of a view, by status.

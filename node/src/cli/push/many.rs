@@ -3,12 +3,13 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::terminal::thousands;
 use featuregrid_base::{remark, say};
 use featuregrid_files::push::{FileEvent, PreparedPush};
 use featuregrid_kafka::ADMIT_HEADER;
+use featuregrid_protocol::plan::SourceKind;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{Header, PushManyRequest, PushManyResponse, PushedEvent};
 use featuregrid_server::client::{self, NodeChannel};
@@ -117,14 +118,13 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
 
 async fn prepare(PushArguments { source: name, address, many, .. }: &PushArguments) -> anyhow::Result<PreparedPush> {
     let (plan, _) = definitions::running(address).await?;
-    ensure!(
-        !plan.source_id(name).is_some_and(|source| plan.has_row_key(source)),
-        "`{name}` has `row_key`; push its changes one by one, or produce them to its topic"
-    );
-    ensure!(
-        !plan.source_id(name).is_some_and(|source| plan.is_table(source)),
-        "`{name}` is a table; push its rows one by one, or let it read files"
-    );
+    match plan.sources.id_of(name).map(|source| &plan.sources[source].kind) {
+        Some(SourceKind::ChangingRows(..)) => {
+            bail!("`{name}` has `row_key`; push its changes one by one, or produce them to its topic")
+        }
+        Some(SourceKind::Table(_)) => bail!("`{name}` is a table; push its rows one by one, or let it read files"),
+        Some(SourceKind::Events | SourceKind::Derived(_)) | None => {}
+    }
 
     let source = featuregrid_files::import::find_event_source(&plan, name)?;
     let read = |downloads: &BucketFiles| {

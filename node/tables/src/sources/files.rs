@@ -78,7 +78,7 @@ impl FileSource {
     }
 
     pub fn list(&self, source: &SourcePlan) -> Result<FolderListing, LoadError> {
-        let is_dated = source.table.as_ref().is_some_and(|table| table.dated.is_some());
+        let is_dated = source.table().is_some_and(|table| table.dated.is_some());
         match self.try_list() {
             // Treat an absent prefix like an empty folder, so that the rows of its former files can be pruned.
             Err(ListingError::Absent(_)) if is_dated => Ok(FolderListing::default()),

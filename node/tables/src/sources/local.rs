@@ -31,14 +31,14 @@ impl LocalTopics {
     /// another table of its topic. If none has any, and one has `row_key`, they all share those of the event source.
     #[must_use]
     pub fn holder(&self, plan: &Plan, source: SourceId) -> SourceId {
-        let declared = &plan.sources[usize::from(source.0)];
-        if declared.table.is_none() || declared.level < FormatLevel::SHARED_LOCAL_TOPICS || self.has_records(source) {
+        let declared = &plan.sources[source];
+        if !declared.has_table_log() || declared.level < FormatLevel::SHARED_LOCAL_TOPICS || self.has_records(source) {
             return source;
         }
 
-        let of_topic = (0..).map(SourceId).zip(&plan.sources).filter(|(_, other)| other.topic == declared.topic);
+        let of_topic = plan.sources.with_ids().filter(|(_, other)| other.topic == declared.topic);
         let (tables, events): (Vec<_>, Vec<_>) =
-            of_topic.filter(|(_, other)| other.derived.is_none()).partition(|(_, other)| other.table.is_some());
+            of_topic.filter(|(_, other)| !other.is_derived()).partition(|(_, other)| other.has_table_log());
 
         let filled = tables.iter().rfind(|(table, _)| self.has_records(*table));
         let has_row_key = tables.iter().any(|(_, table)| table.row_key().is_some());
@@ -52,7 +52,7 @@ impl LocalTopics {
         let topic = |source: SourceId| earlier.source(source).map(|source| &source.topic);
         let is_other = |other: &SourceId| *other != holder && topic(*other) == topic(table);
         // In release 0.3.0, a push to a table could move a source with `row_key` from the events to its own partitions.
-        let may_have_shared = holder != table || earlier.has_row_key(table);
+        let may_have_shared = holder != table || earlier.sources.has_row_key(table);
         may_have_shared && topic(table).is_some() && self.filled.iter().any(is_other)
     }
 
@@ -69,8 +69,8 @@ impl LocalTopics {
     /// Returns a warning for each pair of sources that name the same topic, but do not share its records.
     #[must_use]
     pub fn unshared(&self, plan: &Plan) -> BTreeSet<String> {
-        let mut sources = Vec::from_iter((0..).map(SourceId).zip(&plan.sources));
-        sources.retain(|(_, source)| source.derived.is_none() && source.files().is_none() && !source.past.is_pending);
+        let mut sources = Vec::from_iter(plan.sources.with_ids());
+        sources.retain(|(_, source)| source.has_topic() && !source.past.is_pending);
 
         let mut warnings = BTreeSet::new();
         for (number, (id, source)) in sources.iter().enumerate() {

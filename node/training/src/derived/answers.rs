@@ -151,9 +151,11 @@ impl<'a> PastAnswers<'a> {
     /// show up as empty windows.
     pub(super) fn warn_of_misses(&self, prepared: &mut PreparedLookups) {
         let plan = self.sources.plan;
-        let source = &plan.sources[usize::from(self.source.0)];
+        let source = &plan.sources[self.source];
         let events = self.events;
-        for (lookup, &missed) in source.derived.iter().flat_map(|derived| &derived.lookups).zip(self.missed.values()) {
+        for (lookup, &missed) in
+            source.derived().into_iter().flat_map(|derived| &derived.lookups).zip(self.missed.values())
+        {
             // In a view, the first event of each entity finds nothing, so misses are only unusual if all events miss.
             let is_unusual = if plan.has_table(&lookup.view) {
                 missed * 2 > events
@@ -198,11 +200,12 @@ impl LookedUpFacts {
         totals: EventTotals,
     ) -> anyhow::Result<Self> {
         let mut facts = Self { source, from, totals, expired: BTreeMap::new() };
-        let derived_name = &plan.sources[usize::from(source.0)].name;
+        let derived_name = &plan.sources[source].name;
         let Some(reader) = histories(inputs).next() else {
             let read = facts.totals.facts.partitions.keys().map(|partition| partition.source());
             let known: Vec<SourceId> = read.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
-            let Some(view) = readable.views.iter().find(|view| !known.contains(&plan.root_source(view.source))) else {
+            let Some(view) = readable.views.iter().find(|view| !known.contains(&plan.sources.root_source(view.source)))
+            else {
                 return Ok(facts);
             };
             let source = plan.source_of(view).import_name();

@@ -47,7 +47,7 @@ impl FillJob<'_> {
     pub fn run(self, progress: &TrainingProgress) -> anyhow::Result<FillIndex> {
         let Self { history, backfill, source, reader, registry, memory, threads } = self;
         let served = &history.latest().plan;
-        let target = &backfill.target.sources[usize::from(source.0)];
+        let target = &backfill.target.sources[source];
         let request = &backfill.request;
 
         // A refill with `allow_gap` is the remedy for a damaged fill, so it must not read that fill's objects.
@@ -70,13 +70,14 @@ impl FillJob<'_> {
         let plan = definition::compile(&request.definitions, "the control log", None, ControlIndex(0))?;
         let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan, inputs)?;
         for declared in &mut plan.sources {
-            let id = served.source_id(&declared.name).context("a source is gone")?;
-            declared.format.clone_from(&served.sources[usize::from(id.0)].format);
+            let id = served.sources.id_of(&declared.name).context("a source is gone")?;
+            declared.format.clone_from(&served.sources[id].format);
             declared.past.earlier_formats = history.earlier_formats(id);
         }
         let plan = &Arc::new(plan);
 
-        let (id, reader) = plan.source_id(&target.name).zip(histories(inputs).next()).context("the source is gone")?;
+        let (id, reader) =
+            plan.sources.id_of(&target.name).zip(histories(inputs).next()).context("the source is gone")?;
         let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;
         // Values that were inherited from an inexact view may need a repair anywhere, so all times are read then.
         let times = if has_inherited { Some(Timestamp::MIN..Timestamp::MAX) } else { fill.times() };

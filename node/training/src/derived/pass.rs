@@ -103,7 +103,7 @@ impl<'a> LookupPass<'a> {
             sources,
             id,
             first_offset: &|_| 0,
-            source: &sources.plan.sources[usize::from(id.0)],
+            source: &sources.plan.sources[id],
             evaluator: LookupEvaluator::of_past(sources.plan, id).context("the source is not derived")?,
             fill,
             filled: earlier.clone(),
@@ -151,7 +151,7 @@ impl<'a> LookupPass<'a> {
     }
 
     fn has_records_of(&self, source: SourceId) -> bool {
-        self.sources.plan.root_source(source) == self.sources.plan.root_source(self.id)
+        self.sources.plan.sources.root_source(source) == self.sources.plan.sources.root_source(self.id)
     }
 
     fn next_offset(&self, partition: PartitionId) -> Offset {

@@ -68,11 +68,15 @@ pub(crate) fn list(
         };
 
         let (store, runtime) = reader.store();
-        for (id, source) in (0..).map(SourceId).zip(&plan.sources) {
+        for (id, source) in plan.sources.with_ids() {
             // Find the earliest event time that a view needs from this source. `Timestamp::MAX` means that none is
             // needed.
             let gets_records = |view: &&ViewPlan| {
-                id == if plan.source_of(view).repeats_parent() { plan.root_source(view.source) } else { view.source }
+                id == if plan.source_of(view).repeats_parent() {
+                    plan.sources.root_source(view.source)
+                } else {
+                    view.source
+                }
             };
             let needed = plan
                 .views
@@ -80,7 +84,8 @@ pub(crate) fn list(
                 .filter(gets_records)
                 .map(|view| scope.earliest_needed(view.source).unwrap_or(Timestamp::MIN));
             // Tokens may name a parent that has no views.
-            let is_parent = plan.derived_sources().iter().any(|derived| plan.root_source(*derived) == id);
+            let is_parent =
+                plan.derivations().derived_sources().iter().any(|derived| plan.sources.root_source(*derived) == id);
             let unread = is_parent.then_some(Timestamp::MAX);
             let Some(from) = needed.chain(unread).min() else { continue };
             if replaced.contains(&id) {
@@ -130,7 +135,7 @@ async fn history_groups(
     needed: impl Fn(PartitionId) -> NeededRecords,
     records: u64,
 ) -> anyhow::Result<Vec<GroupFiles>> {
-    let source = &plan.sources[usize::from(id.0)];
+    let source = &plan.sources[id];
     let partitions: Vec<_> = partition_ids(id, history)?.into_iter().zip(history.partitions()).collect();
 
     let mut groups = Vec::new();
@@ -157,7 +162,7 @@ pub(crate) fn list_unfilled(
     times: Option<&Range<Timestamp>>,
     settled: &BTreeMap<u32, Offset>,
 ) -> anyhow::Result<Vec<FileGroup>> {
-    let source = &plan.sources[usize::from(id.0)];
+    let source = &plan.sources[id];
     let (store, runtime) = reader.store();
 
     let mut groups = Vec::new();
@@ -204,7 +209,9 @@ impl FileGroup {
     /// source.
     pub(crate) fn may_have(&self, plan: &Plan, inputs: &[EventInput], source: SourceId) -> bool {
         match &self.files {
-            GroupFiles::Path => inputs[self.input].source(plan).is_none_or(|default| !plan.is_table(default)),
+            GroupFiles::Path => {
+                inputs[self.input].source(plan).is_none_or(|default| !plan.sources.has_table_log(default))
+            }
             GroupFiles::Import { source: imported, .. } => *imported == source,
             GroupFiles::History(group) => group.partition.source() == source,
             GroupFiles::Unread(_) => false,
@@ -218,20 +225,19 @@ impl FileGroup {
         match (events, &self.files) {
             (EventInput::File(argument), _) => {
                 let (id, path) = source_of(plan, argument)?;
-                if plan.is_table(id) {
+                if plan.sources.has_table_log(id) {
                     feed.register_partition(PartitionId::of_table(id))?;
                     // Of two rows with the same key, the later one in file order wins.
                     feed.order = Some(EventOrder::Arrival);
                 }
-                if plan.sources[usize::from(id.0)].files().is_some() {
+                if plan.sources[id].files().is_some() {
                     return table_files::read(id, path, feed);
                 }
                 input::list_files(path)?.into_iter().try_for_each(|file| EventFile::new(plan, id, file).read(feed))
             }
             (EventInput::History(reader), GroupFiles::Import { source, from, files, continues }) => {
                 let (store, runtime) = reader.store();
-                let import =
-                    runtime.block_on(open_import_from(&**store, &plan.sources[usize::from(source.0)], *from))?;
+                let import = runtime.block_on(open_import_from(&**store, &plan.sources[*source], *from))?;
                 let import = import.context("the import is gone")?;
                 let all = &import.index.files;
                 if *continues {

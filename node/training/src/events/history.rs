@@ -159,6 +159,6 @@ impl HistoryGroup {
     }
 
     fn source<'p>(&self, feed: &EventFeed<'_, 'p>) -> &'p SourcePlan {
-        &feed.plan.sources[usize::from(self.partition.source().0)]
+        &feed.plan.sources[self.partition.source()]
     }
 }

@@ -44,7 +44,7 @@ pub fn read_records(
         plan,
         schemas: schemas.clone(),
         decoders: BTreeMap::new(),
-        derived: plan.derived_sources().into_iter().map(|source| decoder_of(plan, source)).collect(),
+        derived: plan.derivations().derived_sources().into_iter().map(|source| decoder_of(plan, source)).collect(),
         report: InputReport::default(),
         take,
     };
@@ -111,7 +111,7 @@ impl RecordVisitor for RecordSampler<'_> {
         // Collect the rows of this source and of the sources that are derived from it.
         let mut chunks = Vec::from_iter(decoder.cut());
         for derived in
-            self.derived.iter_mut().filter(|other| self.plan.root_source(other.partition().source()) == source)
+            self.derived.iter_mut().filter(|other| self.plan.sources.root_source(other.partition().source()) == source)
         {
             self.schemas.prepare(derived, record, &raw)?;
             derived.record(&raw);

@@ -57,7 +57,7 @@ pub(crate) struct PreparedLookups {
 impl PreparedLookups {
     /// The derived sources that are fed with the records of their parents.
     pub(crate) fn repeating(&self, plan: &Plan) -> impl Iterator<Item = SourceId> {
-        self.sources.keys().copied().filter(|source| plan.sources[usize::from(source.0)].repeats_parent())
+        self.sources.keys().copied().filter(|source| plan.sources[*source].repeats_parent())
     }
 }
 
@@ -98,7 +98,7 @@ impl<'a> EventSink<'a> {
 
     /// A source, and the derived ones that get its records.
     fn receivers(&self, source: SourceId) -> Vec<SourceId> {
-        let derived = self.lookups.repeating(self.plan()).filter(|id| self.plan().root_source(*id) == source);
+        let derived = self.lookups.repeating(self.plan()).filter(|id| self.plan().sources.root_source(*id) == source);
         [source].into_iter().chain(derived).collect()
     }
 
@@ -154,7 +154,7 @@ impl<'a> EventSink<'a> {
 
     pub(crate) fn finish(mut self) -> anyhow::Result<(RowBuckets, EventTotals)> {
         for (source, warning) in self.history.warnings_about_changes() {
-            let place = format!("source `{}`", self.plan().sources[usize::from(source.0)].name);
+            let place = format!("source `{}`", self.plan().sources[source].name);
             self.findings.files.insert(warning, place);
         }
 
@@ -181,7 +181,8 @@ struct OrderedDecoder<'a> {
 
 impl OrderedDecoder<'_> {
     fn receiver(&self, source: SourceId) -> Option<SourceId> {
-        self.derived.map_or(Some(source), |derived| (self.plan.root_source(derived) == source).then_some(derived))
+        self.derived
+            .map_or(Some(source), |derived| (self.plan.sources.root_source(derived) == source).then_some(derived))
     }
 
     /// Returns the partition's decoder, after giving it the lookups of the record at `offset`.

@@ -15,7 +15,7 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
     let flags = feed.notation;
     let mut check = SourceCheck::new(plan, table, DiskSort::new()?);
     let InputFolder { files, incompleteness } = input::list_folder(path)?;
-    let is_undated = plan.sources[usize::from(table.0)].table.as_ref().is_some_and(|table| table.dated.is_none());
+    let is_undated = plan.sources[table].table().is_some_and(|table| table.dated.is_none());
     let mut incompleteness = incompleteness.filter(|_| is_undated);
 
     for input in files {
@@ -32,7 +32,7 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
         }
         let mut sender = PayloadSender::new(file, feed)?;
         check.read(input.path.display().to_string(), |check| {
-            RowConverter::new(&input, &plan.sources[usize::from(table.0)]).read(rows, flags, &mut |line, record| {
+            RowConverter::new(&input, &plan.sources[table]).read(rows, flags, &mut |line, record| {
                 sender.push(line, record.payload.as_deref().unwrap_or_default(), feed)?;
                 Ok(check(record)?)
             })

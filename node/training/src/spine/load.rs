@@ -58,6 +58,7 @@ pub(super) fn load(
     // These columns stay text even if their cells look like numbers.
     let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
     let texts = plan
+        .reads()
         .readable_views()
         .flat_map(ReadableView::request)
         .filter(|value| matches!(value.kind, FieldKind::Text | FieldKind::List(_) | FieldKind::Vector(_)));
@@ -218,7 +219,8 @@ impl SpineLoader<'_, '_> {
 
 /// The CSV columns that must be parsed as numbers or times, by index. All others are copied as they are written.
 fn notations(plan: &Plan, columns: &[String], texts: &[String], as_of: &str) -> BTreeMap<usize, ColumnKind> {
-    let request = plan.readable_views().flat_map(ReadableView::request).filter(|value| !texts.contains(&value.name));
+    let request =
+        plan.reads().readable_views().flat_map(ReadableView::request).filter(|value| !texts.contains(&value.name));
     let request = request.filter_map(|value| match ValueType::from(value.kind) {
         ValueType::Timestamp => Some((value.name.as_str(), ColumnKind::TimeWithoutZone { is_required: false })),
         other => other.is_number().then_some((value.name.as_str(), ColumnKind::Number)),

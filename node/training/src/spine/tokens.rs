@@ -54,7 +54,7 @@ pub(super) fn parse(plan: &Plan, cell: Option<Json>) -> anyhow::Result<(Box<[Ser
     let mut served = Vec::new();
     let mut bytes = 0;
     for (name, position) in &views {
-        let Some(view) = plan.read_index(name) else { continue };
+        let Some(view) = plan.reads().read_index(name) else { continue };
         let as_of = parse_timestamp(position.get("as_of").context(FORM)?)?;
         let token = parse_token(plan, position.get("offsets").context(FORM)?)?;
         bytes += size_of::<ServedView>() + token.0.len() * OFFSET_BYTES;

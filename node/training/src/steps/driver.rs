@@ -104,7 +104,7 @@ impl StepTask<'_> {
             let inputs = self.events.iter().filter(|events| events.source(&self.plan) == Some(source));
             let paths: Vec<&Path> = inputs.filter_map(|events| events.path(&self.plan)).collect();
             if paths.len() > 1 || paths.contains(&Path::new(FRAME)) {
-                let name = &self.plan.sources[usize::from(source.0)].name;
+                let name = &self.plan.sources[source].name;
                 bail!(
                     "`{name}` has `row_key`, so its changes need an order; pass them as one file or folder, or use the event history"
                 );
@@ -198,7 +198,7 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
                 if applied_at < before && is_linked && has_right_starts {
                     let is_recorded =
                         plan.source(partition.source()).is_some_and(|source| source.past.derived.is_recorded);
-                    let partition = plan.partition_name(partition);
+                    let partition = plan.sources.partition_name(partition);
                     // The times of a derived source are raised to the last time of its parent, but only within a group.
                     if is_recorded {
                         bail!("{partition} cannot be split into groups at offset {offset}; increase `group_records`");

@@ -75,7 +75,7 @@ impl StepTask<'_> {
             let source = self.plan.views[view].source;
             let cutoff = match cutoff {
                 VisibilityCutoff::Token(token) => {
-                    VisibilityCutoff::Token(self.plan.token_of(source, token).into_owned())
+                    VisibilityCutoff::Token(self.plan.sources.token_of(source, token).into_owned())
                 }
                 VisibilityCutoff::At(_) => cutoff.clone(),
             };

@@ -21,7 +21,7 @@ use crate::limits::LOOKUP_ROUNDS_MAX;
 use crate::number::NumericDomain;
 use crate::plan::{
     DerivedPlan, FieldKind, FieldPlan, FormulaInput, JoinKey, LookupInput, LookupPlan, MeasureType, RecordPart,
-    SourcePlan, TableValue, ViewPlan,
+    SourceKind, SourcePlan, TableValue, ViewPlan,
 };
 use crate::time::Span;
 
@@ -61,7 +61,7 @@ impl LookupScope<'_> {
     ) -> Option<SourcePlan> {
         let lookups = draft.lookups.as_ref()?;
         let computed = draft.fields.as_ref()?;
-        let inherited = self.sources[usize::from(parent.0)].as_ref()?;
+        let inherited = self.sources[parent].as_ref()?;
 
         let errors_before = errors.len();
         for ComputedFieldDraft { name, .. } in computed.iter().filter(|field| fields.contains(&field.name.value)) {
@@ -86,7 +86,7 @@ impl LookupScope<'_> {
         let mut resolver = LookupResolver { fields, errors, waiting: computed.iter().collect(), uses, slots, derived };
         for (lookup, view) in lookups.iter().zip(views.into_iter().map(|view| &self.views[view])) {
             resolver.add_ready_fields();
-            resolver.add_lookup(lookup, self.sources[usize::from(view.source.0)].as_ref()?, view)?;
+            resolver.add_lookup(lookup, self.sources[view.source].as_ref()?, view)?;
         }
 
         resolver.add_ready_fields();
@@ -94,7 +94,11 @@ impl LookupScope<'_> {
             let problem = "is computed from fields that use each other, which is a cycle; write one without the others";
             return reject(resolver.errors, name.at, format!("the field {} {problem}", quoted(&name.value)));
         }
-        Some(SourcePlan { fields: resolver.slots.into(), derived: Some(resolver.derived), ..inherited.clone() })
+        Some(SourcePlan {
+            fields: resolver.slots.into(),
+            kind: SourceKind::Derived(resolver.derived),
+            ..inherited.clone()
+        })
     }
 }
 

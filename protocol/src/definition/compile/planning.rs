@@ -51,7 +51,8 @@ pub(super) fn plan(
     let before = before.filter(|before| backfill.is_none_or(|request| !request.rebuild.contains(&before.name)));
     // With `row_key`, state is only reused if the measures are the same. Each measure can reject a row, which must then
     // not be retracted from any column (trace U8).
-    let retracts = previous.is_some_and(|plan| plan.has_row_key(view.source)) && !enabled(Mutation::U8KeepsColumns);
+    let retracts =
+        previous.is_some_and(|plan| plan.sources.has_row_key(view.source)) && !enabled(Mutation::U8KeepsColumns);
     let ids = |measures: &[Measure]| BTreeSet::from_iter(measures.iter().map(|measure| measure.id));
     let before = before.filter(|before| !retracts || ids(&before.measures) == ids(&view.measures));
 
@@ -307,7 +308,8 @@ impl EarlierView<'_> {
     /// Among the ladders that cover a result, selects the one with the longest history for it, else the first.
     fn choose(&self, candidates: &[CandidateLadder], view: &ResolvedView, result: &ResolvedResult) -> Option<usize> {
         let since = |at: usize| candidates[at].since(view, result.measure, view.needs(result));
-        let missing = |at: usize| since(at).map(|since| self.plan.newest_missing(view.source, since));
+        let missing =
+            |at: usize| since(at).map(|since| self.plan.feature_coverage().newest_missing(view.source, since));
         let unchanged =
             self.view.features.iter().find(|feature| self.is_same(feature, view, result)).map(|feature| feature.ladder);
 

@@ -24,8 +24,8 @@ pub(super) fn resolve(
 
     for (id, fields) in (0..).map(SourceId).zip(fields) {
         let keys = keys_of(plan, id, fields, &names);
-        let log = Some(plan.root_source(id));
-        let source = &mut plan.sources[usize::from(id.0)];
+        let log = Some(plan.sources.root_source(id));
+        let source = &mut plan.sources[id];
         if !source.past.is_pending {
             source.past.keys.declared = keys;
             source.past.keys.without_entity = &names - &of_entities;
@@ -43,7 +43,7 @@ fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
     let is_needed = |key: &NamedKey, earlier_source: &SourcePlan| {
         let Some(new) = now.past.keys.declared.iter().find(|declared| declared.is_version_of(key)) else {
             // A removed key remains, except that of a lookup or of a table: later records belong to other entities.
-            return key.lookup.is_none() && (now.table.is_none() || now.row_key().is_some());
+            return key.lookup.is_none() && !now.is_table();
         };
         let are_fields = matches!((&key.value, &new.value), (JoinKey::Field(_), JoinKey::Field(_)));
         let is_unchanged = (are_fields || key.value == new.value) && key.fields(earlier_source).eq(new.fields(now));
@@ -64,7 +64,7 @@ fn keys_of(plan: &Plan, source: SourceId, fields: &FieldResolver<'_>, names: &BT
 
     let mut keys = Vec::from_iter(names.iter().filter_map(|name| Some(named(name, &fields.possible_key(name)?))));
     // A derived record contains values of the entities that it has looked up, so their keys count too (trace L16).
-    for lookup in plan.derived(source).into_iter().flat_map(|derived| &derived.lookups) {
+    for lookup in plan.sources.derived(source).into_iter().flat_map(|derived| &derived.lookups) {
         let of_view = plan.view(&lookup.view).into_iter().flat_map(|view| &view.keys);
         let parts = of_view.zip(&lookup.key).map(|((name, _), value)| named(name, value));
         keys.extend(parts.map(|key| NamedKey { lookup: Some(lookup.name.clone()), ..key }));

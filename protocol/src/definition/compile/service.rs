@@ -35,8 +35,8 @@ pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCol
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in &service.entries {
         let (name, wanted) = split(entry);
-        let Some(at) = plan.readable_index(name) else { continue };
-        let view = plan.readable(at);
+        let Some(at) = plan.reads().readable_index(name) else { continue };
+        let view = plan.reads().readable(at);
 
         let mut matching = view.results().enumerate().filter(|(at, result)| {
             wanted.is_none_or(|wanted| wanted == *result || view.sequence_of(*at) == Some(wanted))
@@ -52,7 +52,7 @@ pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCol
             let is_new = before == at && !results.contains(&ServiceResult { view: at, result });
             if !is_new {
                 // Report one duplicate per entry; its other results often have the same error.
-                report_duplicate(service, entry, name, plan.readable(before).name(), view.name(), errors);
+                report_duplicate(service, entry, name, plan.reads().readable(before).name(), view.name(), errors);
                 break;
             }
             results.push(ServiceResult { view: at, result });

@@ -93,12 +93,12 @@ fn resolve(
     // The first listed view determines the source and the entity whose events trigger the sink.
     let (at, ServiceResult { view: first, .. }) = *features.first()?;
     let Some(first) = plan.views.get(first).filter(|view| view.table.is_none()) else {
-        let name = quoted(plan.readable(first).name());
+        let name = quoted(plan.reads().readable(first).name());
         let advice = "list a feature view first, whose events trigger the sink";
         return reject(errors, at, format!("{name} is a table or a joined view, which has no events; {advice}"));
     };
     let source = plan.source_of(first);
-    if source.row_key().is_some() {
+    if source.has_row_key() {
         let why = "is of a source with `row_key`, whose changes trigger no sink; list a view of events first";
         return reject(errors, at, format!("{} {why}", quoted(&first.name)));
     }
@@ -127,7 +127,7 @@ fn resolve(
     };
 
     // The field resolver is cloned, so that the field types that one sink infers do not constrain another sink.
-    let mut resolver = SlotResolver::new(sink, plan, fields[usize::from(first.source.0)].clone());
+    let mut resolver = SlotResolver::new(sink, plan, fields[first.source].clone());
     resolver.add_columns(record, &features, errors)?;
     for draft in chain.iter().rev() {
         resolver.add_conditions(draft, errors);
@@ -144,9 +144,9 @@ fn results(entry: &LocatedText, plan: &Plan, errors: &mut ErrorCollector) -> Vec
         return service.results.clone();
     }
     let name = entry.value.split(':').next().unwrap_or_default();
-    if plan.readable_index(name).is_none() {
+    if plan.reads().readable_index(name).is_none() {
         let services = plan.services.iter().map(|service| service.name.as_str());
-        let known = services.chain(plan.readable_views().map(|view| view.name()));
+        let known = services.chain(plan.reads().readable_views().map(|view| view.name()));
         let message = format!("there is no feature service or view {}", quoted(name));
         errors.add_unknown(entry.at, message, name, known);
     }

@@ -9,7 +9,7 @@ use crate::definition::draft::SourceDraft;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
-use crate::plan::{PathStep, Plan, SourcePlan};
+use crate::plan::{PathStep, Plan, SourceKind, SourcePlan};
 
 /// Reports differences from `previous`. `sources` has the order of the previous plan.
 pub(super) fn check(
@@ -20,13 +20,14 @@ pub(super) fn check(
 ) {
     require_unchanged(project.at, "project", &quoted(&previous.project), project.value == previous.project, errors);
     for (draft, before) in sources.iter().zip(&previous.sources) {
-        match draft {
-            Some(draft) if draft.table.is_some() || before.table.is_some() => {
+        let Some(draft) = draft else { continue };
+        match before.kind {
+            SourceKind::Table(_) | SourceKind::ChangingRows(..) => check_table(draft, before, previous, errors),
+            SourceKind::Events | SourceKind::Derived(_) if draft.table.is_some() => {
                 check_table(draft, before, previous, errors)
             }
-            Some(draft) if draft.derived.is_some() || before.derived.is_some() => check_parent(draft, before, errors),
-            Some(draft) => check_source(draft, before, errors),
-            None => {}
+            SourceKind::Events if draft.derived.is_none() => check_source(draft, before, errors),
+            SourceKind::Events | SourceKind::Derived(_) => check_parent(draft, before, errors),
         }
     }
 }
@@ -34,7 +35,7 @@ pub(super) fn check(
 /// Checks that a source stays derived from the same parent, or stays underived. A derived log uses the offsets of its
 /// parent, and outlives the removal of the source.
 fn check_parent(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
-    let was = match (&draft.derived, &before.derived) {
+    let was = match (&draft.derived, before.derived()) {
         (Some(now), Some(was)) if now.parent.as_ref().is_none_or(|parent| parent.value == was.parent_name) => return,
         (_, Some(was)) => format!("derived from {}", quoted(&was.parent_name)),
         (_, None) => "the source of a topic".to_owned(),
@@ -46,9 +47,9 @@ fn check_parent(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
 /// outlives the removal of the table.
 fn check_table(draft: &SourceDraft, before: &SourcePlan, previous: &Plan, errors: &mut ErrorCollector) {
     let entity = previous.view(&before.name).map(|view| &view.entity);
-    let was = match (&draft.table, &before.table) {
-        _ if draft.row_key().is_some() && before.row_key().is_some() => return,
-        _ if before.row_key().is_some() => "a source with `row_key`".to_owned(),
+    let was = match (&draft.table, before.table()) {
+        _ if draft.row_key().is_some() && before.has_row_key() => return,
+        _ if before.has_row_key() => "a source with `row_key`".to_owned(),
         (_, None) if draft.row_key().is_some() => "a source without `row_key`".to_owned(),
         (_, None) => "a source".to_owned(),
         _ if !draft.is_readable_table() => "a table".to_owned(),

@@ -55,7 +55,6 @@ pub(super) fn read(
             keep: source.slack.value,
             max_missing: RowShare::HALF,
             max_rejected: RowShare::HALF,
-            row_key: None,
         },
     });
 }

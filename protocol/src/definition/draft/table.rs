@@ -137,7 +137,7 @@ pub(super) fn read(
             entity,
             row_key: None,
             delete_if,
-            plan: TablePlan { files, dated, keep, max_missing, max_rejected, row_key: None },
+            plan: TablePlan { files, dated, keep, max_missing, max_rejected },
         }),
     };
     place_fields(&mut table, section.get("files").is_some(), dated.is_some(), errors);

@@ -45,7 +45,7 @@ fn edited(old: &str, new: &str) -> String {
 
 fn enriched(text: &str) -> DerivedPlan {
     let plan = plan(text);
-    plan.derived(plan.source_id("enriched").unwrap()).unwrap().clone()
+    plan.sources.derived(plan.sources.id_of("enriched").unwrap()).unwrap().clone()
 }
 
 /// Those of the table and of the view.

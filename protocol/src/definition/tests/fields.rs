@@ -74,7 +74,7 @@ fn type_of_a_key_decides_which_texts_are_numbers() {
     ] {
         let text = with_field("{ path: a, type: int }").replace(": user_id", &format!(": {key}"));
         for (plan, want) in [(plan(&text), texts), (plan(&with_reading_two(&text)), want)] {
-            assert_eq!(texts.map(|text| plan.read_key(&plan.views[0], 0, text).unwrap()), want);
+            assert_eq!(texts.map(|text| plan.key_encoder().read_key(&plan.views[0], 0, text).unwrap()), want);
         }
     }
 }

@@ -233,6 +233,6 @@ fn the_visible_part_always_compiles() {
     for (owner, sources) in [("platform", "s"), ("fraud", "risk"), ("ads", ""), ("nobody", "")] {
         let text = visible_text(cluster().text(), &ObjectScope::of_owner(owner));
         assert!(["platform", "fraud", "ads"].iter().all(|other| text.contains(other) == (*other == owner)), "{text}");
-        assert_eq!(compile_part(&text).unwrap().source_names(), sources);
+        assert_eq!(compile_part(&text).unwrap().sources.names(), sources);
     }
 }

@@ -4,12 +4,12 @@ use featuregrid_protocol::erasure::ErasureList;
 use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionLiteral, ValueType};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::MissingPolicy;
 use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy,
     LatenessClock, Measure, MeasureType, Operator, Plan, ReadingVersion, SourcePlan, UndatedPolicy, ViewPlan, Window,
     WindowShift, default_hop,
 };
+use featuregrid_protocol::plan::{MissingPolicy, SourceKind};
 use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::Span;
 
@@ -45,8 +45,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
-        table: None,
-        derived: None,
+        kind: SourceKind::Events,
     };
     let mut features = Vec::new();
     let ladders = ladders.iter().enumerate().map(|(at, (since, list))| {
@@ -74,7 +73,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
     Plan {
         index: ControlIndex(0),
         project: "edge".into(),
-        sources: vec![source],
+        sources: vec![source].into(),
         views: vec![view].into(),
         services: SharedVec::default(),
         coverage: Vec::new(),

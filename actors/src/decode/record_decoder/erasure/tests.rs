@@ -105,7 +105,7 @@ struct TestLog {
 impl TestLog {
     fn new(source: &str, records: impl IntoIterator<Item = TableRecord>) -> Self {
         let plan = compile(SHOP, "test", None, ControlIndex(0)).unwrap_or_else(|errors| panic!("{errors}"));
-        let partition = PartitionId::of(plan.source_id(source).unwrap(), 0).unwrap();
+        let partition = PartitionId::of(plan.sources.id_of(source).unwrap(), 0).unwrap();
         Self { definitions: SHOP.into(), plan: Arc::new(plan), partition, records: records.into_iter().collect() }
     }
 
@@ -308,7 +308,8 @@ fn newest_definition_with_a_value_decides() {
         log.erase("eve");
         log.redefine("user_id: payer", "user_id: buyer");
         log.redefine("user_id: buyer", "user_id: uid");
-        let searching = log.plan.searching(&[ErasureKey { join_key: "user_id".into(), value: "ann".into() }]);
+        let searching =
+            log.plan.erasure_rules().searching(&[ErasureKey { join_key: "user_id".into(), value: "ann".into() }]);
         log.erase("ann");
         let at_erasure = Arc::clone(&log.plan);
         log.redefine("user_id: uid", "user_id: absent");
@@ -366,7 +367,7 @@ fn records_of_files_are_erased_by_log_timestamp_or_else_event_time() {
 
 /// The lookups of a transfer whose recipient has this friend.
 fn lookups(log: &TestLog, friend: &str) -> RecordLookups {
-    let id = log.plan.derived(log.partition.source()).unwrap().inputs[0].id;
+    let id = log.plan.sources.derived(log.partition.source()).unwrap().inputs[0].id;
     RecordLookups(vec![vec![LookupValue { id, mark: None, value: Value::Text(friend.into()) }]])
 }
 
@@ -391,7 +392,7 @@ fn derived_record_belongs_to_the_keys_of_its_lookups() {
     let log = transfers();
     assert_eq!(log.skipped(), [true, true, true, false]);
     assert!(!log.rewritten().mentions("ann"));
-    let parent = TestLog { partition: log.plan.root_partition(log.partition), ..log };
+    let parent = TestLog { partition: log.plan.sources.root_partition(log.partition), ..log };
     assert_eq!(parent.skipped(), [true, false, false, false]);
 }
 

@@ -1,6 +1,8 @@
 //! The index in force equals the naive definition: the largest activated n with A_n[p] <= offset.
 use featuregrid_protocol::erasure::ErasureList;
-use featuregrid_protocol::plan::{FieldPlan, LatePolicy, LatenessClock, ReadingVersion, SourcePlan, UndatedPolicy};
+use featuregrid_protocol::plan::{
+    FieldPlan, LatePolicy, LatenessClock, ReadingVersion, SourceKind, SourcePlan, UndatedPolicy,
+};
 use featuregrid_protocol::shared::SharedVec;
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
@@ -26,14 +28,13 @@ fn plan(index: u64) -> Arc<Plan> {
         level: Default::default(),
         dedup_window: None,
         past: Default::default(),
-        table: None,
-        derived: None,
+        kind: SourceKind::Events,
     };
     let index = ControlIndex(index);
     Arc::new(Plan {
         index,
         project: "p".to_owned(),
-        sources: vec![source],
+        sources: vec![source].into(),
         views: SharedVec::default(),
         services: SharedVec::default(),
         coverage: Vec::new(),

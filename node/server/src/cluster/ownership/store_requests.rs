@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
-use std::time::Duration;
 
 use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
 use featuregrid_object_store::crashing;

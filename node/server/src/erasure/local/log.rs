@@ -30,9 +30,9 @@ impl<'a> LogEraser<'a> {
         // Tables of one topic can share the records of one source, their holder. Group the tables by holder.
         let mut tables: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
         let mut topic = TopicId::default();
-        for id in (0..plan.sources.len() as u16).map(SourceId) {
+        for id in plan.sources.ids() {
             tables.entry(id).or_default();
-            if plan.is_table(id) {
+            if plan.sources.has_table_log(id) {
                 let (log, holder) = services.table_sources.producer(&plan, id)?;
                 topic = log.topic(PartitionId::of_table(holder));
                 tables.entry(holder).or_default().push(id);

@@ -14,7 +14,6 @@ use featuregrid_base::background;
 use featuregrid_erasure::{EntityCounts, ErasureFindings, MentionSearch};
 use featuregrid_files::schemas::OfflineSchemas;
 use featuregrid_protocol::erasure::ErasureKey;
-use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
@@ -129,8 +128,11 @@ impl<'a> LocalSearch<'a> {
 
     fn dead_letters(&mut self) -> anyhow::Result<()> {
         let LocalData { services, dead_letter_file, .. } = self.local;
-        let mut eraser =
-            DeadLetterEraser::new(&self.plan.searching(self.keys), &services.plans.history(), &services.objects);
+        let mut eraser = DeadLetterEraser::new(
+            &self.plan.erasure_rules().searching(self.keys),
+            &services.plans.history(),
+            &services.objects,
+        );
         let mut count = |dead_letter: DeadLetter| {
             let is_found = eraser.remains(&dead_letter)?.is_some();
             self.count(DEAD_LETTERS, is_found, |mentions| mentions.is_in_record(&dead_letter.as_record()));
@@ -148,9 +150,9 @@ impl<'a> LocalSearch<'a> {
     fn log(&mut self) -> anyhow::Result<()> {
         let services = &self.local.services;
         let Some(log) = services.log.local() else { return Ok(()) };
-        let mut eraser = LogEraser::new(services, &self.plan.searching(self.keys), self.is_cancelled)?;
+        let mut eraser = LogEraser::new(services, &self.plan.erasure_rules().searching(self.keys), self.is_cancelled)?;
 
-        for source in (0..self.plan.sources.len() as u16).map(SourceId) {
+        for source in self.plan.sources.ids() {
             log.for_each(source, &mut |partition, record| {
                 let is_found =
                     eraser.prepare(partition, record)?.is_some_and(|topic| topic.is_erased(partition, record));

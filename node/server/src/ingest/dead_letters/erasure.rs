@@ -70,7 +70,7 @@ impl DeadLetterEraser {
 }
 
 fn may_be_erased(plan: &Plan, &DeadLetter { partition, offset, timestamp, .. }: &DeadLetter) -> bool {
-    plan.may_erase(partition, offset, timestamp)
+    plan.erasure_rules().may_erase(partition, offset, timestamp)
 }
 
 /// A store wrapper that drops erased dead letters before they are written. Log readers cannot do this, because they

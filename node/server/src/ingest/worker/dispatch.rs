@@ -59,7 +59,7 @@ impl IngestWorker {
         }
 
         // The delay of a derived source is chosen by its `every`, and has a metric of its own.
-        if is_new && self.plans.latest().plan.derived(frame.partition.source()).is_none() {
+        if is_new && !self.plans.latest().plan.sources.is_derived(frame.partition.source()) {
             context.freshness.record_visible(&frame.chunk.rows);
         }
 

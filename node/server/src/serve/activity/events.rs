@@ -90,7 +90,7 @@ impl TailCollector for NewestRecords {
         schemas: &SharedSchemas,
     ) -> anyhow::Result<()> {
         let partition = decoder.partition();
-        let source = &self.plan.sources[usize::from(partition.source().0)];
+        let source = &self.plan.sources[partition.source()];
         let mut events = Vec::new();
         let mut event_count = 0;
         let outcome = record.decode(decoder, schemas, |event| {

@@ -61,7 +61,7 @@ impl SourceTail {
         let logged = tails.values().map(|tail| tail.unread.end - tail.unread.start).sum();
         let lacking = collector.depth(1).saturating_sub(logged);
 
-        let source = &self.plan.sources[usize::from(self.source.0)];
+        let source = &self.plan.sources[self.source];
         // A fill holds the lookups that were computed for past events. The last fill of a removed source may be
         // deleted.
         let mut filled = if source.past.is_pending { None } else { crate::explain::filled_lookups(services, source)? };
@@ -96,7 +96,7 @@ impl SourceTail {
         is_cancelled: &AtomicBool,
         mut take: impl FnMut(&PastRecord<'_>, &mut RecordDecoder) -> anyhow::Result<()>,
     ) -> Result<(), PastError> {
-        let source = &self.plan.sources[usize::from(self.source.0)];
+        let source = &self.plan.sources[self.source];
         let start = |partition: &PartitionId| source.past.derived.start_of(*partition).next;
         let early: Vec<_> = tails.iter_mut().filter(|(partition, tail)| tail.unread.start < start(partition)).collect();
         if early.is_empty() {

@@ -89,7 +89,7 @@ pub(super) async fn explain(explainer: &mut Explainer<'_>, view: usize) -> Resul
         tally: &EvaluationTally::default(),
         reading: &|read, result| feature_reading(&entities, read, result),
     });
-    let values = reply::values(plan.readable(view), &results, EdgePrecision::Exact);
+    let values = reply::values(plan.reads().readable(view), &results, EdgePrecision::Exact);
 
     // Inputs are listed only if the request names a single feature.
     let mut inputs = Vec::new();

@@ -87,7 +87,7 @@ fn requested(
 /// The result names. They must be unique, since clients identify columns by name.
 fn names(plan: &Plan, requested: &RequestedResults, full_names: bool) -> Result<Vec<String>, FeastError> {
     let name = |ServiceResult { view, result }: &ServiceResult| {
-        let view = plan.readable(*view);
+        let view = plan.reads().readable(*view);
         let result = view.results().nth(*result).unwrap_or_default();
         if full_names { format!("{}__{result}", view.name()) } else { result.to_owned() }
     };

@@ -126,7 +126,7 @@ fn request_values(
 ) -> Result<Vec<TypedRequestColumns>, FeastError> {
     let declares = |view: ReadableView<'_>, name: &str| view.request().iter().any(|value| value.name == name);
     let is_keyed = |view: ReadableView<'_>, name: &str| view.join_keys().contains(&name);
-    let requested_views = || views.iter().map(|view| plan.readable(*view));
+    let requested_views = || views.iter().map(|view| plan.reads().readable(*view));
 
     let mut columns = Vec::new();
     for (name, values) in entities {
@@ -137,7 +137,7 @@ fn request_values(
             columns.push(RawRequestColumn { name, values });
         } else if name != FEAST_KEYLESS_COLUMN
             && requested_views().any(|view| !view.request().is_empty())
-            && !plan.readable_views().any(|view| declares(view, name) || is_keyed(view, name))
+            && !plan.reads().readable_views().any(|view| declares(view, name) || is_keyed(view, name))
         {
             let known: Vec<&str> =
                 requested_views().flat_map(ReadableView::request).map(|value| value.name.as_str()).collect();
@@ -176,7 +176,7 @@ fn encode(
                 .collect::<Result<Vec<_>, _>>()?,
         );
     }
-    Ok(plan.encode_read_keys(view, &columns, rows))
+    Ok(plan.key_encoder().encode_read_keys(view, &columns, rows))
 }
 
 /// The text of one join key: a string, or a number as the source spells it. `None` for null.

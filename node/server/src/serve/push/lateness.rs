@@ -48,10 +48,10 @@ impl PushLateness {
     /// event.
     pub(super) fn of_import(plan: &Plan, at: Position, oldest: Timestamp, is_admitted: bool) -> Option<Self> {
         let Position { partition, offset } = at;
-        let is_stored = !is_admitted && plan.arrives_after_import(partition, offset, oldest);
+        let is_stored = !is_admitted && plan.imports().arrives_after_import(partition, offset, oldest);
         let is_replaced = plan.source(partition.source())?.is_replaced(partition, offset, oldest);
         (is_stored || is_replaced)
-            .then(|| Self::BeforeImport { until: plan.imported_until(partition.source()), is_stored })
+            .then(|| Self::BeforeImport { until: plan.imports().imported_until(partition.source()), is_stored })
     }
 
     /// Judges a single event. `oldest` is its event time, and `logged` the log timestamp of its record.

@@ -7,7 +7,7 @@ use featuregrid_access::CallerIdentity;
 use featuregrid_base::convert::encode;
 use featuregrid_base::log::NewRecord;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::plan::{Plan, SourceKind};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
@@ -98,7 +98,7 @@ async fn push_in_stages(
         let by_import = PushLateness::of_import(plan, at, oldest, logged.is_none());
         AppendedEvent { at, oldest, newest, logged, by_import }
     });
-    let source = &plan.sources[usize::from(source.0)];
+    let source = &plan.sources[source];
     let verdicts = PushLateness::of_batch(source, &appended.collect::<Vec<_>>(), before, &after);
     for (event, verdict) in events.iter().zip(verdicts) {
         let list = if verdict == PushLateness::Unknown { &mut reply.maybe_late } else { &mut reply.late };
@@ -117,9 +117,11 @@ async fn check(
     request: v1::PushManyRequest,
     deadline: Instant,
 ) -> Result<CheckedBatch, Status> {
-    if plan.is_table(source) {
-        let kind = if plan.has_row_key(source) { "has `row_key`" } else { "is a table" };
-        return Err(Status::invalid_argument(format!("`{}` {kind}; push its rows one by one", request.source)));
+    let refuse = |why| Status::invalid_argument(format!("`{}` {why}; push its rows one by one", request.source));
+    match plan.sources[source].kind {
+        SourceKind::Table(_) => return Err(refuse("is a table")),
+        SourceKind::ChangingRows(..) => return Err(refuse("has `row_key`")),
+        SourceKind::Events | SourceKind::Derived(_) => {}
     }
 
     let mut batch = CheckedBatch::default();

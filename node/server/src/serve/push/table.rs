@@ -23,7 +23,7 @@ pub(super) async fn push(
     deadline: Instant,
     stage: &mut PushStage,
 ) -> Result<v1::PushResponse, Status> {
-    let source = &plan.sources[usize::from(table.0)];
+    let source = &plan.sources[table];
     let name = &source.name;
     if source.past.is_pending {
         return Err(Status::not_found(format!("the definitions in force have no table `{name}`")));

@@ -78,12 +78,14 @@ fn keys(plan: &Plan, selections: &[ResultSelection], request: &BorrowedRequest<'
 
         let Some(view) = view else { return Ok(Arc::default()) };
         let parts = || values.iter().copied();
-        let encode_for = |view| plan.encode_read_key(view, parts());
-        plan.write_read_key(view, parts(), &mut bytes);
+        let encode_for = |view| plan.key_encoder().encode_read_key(view, parts());
+        plan.key_encoder().write_read_key(view, parts(), &mut bytes);
 
         // All views are read with the key of the first, so they must all encode it to the same bytes.
         let mut others = selections[1..].iter().map(|selection| &plan.views[selection.view]);
-        if let Some(other) = others.find(|other| !plan.spell_keys_alike(view, other) && encode_for(*other) != bytes) {
+        if let Some(other) =
+            others.find(|other| !plan.key_encoder().spell_keys_alike(view, other) && encode_for(*other) != bytes)
+        {
             return Err(Status::invalid_argument(format!(
                 "`{}` and `{}` spell the key {} differently; write numbers with the fewest digits, or send `keys`",
                 view.name,

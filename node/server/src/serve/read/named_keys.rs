@@ -56,8 +56,9 @@ fn key_columns<'r>(
     read: &JoinedRead<'_>,
 ) -> Result<Cow<'r, [v1::KeyColumn]>, Status> {
     let views = read.joined.iter().map(|(selection, _)| selection).chain(&read.direct);
-    let mut names =
-        views.filter(|_| request.options.keys.is_empty()).map(|selection| plan.readable(selection.view).join_keys());
+    let mut names = views
+        .filter(|_| request.options.keys.is_empty())
+        .map(|selection| plan.reads().readable(selection.view).join_keys());
     let Some(names) = names.find(|names| !names.is_empty()) else {
         return Ok(request.options.keys.as_slice().into());
     };
@@ -121,5 +122,5 @@ fn encode_keys(
         }
         columns.push(values);
     }
-    Ok(plan.encode_read_keys(view, &columns, rows))
+    Ok(plan.key_encoder().encode_read_keys(view, &columns, rows))
 }

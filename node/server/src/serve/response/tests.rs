@@ -123,7 +123,7 @@ fn released_column(plan: &Plan, all: AnswerColumns<'_>, wanted: &ServiceResult) 
     let selection = all.selections.iter().position(|selection| selection.view == wanted.view).unwrap();
     let place = all.selections[selection].index_of(wanted.result).unwrap();
     let rows = || all.answers[selection].iter();
-    let view = plan.readable(wanted.view);
+    let view = plan.reads().readable(wanted.view);
     v1::FeatureColumn {
         view: view.name().to_owned(),
         feature: view.results().nth(wanted.result).unwrap().to_owned(),

@@ -50,7 +50,7 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
         }
         previous = answers;
 
-        match plan.readable(*view) {
+        match plan.reads().readable(*view) {
             // A joined view is as stale as its stalest join.
             ReadableView::Joined(joined) => {
                 let selection = |join: &JoinPlan| all.selections.iter().position(|selected| selected.view == join.read);
@@ -74,7 +74,7 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
         }
 
         out.nested(VIEWS, |out| {
-            out.bytes(NAME, plan.read_name(*view).as_bytes());
+            out.bytes(NAME, plan.reads().read_name(*view).as_bytes());
             out.varints(EVALUATION_TIMES, contexts().map(|context| zigzag(context.evaluation_time.0)));
             out.varints(
                 NEWEST_EVENTS,

@@ -39,7 +39,7 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
         let last_erasure = plan.erasures.last_index();
         let sink = Arc::clone(&sink);
         let mut records = records.clone();
-        records.retain(|record| !plan.erases_sink_record(&sink, record));
+        records.retain(|record| !plan.erasure_rules().erases_sink_record(&sink, record));
         let file = background::run(move || encode(&plan, &sink, &records, now)).await??;
 
         if version.is_none()

@@ -99,7 +99,7 @@ impl DatedFiles {
             let ObjectKey::History(name) = key else { continue };
             let oldest = self.oldest.get(&(name.source.clone(), name.partition)).copied();
             let start = starts.get(&name.source, name.partition).or(oldest);
-            let is_table = plan.source_id(&name.source).is_some_and(|id| plan.is_table(id));
+            let is_table = plan.sources.id_of(&name.source).is_some_and(|id| plan.sources.has_table_log(id));
             let has_expired = !is_table && start.is_some_and(|start| name.start() < start);
             if !has_expired && let Some(source) = verified.sources.get_mut(&name.source) {
                 source.ends.remove(&name.partition);

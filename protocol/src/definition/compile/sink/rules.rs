@@ -41,7 +41,7 @@ fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option
             "`behind: pause` needs views of one entity and source; remove it"
         }
         // After a restart, the backlog would wait for the loader, whose lookups are answered only after the backlog.
-        _ if sink.pauses_ingest && plan.derived(sink.source).is_some() => {
+        _ if sink.pauses_ingest && plan.sources.is_derived(sink.source) => {
             "`behind: pause` does not work with the views of a derived source; remove it"
         }
         SinkDestination::Kafka(kafka) if kafka.is_exactly_once && kafka.connection.is_some() => {
@@ -90,11 +90,11 @@ fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool 
     let mut next = Vec::from_iter(fed_source(sink));
     while let Some(source) = next.pop() {
         if reached.insert(source) {
-            let triggered = others.iter().filter(|other| plan.root_source(other.source) == source);
+            let triggered = others.iter().filter(|other| plan.sources.root_source(other.source) == source);
             next.extend(triggered.filter_map(|other| fed_source(other)));
         }
     }
-    reached.contains(&plan.root_source(sink.source))
+    reached.contains(&plan.sources.root_source(sink.source))
 }
 
 /// Rejects a tumbling window that restarts whenever the sink's interval closes, because it would always be empty.

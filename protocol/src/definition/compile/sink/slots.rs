@@ -60,7 +60,11 @@ impl<'p> SlotResolver<'p> {
         let first_feature = self.sink.slots.len();
         for ((at, feature), view) in features.iter().zip(&views) {
             if !self.sink.views[*view].current.results.contains(&feature.result) {
-                self.check_unused(*at, self.plan.readable(feature.view).results().nth(feature.result)?, errors)?;
+                self.check_unused(
+                    *at,
+                    self.plan.reads().readable(feature.view).results().nth(feature.result)?,
+                    errors,
+                )?;
                 self.feature(*view, feature.result, false);
             }
         }
@@ -78,8 +82,9 @@ impl<'p> SlotResolver<'p> {
             }
         }
 
-        let has_no_events =
-            |view: &SinkView| self.plan.views.get(view.view).is_none_or(|stored| self.plan.is_table(stored.source));
+        let has_no_events = |view: &SinkView| {
+            self.plan.views.get(view.view).is_none_or(|stored| self.plan.sources.has_table_log(stored.source))
+        };
         if self.has_events() && self.sink.views.iter().any(has_no_events) {
             self.sink.tokens = Some(self.push(SinkPlan::TOKENS, ResultType::Scalar(ValueType::Text)));
         }
@@ -175,7 +180,7 @@ impl<'p> SlotResolver<'p> {
             return Some(known);
         }
 
-        let plan = self.plan.readable(view);
+        let plan = self.plan.reads().readable(view);
         let is_joined = self
             .plan
             .views
@@ -236,7 +241,7 @@ impl<'p> SlotResolver<'p> {
 
     /// Returns the slot for the current or previous value of a result, and adds the slot on first use.
     fn feature(&mut self, view: usize, result: usize, is_previous: bool) -> SlotIndex {
-        let plan = self.plan.readable(self.sink.views[view].view);
+        let plan = self.plan.reads().readable(self.sink.views[view].view);
         let name = [if is_previous { PREVIOUS } else { "" }, plan.results().nth(result).unwrap_or_default()].concat();
         let SinkView { current, previous, .. } = &mut self.sink.views[view];
         let read = if is_previous { previous } else { current };
@@ -254,7 +259,7 @@ impl<'p> SlotResolver<'p> {
     fn find_feature(&self, name: &str) -> Option<(usize, usize)> {
         let views = self.sink.views.iter().enumerate();
         let found = views.filter_map(|(at, view)| {
-            Some((at, self.plan.readable(view.view).results().position(|result| result == name)?))
+            Some((at, self.plan.reads().readable(view.view).results().position(|result| result == name)?))
         });
         found.min_by_key(|(view, result)| !self.sink.views[*view].current.results.contains(result))
     }
@@ -262,7 +267,7 @@ impl<'p> SlotResolver<'p> {
     /// Binds each request value of a view to the event field of the same name, if there is one.
     fn add_request_values(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) {
         let already_bound = self.sink.views[view].request.len();
-        for value in &self.plan.readable(self.sink.views[view].view).request()[already_bound..] {
+        for value in &self.plan.reads().readable(self.sink.views[view].view).request()[already_bound..] {
             let field = LocatedText { at, value: value.name.clone() };
             let wanted = self.fields.class(&value.name).unwrap_or(TypeClass::Text);
             let exists = self.has_events() && self.fields.contains(&value.name);
@@ -273,7 +278,7 @@ impl<'p> SlotResolver<'p> {
     }
 
     fn add_inexact_input(&mut self, features: &[(TextLocation, ServiceResult)], errors: &mut ErrorCollector) {
-        let has_lookups = |view| self.plan.stored_views(view).any(|stored| stored.uses_lookups());
+        let has_lookups = |view| self.plan.reads().stored_views(view).any(|stored| stored.uses_lookups());
         let Some((at, _)) = features.iter().find(|(_, feature)| has_lookups(feature.view)) else { return };
 
         let name = SinkPlan::INEXACT_INPUT;
@@ -330,7 +335,7 @@ impl<'p> SlotResolver<'p> {
             None if let Some(slot) = self.find(&word.value) => return Some(slot),
             None if self.fields.contains(name) => &format!("is a field; write {EVENT}{name}"),
             None => {
-                let known = self.sink.views.iter().flat_map(|view| self.plan.readable(view.view).results());
+                let known = self.sink.views.iter().flat_map(|view| self.plan.reads().readable(view.view).results());
                 errors.add_unknown(
                     word.at,
                     format!("the views of the sink have no result {}", quoted(name)),
@@ -350,7 +355,7 @@ impl NameResolver for SlotResolver<'_> {
             return self.fields.class(field);
         }
         let of = match self.find_feature(name.strip_prefix(PREVIOUS).unwrap_or(name)) {
-            Some((view, result)) => self.plan.readable(self.sink.views[view].view).result_type(result),
+            Some((view, result)) => self.plan.reads().readable(self.sink.views[view].view).result_type(result),
             None => self.sink.slots[self.find(name)?].of,
         };
         if let ResultType::Scalar(of) = of { Some(of.class()) } else { None }
@@ -368,7 +373,7 @@ impl NameResolver for SlotResolver<'_> {
 
     fn collection_type(&self, name: &str) -> Option<ResultType> {
         let (view, result) = self.find_feature(name.strip_prefix(PREVIOUS).unwrap_or(name))?;
-        Some(self.plan.readable(self.sink.views[view].view).result_type(result)).filter(|of| !of.is_scalar())
+        Some(self.plan.reads().readable(self.sink.views[view].view).result_type(result)).filter(|of| !of.is_scalar())
     }
 
     fn resolve_collection(&mut self, word: &LocatedText, errors: &mut ErrorCollector) -> Option<usize> {

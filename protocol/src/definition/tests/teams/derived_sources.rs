@@ -53,11 +53,13 @@ fn its_owner_may_remove_it_and_keeps_its_name() {
 fn inputs_include_lookups_and_their_keys() {
     let sink = "sinks: { out: { trigger: event, fields: [mean], features: [above:all], kafka: { topic: o } } }";
     let plan = with_growth(&[GROWTH, sink].concat()).plan().unwrap();
-    let inputs = |of: Vec<_>| Vec::from_iter(plan.with_inputs(of).into_iter().map(|it| plan.feature_reference(it)));
-    let named = |name: &str| plan.all_results().filter(|it| plan.result_name(*it) == name).collect();
+    let inputs = |of: Vec<_>| {
+        Vec::from_iter(plan.lineage().with_inputs(of).into_iter().map(|it| plan.reads().feature_reference(it)))
+    };
+    let named = |name: &str| plan.reads().all_results().filter(|it| plan.reads().result_name(*it) == name).collect();
     assert_eq!(inputs(named("all")), ["above:all"]);
     assert_eq!(inputs(named("most")), ["above:most", "risk:score", "spend:total"]);
-    assert_eq!(inputs(plan.results_of_sink(&plan.sinks[0])), ["above:all", "risk:score", "spend:total"]);
+    assert_eq!(inputs(plan.lineage().results_of_sink(&plan.sinks[0])), ["above:all", "risk:score", "spend:total"]);
 }
 
 #[test]

@@ -75,7 +75,7 @@ impl OwnershipEventLoop {
         let mut has_files = |text: &str| *compared.entry(text.as_ptr()).or_insert_with(|| files.is_in(text));
         let last_with_files = texts.iter().rfind(|(_, text)| has_files(text)).map(|(index, _)| *index);
         let mut sources = requested.iter().flat_map(|plan| &plan.sources);
-        let adds_source = !can_backfill && sources.any(|source| active.source_id(&source.name).is_none());
+        let adds_source = !can_backfill && sources.any(|source| active.sources.id_of(&source.name).is_none());
 
         let index_at_last_start = settings
             .last_start
@@ -102,7 +102,7 @@ impl OwnershipEventLoop {
             Some(reason) => reason,
             None if lacks_an_owner(files, &active) => "the files lack all objects of an owner, which --only would keep",
             None if settings.awaited_log.is_some()
-                || active.running_import().is_some()
+                || active.imports().running_import().is_some()
                 || files.owner().is_some()
                 || can_backfill && needs_planner(files, &active)? =>
             {

@@ -2,6 +2,7 @@
 
 import json
 import os
+import statistics
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -58,7 +59,7 @@ def settled_sizes(nodes, records, keys):
 
 @pytest.mark.parametrize(
     "size, budget, generations",
-    [(2, "640KiB", 30), (1, "640KiB", 8), (2, "1GiB", 8)],
+    [(2, "640KiB", 30), (1, "640KiB", 30), (2, "1GiB", 9)],
     ids=["evicting replicas", "evicting owner", "resident replicas"],
 )
 def test_short_lived_keys_leave_memory_and_disk_flat(servers, kafka, report, size, budget, generations):
@@ -76,9 +77,13 @@ def test_short_lived_keys_leave_memory_and_disk_flat(servers, kafka, report, siz
         clicks.produce(event(f"{generation:02}-{key}", first + generation * GENERATION_SECONDS) for key in range(KEYS))
         sizes.append(settled_sizes(cluster, records=(generation + 1) * KEYS + 1, keys=size * (KEYS + 1)))
 
-    early, late = ({name: max(row[name] for row in rows) for name in sizes[0]} for rows in (sizes[:4], sizes[-4:]))
+    # Eviction takes about six generations to warm up, and a single sample depends on when it last ran. A steady leak
+    # would make the late sizes 2.5 times the early ones.
+    third = generations // 3
+    early = {name: max(row[name] for row in sizes[:third]) for name in sizes[0]}
+    late = {name: statistics.median_high(row[name] for row in sizes[-third:]) for name in early}
     report(early=early, late=late)
-    assert all(late[name] <= 2 * early[name] for name in early), sizes
+    assert all(late[name] <= 1.5 * early[name] for name in early), sizes
     assert (late["evicted"] > 0) == (budget != "1GiB")
 
     [digest] = {node.digest() for node in cluster}

@@ -35,6 +35,8 @@ pub mod spine;
 pub mod steps;
 pub mod summary;
 mod table_loads;
+#[cfg(test)]
+mod tests;
 mod versions;
 mod warnings;
 

@@ -91,7 +91,7 @@ impl<'a> QueryRound<'a> {
     ) -> anyhow::Result<bool> {
         bytes.clear();
         if view.keys.is_empty() {
-            bytes.extend_from_slice(key::KEYLESS);
+            key::encode([], bytes);
         }
 
         for (at, column) in columns.iter().enumerate() {

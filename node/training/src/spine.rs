@@ -19,7 +19,7 @@ use featuregrid_base::terminal::escaped_line;
 use featuregrid_files::input::{TableNotation, names};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::sink::SinkPlan;
-use featuregrid_protocol::plan::{JoinedViewPlan, Plan, RequestValue, ServiceResult, ViewPlan};
+use featuregrid_protocol::plan::{JoinedViewPlan, Plan, ReadableView, RequestValue, ServiceResult, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
@@ -106,6 +106,8 @@ pub struct Spine {
     origin: SpineOrigin,
     /// The time zone of times that have none.
     zone: Option<String>,
+    /// The request values whose columns contain such times.
+    local_times: Vec<RequestValue>,
     pub(crate) selected: SelectedResults,
     pub added: AddedColumns,
     /// The columns, in file order.
@@ -150,6 +152,7 @@ impl Spine {
 
         let mut spine = Self {
             zone: notation.zone.clone(),
+            local_times: Vec::new(),
             path: path.to_owned(),
             bytes: 0,
             origin,
@@ -207,6 +210,8 @@ impl Spine {
             rows.push(SpineRow { as_of, knowledge, served });
         }
 
+        let declared = plan.reads().readable_views().flat_map(ReadableView::request);
+        spine.local_times = declared.filter(|value| spine.has_local_times(value)).cloned().collect();
         spine.bytes = budget.given - budget.left;
         spine.rows = rows;
         Ok(spine)
@@ -348,11 +353,11 @@ impl Spine {
     pub(crate) fn request_values(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
         let sent = request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
             .with_context(|| self.location(row))?;
-        let Some(zone) = &self.zone else { return Ok(sent) };
+        let Some(zone) = self.zone.as_deref().filter(|_| !self.local_times.is_empty()) else { return Ok(sent) };
 
         let values = plan.reads().readable(view).request().iter().enumerate().map(|(at, declared)| {
             let value = sent.row(0).get(at).clone();
-            if self.has_local_times(declared) { cells::in_zone(value, zone) } else { value }
+            if self.local_times.contains(declared) { cells::in_zone(value, zone) } else { value }
         });
         Ok(TypedRequestColumns::of_one(values.collect()))
     }

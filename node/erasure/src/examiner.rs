@@ -18,7 +18,7 @@ use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_archive::{ListedHistoryFile, checksums};
 use featuregrid_files::event_files::SharedSchemas;
 use featuregrid_protocol::codec;
-use featuregrid_protocol::derived::{RecordPlace, RecordSequence};
+use featuregrid_protocol::derived::RecordSequence;
 use featuregrid_protocol::erasure::rewritten;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::HistoryFileName;
@@ -269,9 +269,7 @@ impl<'a> ObjectExaminer<'a> {
             let until = self.history.next_switch(partition, from).map_or(Offset::MAX, |(at, _)| at);
             let found = self.find(&self.plan_at(partition, from), partition, None, from, |finder| {
                 let mut records = segment.records_from(from).take_while(|(place, _)| place.offset < until);
-                records.try_for_each(|(RecordPlace { offset, log_timestamp, admit }, record)| {
-                    finder.logged(&RawRecord { offset, log_timestamp, admit, ..record.into() })
-                })
+                records.try_for_each(|(place, record)| finder.logged(&RawRecord::at(place, record)))
             })?;
             all.replacements.extend(found.replacements);
             all.mentions += found.mentions;

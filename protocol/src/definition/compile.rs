@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 use self::derived_source::DerivedEntry;
 use self::fields::FieldResolver;
-use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
+use super::draft::{DefinitionsDraft, SourceDraft, SourceKindDraft, ViewDraft};
 use crate::backfill::BackfillRequest;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
@@ -62,7 +62,7 @@ pub(super) fn plan(
     // index.
     let placed: Vec<(usize, &ViewDraft)> =
         draft.views.iter().flatten().filter_map(|view| Some((find_source(view, &sources, errors)?, view))).collect();
-    let is_derived = |at: usize| sources[at].is_some_and(|source| source.derived.is_some());
+    let is_derived = |at: usize| sources[at].is_some_and(|source| matches!(source.kind, SourceKindDraft::Derived(_)));
     let mut resolved = Vec::new();
     for &(at, view) in placed.iter().filter(|(at, _)| !is_derived(*at)) {
         let Some(resolved_view) = view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors) else {
@@ -233,7 +233,7 @@ fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: 
         .filter(|(source, draft)| source.past.is_pending && !source.has_segments() && draft.is_none());
     let mut seen: BTreeMap<&str, &str> = pending.map(|(source, _)| (&*source.topic, &*source.name)).collect();
 
-    for source in sources.iter().flatten().filter(|source| source.table.is_none()) {
+    for source in sources.iter().flatten().filter(|source| source.is_event_source()) {
         let Some(topic) = &source.topic else { continue };
         let earlier_reader = seen.insert(&topic.value, &source.name.value);
         if let Some(other) = earlier_reader {
@@ -253,7 +253,7 @@ fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut 
     let names = || sources.iter().flatten().map(|source| source.name.value.as_str());
     let found = sources.iter().position(|source| source.is_some_and(|source| source.name.value == word.value));
 
-    if found.and_then(|at| sources[at]).is_some_and(SourceDraft::is_readable_table) {
+    if found.and_then(|at| sources[at]).is_some_and(SourceDraft::is_table) {
         let advice = "a feature view aggregates events; read the table itself, or in a joined view, or declare its topic as a source with `row_key`";
         errors.add(word.at, format!("{} is a table, and {advice}", quoted(&word.value)));
         return None;
@@ -271,6 +271,17 @@ fn source_plan(draft: &SourceDraft, row_key: Option<RowKeyPlan>, past: SourcePas
         super::draft::FieldOrigin::Path(field) => Some(field.clone()),
         super::draft::FieldOrigin::Computed(_) => None,
     };
+    let kind = match (&draft.kind, row_key) {
+        (SourceKindDraft::Events, _) => SourceKind::Events,
+        (SourceKindDraft::ChangingRows { table, .. }, Some(key)) => SourceKind::ChangingRows(table.plan.clone(), key),
+        // An invalid row key has been reported. Compilation continues without the key, to find further errors.
+        (SourceKindDraft::Table { table, .. } | SourceKindDraft::ChangingRows { table, .. }, _) => {
+            SourceKind::Table(table.plan.clone())
+        }
+        // A derived source is planned later, after the views that it looks up.
+        (SourceKindDraft::Derived(_), _) => return None,
+    };
+
     Some(SourcePlan {
         name: draft.name.value.clone(),
         topic: draft.topic.as_ref().map(|word: &LocatedText| word.value.clone())?,
@@ -288,11 +299,7 @@ fn source_plan(draft: &SourceDraft, row_key: Option<RowKeyPlan>, past: SourcePas
         undated: draft.undated,
         level: FormatLevel::NEWEST,
         dedup_window: draft.dedup_window.map(|window| window.value),
-        kind: match (&draft.table, row_key) {
-            (Some(table), Some(row_key)) => SourceKind::ChangingRows(table.plan.clone(), row_key),
-            (Some(table), None) => SourceKind::Table(table.plan.clone()),
-            (None, _) => SourceKind::Events,
-        },
+        kind,
         past,
     })
 }

@@ -44,7 +44,7 @@ pub(super) struct DefinitionsDraft {
 impl DefinitionsDraft {
     /// The names of the feature views and the tables.
     pub(super) fn view_names(&self) -> impl Iterator<Item = &str> + Clone {
-        let tables = self.sources.iter().flatten().filter(|source| source.is_readable_table()).map(|table| &table.name);
+        let tables = self.sources.iter().flatten().filter(|source| source.is_table()).map(|table| &table.name);
         self.views.iter().flatten().map(|view| &view.name).chain(tables).map(|name| name.value.as_str())
     }
 }
@@ -75,19 +75,43 @@ pub(super) struct SourceDraft {
     pub(super) lateness_clock: LocatedValue<LatenessClock>,
     pub(super) late_policy: LatePolicy,
     pub(super) undated: UndatedPolicy,
-    pub(super) table: Option<table::TableDraft>,
-    /// Set for a derived source, which inherits its settings from its parent. The settings above are then placeholders.
-    pub(super) derived: Option<derived_source::DerivedSourceDraft>,
+    pub(super) kind: SourceKindDraft,
+}
+
+/// The unresolved form of [`SourceKind`](crate::plan::SourceKind).
+#[derive(Debug)]
+pub(super) enum SourceKindDraft {
+    Events,
+    Table {
+        /// `None` if the entity is missing or invalid.
+        entity: Option<LocatedText>,
+        table: table::TableDraft,
+    },
+    ChangingRows {
+        /// The fields that identify a row.
+        row_key: Vec<LocatedText>,
+        table: table::TableDraft,
+    },
+    /// A derived source inherits its parent's settings, so those in its [`SourceDraft`] are placeholders.
+    Derived(derived_source::DerivedSourceDraft),
 }
 
 impl SourceDraft {
     pub(super) fn row_key(&self) -> Option<&[LocatedText]> {
-        self.table.as_ref()?.row_key.as_deref()
+        match &self.kind {
+            SourceKindDraft::ChangingRows { row_key, .. } => Some(row_key),
+            SourceKindDraft::Events | SourceKindDraft::Table { .. } | SourceKindDraft::Derived(_) => None,
+        }
     }
 
     /// Whether the source is declared under `tables`.
-    pub(super) fn is_readable_table(&self) -> bool {
-        self.table.is_some() && self.row_key().is_none()
+    pub(super) fn is_table(&self) -> bool {
+        matches!(self.kind, SourceKindDraft::Table { .. })
+    }
+
+    /// Whether the source reads immutable events from a topic.
+    pub(super) fn is_event_source(&self) -> bool {
+        matches!(self.kind, SourceKindDraft::Events)
     }
 }
 

@@ -4,7 +4,7 @@
 //! another derived source, that source must be compiled first.
 
 use crate::definition::draft::derived_source::{DerivedSourceDraft, LookupDraft};
-use crate::definition::draft::{SourceDraft, ViewDraft};
+use crate::definition::draft::{SourceDraft, SourceKindDraft, ViewDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::LocatedText;
@@ -27,8 +27,7 @@ pub(super) fn in_order<'d>(
     errors: &mut ErrorCollector,
 ) -> Vec<DerivedEntry<'d>> {
     let entries = sources.iter().enumerate().filter_map(|(at, source)| {
-        let SourceDraft { name, derived, .. } = (*source)?;
-        let draft = derived.as_ref()?;
+        let SourceDraft { name, kind: SourceKindDraft::Derived(draft), .. } = (*source)? else { return None };
         let parent = find_parent(&name.value, draft.parent.as_ref()?, sources, errors)?;
         Some(DerivedEntry { at, parent, name: &name.value, draft })
     });
@@ -77,20 +76,20 @@ fn find_parent(
     let shown = quoted(&parent.value);
     let Some(at) = sources.iter().position(|source| source.is_some_and(|source| source.name.value == parent.value))
     else {
-        let known = sources.iter().flatten().filter(|source| source.table.is_none() && source.derived.is_none());
+        let known = sources.iter().flatten().filter(|source| source.is_event_source());
         let message = format!("{owner}: there is no source {shown}");
         errors.add_unknown(parent.at, message, &parent.value, known.map(|source| source.name.value.as_str()));
         return None;
     };
 
-    let problem = match sources[at]? {
+    let problem = match sources[at]?.kind {
         _ if parent.value == name => "is this source itself, which is a cycle; name the source of a topic",
-        source if source.row_key().is_some() => {
+        SourceKindDraft::ChangingRows { .. } => {
             "has `row_key`, and so no events; name a source of events, and put its views under `with`"
         }
-        SourceDraft { table: Some(_), .. } => "is a table; name the source of a topic, and put the table under `with`",
-        SourceDraft { derived: Some(_), .. } => "is derived itself; name its parent, and put its views under `with`",
-        _ => return Some(SourceId(at as u16)),
+        SourceKindDraft::Table { .. } => "is a table; name the source of a topic, and put the table under `with`",
+        SourceKindDraft::Derived(_) => "is derived itself; name its parent, and put its views under `with`",
+        SourceKindDraft::Events => return Some(SourceId(at as u16)),
     };
     reject(errors, parent.at, format!("{owner}: {shown} {problem}"))
 }

@@ -6,7 +6,7 @@
 use super::canonical;
 use super::fields::FieldResolver;
 use super::view::{self, ResolvedView};
-use crate::definition::draft::{SourceDraft, ViewDraft};
+use crate::definition::draft::{SourceDraft, SourceKindDraft, ViewDraft};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::TextLocation;
 use crate::plan::{BinaryFormat, MeasureType, Operator, RecordFormat, RowKeyPlan, SourcePlan, Window, WindowShift};
@@ -19,7 +19,8 @@ pub(super) fn resolve(
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<RowKeyPlan> {
-    let parts = source.row_key()?.iter().map(|name| {
+    let SourceKindDraft::ChangingRows { row_key, table } = &source.kind else { return None };
+    let parts = row_key.iter().map(|name| {
         if source.fields.is_some() && !fields.contains(&name.value) {
             let known = source.fields.iter().flatten().map(|field| field.name.value.as_str());
             let message = format!("`row_key`: the source has no field {}", quoted(&name.value));
@@ -30,7 +31,7 @@ pub(super) fn resolve(
     });
     let parts: Vec<_> = parts.collect();
 
-    let delete_if = view::optional_filter(source.table.as_ref()?.delete_if.as_ref(), fields, errors)?;
+    let delete_if = view::optional_filter(table.delete_if.as_ref(), fields, errors)?;
     let parts: Vec<_> = parts.into_iter().collect::<Option<_>>()?;
     let id = canonical::row_key_id(&parts, delete_if.as_ref(), fields);
     Some(RowKeyPlan { parts, delete_if, id })

@@ -7,7 +7,7 @@ use super::fields::FieldResolver;
 use super::{canonical, view};
 use crate::backfill::BackfillRequest;
 use crate::definition::draft::table::TableDraft;
-use crate::definition::draft::{DeclaredType, DefinitionsDraft, FieldDraft, FieldOrigin, SourceDraft};
+use crate::definition::draft::{DeclaredType, DefinitionsDraft, FieldDraft, FieldOrigin, SourceDraft, SourceKindDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::expression::NameResolver;
@@ -46,7 +46,7 @@ pub(super) fn resolve(
     origin: PlanOrigin<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<ViewPlan> {
-    let TableDraft { entity, delete_if, plan, .. } = source.table.as_ref()?;
+    let SourceKindDraft::Table { entity, table: TableDraft { delete_if, plan } } = &source.kind else { return None };
     let name = &source.name.value;
     let entity = entity.as_ref()?;
     let keys = view::keys(file, &format!("table {}", quoted(name)), entity, fields, errors)?;

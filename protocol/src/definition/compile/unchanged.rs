@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-use crate::definition::draft::SourceDraft;
+use crate::definition::draft::{SourceDraft, SourceKindDraft};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, TextLocation};
 use crate::format_level::FormatLevel;
@@ -21,59 +21,48 @@ pub(super) fn check(
     require_unchanged(project.at, "project", &quoted(&previous.project), project.value == previous.project, errors);
     for (draft, before) in sources.iter().zip(&previous.sources) {
         let Some(draft) = draft else { continue };
-        match before.kind {
-            SourceKind::Table(_) | SourceKind::ChangingRows(..) => check_table(draft, before, previous, errors),
-            SourceKind::Events | SourceKind::Derived(_) if draft.table.is_some() => {
-                check_table(draft, before, previous, errors)
-            }
-            SourceKind::Events if draft.derived.is_none() => check_source(draft, before, errors),
-            SourceKind::Events | SourceKind::Derived(_) => check_parent(draft, before, errors),
+        if let Some(was) = conflicting_kind(draft, before, previous) {
+            let name = quoted(&draft.name.value);
+            let message = format!("{name} is {was} in the running cluster, and that cannot change; use a new name");
+            errors.add(draft.name.at, message);
+        } else if draft.is_event_source() {
+            check_source(draft, before, errors);
         }
     }
 }
 
-/// Checks that a source stays derived from the same parent, or stays underived. A derived log uses the offsets of its
-/// parent, and outlives the removal of the source.
-fn check_parent(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
-    let was = match (&draft.derived, before.derived()) {
-        (Some(now), Some(was)) if now.parent.as_ref().is_none_or(|parent| parent.value == was.parent_name) => return,
-        (_, Some(was)) => format!("derived from {}", quoted(&was.parent_name)),
-        (_, None) => "the source of a topic".to_owned(),
-    };
-    refuse_other_kind(draft, &was, errors);
-}
+/// Describes the running source if `draft` changes its kind, its parent, or the dating, format or entity of a table.
+/// The log of a table or derived source depends on these, and outlives the removal of the source.
+fn conflicting_kind(draft: &SourceDraft, before: &SourcePlan, previous: &Plan) -> Option<String> {
+    use SourceKindDraft::{ChangingRows, Derived, Events, Table};
 
-/// Checks that a table or a source with `row_key` keeps its kind, and a table also its format and entity. The table log
-/// outlives the removal of the table.
-fn check_table(draft: &SourceDraft, before: &SourcePlan, previous: &Plan, errors: &mut ErrorCollector) {
-    let entity = previous.view(&before.name).map(|view| &view.entity);
-    let was = match (&draft.table, before.table()) {
-        _ if draft.row_key().is_some() && before.has_row_key() => return,
-        _ if before.has_row_key() => "a source with `row_key`".to_owned(),
-        (_, None) if draft.row_key().is_some() => "a source without `row_key`".to_owned(),
-        (_, None) => "a source".to_owned(),
-        _ if !draft.is_readable_table() => "a table".to_owned(),
-        (Some(now), Some(was)) if now.plan.dated.is_some() != was.dated.is_some() => {
-            format!("a table {} a `timestamp`", if was.dated.is_some() { "with" } else { "without" })
+    match (&before.kind, &draft.kind) {
+        (SourceKind::Events, Events) | (SourceKind::ChangingRows(..), ChangingRows { .. }) => None,
+        (SourceKind::Derived(was), Derived(now))
+            if now.parent.as_ref().is_none_or(|parent| parent.value == was.parent_name) =>
+        {
+            None
         }
-        _ if draft.format.as_ref().is_some_and(|format| format.value.name() != before.format.name()) => {
-            format!("a table in the format {}", before.format.name())
-        }
-        (now, _) => {
-            let new_entity = now.as_ref().and_then(|table| table.entity.as_ref());
-            match (new_entity, entity) {
-                (Some(now), Some(was)) if now.value != *was => format!("a table of the entity {}", quoted(was)),
-                _ => return,
+        (SourceKind::Table(was), Table { entity, table }) => {
+            if table.plan.dated.is_some() != was.dated.is_some() {
+                return Some(format!("a table {} a `timestamp`", if was.dated.is_some() { "with" } else { "without" }));
             }
+            if draft.format.as_ref().is_some_and(|format| format.value.name() != before.format.name()) {
+                return Some(format!("a table in the format {}", before.format.name()));
+            }
+            let old_entity = &previous.view(&before.name)?.entity;
+            (entity.as_ref()?.value != *old_entity).then(|| format!("a table of the entity {}", quoted(old_entity)))
         }
-    };
-    refuse_other_kind(draft, &was, errors);
-}
 
-fn refuse_other_kind(draft: &SourceDraft, was: &str, errors: &mut ErrorCollector) {
-    let name = quoted(&draft.name.value);
-    errors
-        .add(draft.name.at, format!("{name} is {was} in the running cluster, and that cannot change; use a new name"));
+        (SourceKind::Table(_), _) => Some("a table".to_owned()),
+        (SourceKind::ChangingRows(..), _) => Some("a source with `row_key`".to_owned()),
+        (SourceKind::Events | SourceKind::Derived(_), ChangingRows { .. }) => {
+            Some("a source without `row_key`".to_owned())
+        }
+        (SourceKind::Events | SourceKind::Derived(_), Table { .. }) => Some("a source".to_owned()),
+        (SourceKind::Events, Derived(_)) => Some("the source of a topic".to_owned()),
+        (SourceKind::Derived(was), Events | Derived(_)) => Some(format!("derived from {}", quoted(&was.parent_name))),
+    }
 }
 
 /// Checks the immutable settings of a topic source. Skips invalid settings, which have already been reported.

@@ -5,7 +5,7 @@
 use std::ops::RangeInclusive;
 
 use super::joined::{self, JoinDraft};
-use super::{SourceDraft, joined_expression};
+use super::{SourceDraft, SourceKindDraft, joined_expression};
 use crate::definition::shape::{SectionKeys, YamlSection, check_name, duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
@@ -108,8 +108,7 @@ pub(super) fn read(
         lateness_clock: LocatedValue { at, value: LatenessClock::default() },
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::default_of(ReadingVersion::default()),
-        table: None,
-        derived: Some(derived),
+        kind: SourceKindDraft::Derived(derived),
     })
 }
 

@@ -2,7 +2,7 @@
 //! table whose current rows are aggregated.
 
 use super::table::{self, TableDraft};
-use super::{SourceDraft, expression, words};
+use super::{SourceDraft, SourceKindDraft, expression, words};
 use crate::definition::shape::YamlSection;
 use crate::diagnostics::errors::ErrorCollector;
 use crate::diagnostics::location::SourceText;
@@ -43,18 +43,15 @@ pub(super) fn read(
     }
 
     table::place_fields(source, false, true, errors);
-    source.table = Some(TableDraft {
-        entity: None,
-        row_key: Some(words(node, &section.label("row_key"), "[order_id]", JOIN_KEYS_MAX, errors).unwrap_or_default()),
-        delete_if: section
-            .get("delete_if")
-            .and_then(|node| expression(node, &section.label("delete_if"), text, errors)),
-        plan: TablePlan {
-            files: None,
-            dated: None,
-            keep: source.slack.value,
-            max_missing: RowShare::HALF,
-            max_rejected: RowShare::HALF,
-        },
-    });
+    let row_key = words(node, &section.label("row_key"), "[order_id]", JOIN_KEYS_MAX, errors).unwrap_or_default();
+    let delete_if =
+        section.get("delete_if").and_then(|node| expression(node, &section.label("delete_if"), text, errors));
+    let plan = TablePlan {
+        files: None,
+        dated: None,
+        keep: source.slack.value,
+        max_missing: RowShare::HALF,
+        max_rejected: RowShare::HALF,
+    };
+    source.kind = SourceKindDraft::ChangingRows { row_key, table: TableDraft { delete_if, plan } };
 }

@@ -1,7 +1,7 @@
 //! Parses a source: topic, format, fields and time settings.
 
 use super::field::{self, one_of};
-use super::{FieldDraft, SourceDraft, format};
+use super::{FieldDraft, SourceDraft, SourceKindDraft, format};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
@@ -135,8 +135,7 @@ pub(super) fn read(
         lateness_clock,
         late_policy,
         undated,
-        table: None,
-        derived: None,
+        kind: SourceKindDraft::Events,
     };
     super::row_key::read(&section, &mut source, text, errors);
     format::check_paths(&source, errors);

@@ -1,6 +1,6 @@
 //! Parses a table: its topic or files, its fields and its times.
 
-use super::{FieldOrigin, SourceDraft, expression, field, format, source};
+use super::{FieldOrigin, SourceDraft, SourceKindDraft, expression, field, format, source};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, TextLocation};
@@ -51,12 +51,9 @@ const KEEP: Span = Span::seconds(6 * 3600);
 /// How far the timestamp of a row may be after its load time, below format level 4.
 const MAX_SKEW: Span = Span::seconds(86_400);
 
-/// What a table has in addition to a source.
+/// The loader settings that tables and changing rows have in common.
 #[derive(Debug)]
 pub(in crate::definition) struct TableDraft {
-    pub(in crate::definition) entity: Option<LocatedText>,
-    /// The fields that identify a row. A source with `row_key` has these instead of an entity.
-    pub(in crate::definition) row_key: Option<Vec<LocatedText>>,
     pub(in crate::definition) delete_if: Option<SyntaxTree>,
     pub(in crate::definition) plan: TablePlan,
 }
@@ -132,13 +129,10 @@ pub(super) fn read(
         lateness_clock: LocatedValue { at, value: LatenessClock::default() },
         late_policy: LatePolicy::default(),
         undated: UndatedPolicy::Accept,
-        derived: None,
-        table: Some(TableDraft {
+        kind: SourceKindDraft::Table {
             entity,
-            row_key: None,
-            delete_if,
-            plan: TablePlan { files, dated, keep, max_missing, max_rejected },
-        }),
+            table: TableDraft { delete_if, plan: TablePlan { files, dated, keep, max_missing, max_rejected } },
+        },
     };
     place_fields(&mut table, section.get("files").is_some(), dated.is_some(), errors);
     format::check_paths(&table, errors);

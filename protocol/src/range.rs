@@ -181,11 +181,6 @@ impl RangeSet {
         rest
     }
 
-    #[must_use]
-    pub fn is_superset(&self, other: &Self) -> bool {
-        self.0.is_superset(&other.0)
-    }
-
     /// Adds a range; it must not overlap those present.
     pub fn insert(&mut self, range: RangeId) {
         self.0.insert(range);

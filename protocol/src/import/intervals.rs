@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{ImportId, SourceImport};
 use crate::ids::{Offset, PartitionId, SourceId};
@@ -27,9 +27,9 @@ pub const HOLE_MIN: Span = Span::seconds(86_400);
 
 /// All imported events of a source, in at least one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "OwnedPast", into = "OwnedPast")]
 pub struct ImportedPast {
     /// Shared, because a node keeps the plan of every control entry, and each append adds two.
+    #[serde(serialize_with = "serialize_intervals", deserialize_with = "deserialize_intervals")]
     intervals: SharedList<Arc<ImportInterval>>,
     /// The time of the oldest imported event; `None` if it was imported below format level 4.
     pub oldest: Option<Timestamp>,
@@ -362,28 +362,19 @@ impl ImportChange {
     }
 }
 
-/// The form in which the steps of a training set pass it on.
-#[derive(Serialize, Deserialize)]
-struct OwnedPast {
-    intervals: Vec<ImportInterval>,
-    oldest: Option<Timestamp>,
-    missing_before: Timestamp,
+/// Writes the shared intervals as a plain list, which the steps of a training set pass to each other.
+fn serialize_intervals<S: Serializer>(
+    intervals: &SharedList<Arc<ImportInterval>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let intervals: Vec<&ImportInterval> = intervals.iter().map(Arc::as_ref).collect();
+    intervals.serialize(serializer)
 }
 
-impl From<OwnedPast> for ImportedPast {
-    fn from(OwnedPast { intervals, oldest, missing_before }: OwnedPast) -> Self {
-        Self { intervals: intervals.into_iter().map(Arc::new).collect(), oldest, missing_before }
-    }
-}
-
-impl From<ImportedPast> for OwnedPast {
-    fn from(past: ImportedPast) -> Self {
-        Self {
-            intervals: past.intervals().cloned().collect(),
-            oldest: past.oldest,
-            missing_before: past.missing_before,
-        }
-    }
+fn deserialize_intervals<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<SharedList<Arc<ImportInterval>>, D::Error> {
+    Ok(Vec::<ImportInterval>::deserialize(deserializer)?.into_iter().map(Arc::new).collect())
 }
 
 #[cfg(test)]

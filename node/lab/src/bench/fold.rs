@@ -58,7 +58,7 @@ fn fold(entities: u64, events: u64) -> anyhow::Result<f64> {
     Ok(spent.as_nanos() as f64 / events as f64)
 }
 
-/// Runs the baseline loop and returns nanoseconds per event.
+/// Runs the baseline loop for `events`, rounded up to whole batches, and returns nanoseconds per event.
 fn limit(entities: u64, events: u64) -> f64 {
     let hash = |user: u64| KeyHash::of(&user.to_le_bytes()).0;
     let mut index: HashTable<(u64, u32)> = HashTable::with_capacity(entities as usize);
@@ -68,9 +68,10 @@ fn limit(entities: u64, events: u64) -> f64 {
         index.insert_unique(hash, (hash, user as u32), |(hash, _)| *hash);
     }
 
+    let batches = events.div_ceil(BATCH as u64);
     let mut random = RandomStream::new(2);
     let mut spent = std::time::Duration::ZERO;
-    for _ in 0..events / BATCH as u64 {
+    for _ in 0..batches {
         let hashes: [u64; BATCH] = std::array::from_fn(|_| hash(random.below(entities)));
         let begin = Instant::now();
         let slots = hashes.map(|hash| index.find(hash, |(other, _)| *other == hash).map_or(0, |(_, slot)| *slot));
@@ -82,5 +83,5 @@ fn limit(entities: u64, events: u64) -> f64 {
         spent += begin.elapsed();
     }
     std::hint::black_box(&states);
-    spent.as_nanos() as f64 / events as f64
+    spent.as_nanos() as f64 / (batches * BATCH as u64) as f64
 }

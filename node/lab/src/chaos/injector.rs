@@ -129,7 +129,7 @@ impl FaultInjector {
     /// The cluster does not recover.
     pub async fn run(&mut self, step: ChaosStep) -> anyhow::Result<&FaultSpan> {
         let target = step.node.map_or_else(|| "all nodes".to_owned(), name);
-        let what = format!("{} of {target}", step.fault.name());
+        let what = fault_title(step.fault.name(), &target);
         self.await_target(step).await.with_context(|| format!("before {what}"))?;
 
         let index = self.timeline.faults.len();
@@ -460,4 +460,9 @@ impl FaultInjector {
 
 fn describe_exit(node: usize, status: ExitStatus, log: &str) -> String {
     format!("{} ended with {status}: {}", name(node), log.lines().next_back().unwrap_or_default())
+}
+
+/// The name of an injected fault in messages.
+pub(crate) fn fault_title(fault: &str, target: &str) -> String {
+    format!("{fault} of {target}")
 }

@@ -37,7 +37,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::definitions::{self, CONNECTION};
-use super::injector::{FAULT_DURATION_MIN, FaultInjector};
+use super::injector::{FAULT_DURATION_MIN, FaultInjector, fault_title};
 use super::load::ChaosLoad;
 use super::plan::ChaosPlan;
 use super::replay::{ChaosReplay, EntityKeys, ReplayOutcome, is_placed_by_lookups};
@@ -258,10 +258,11 @@ impl<'s> ChaosRun<'s> {
             for (at, step) in plan.steps.iter().enumerate() {
                 load.begin_step(plan.steps.len() - at);
                 let FaultSpan { fault, target, at_ms, effect, recovery_ms, .. } = self.injector.run(*step).await?;
+                let title = fault_title(fault, target);
                 let effect = effect.as_deref().unwrap_or("no effect");
                 let recovery = seconds(recovery_ms.unwrap_or(0));
                 eprintln!(
-                    "{:>8}  {}/{} {fault} of {target}: {effect}; whole after {recovery}",
+                    "{:>8}  {}/{} {title}: {effect}; whole after {recovery}",
                     seconds(*at_ms),
                     at + 1,
                     plan.steps.len()
@@ -468,7 +469,7 @@ impl<'s> ChaosRun<'s> {
             .faults
             .iter()
             .filter(|span| span.effect.is_none())
-            .map(|span| format!("{} of {}", span.fault, span.target))
+            .map(|span| fault_title(span.fault, &span.target))
             .collect();
         match ineffective[..] {
             [] => timeline.check(

@@ -19,7 +19,7 @@ use tower::ServiceExt as _;
 
 use super::showcase::{self, DemoShowcase};
 use super::{DemoResources, DemoSettings, recovery_report};
-use crate::chaos::injector::FaultInjector;
+use crate::chaos::injector::{FaultInjector, fault_title};
 use crate::chaos::plan::{ChaosSchedule, DEMO_FAULTS};
 use crate::load::run::{LoadSettings, LoadTest};
 use crate::load::session::ENTITIES;
@@ -67,8 +67,9 @@ pub(super) async fn run(settings: &DemoSettings, resources: DemoResources, nodes
         for step in ChaosSchedule::new(settings.seed, nodes.into()).demo_steps().take_while(has_time) {
             tokio::time::sleep(PAUSE).await;
             let FaultSpan { fault, target, effect, .. } = injector.run(step).await?;
-            let effect = effect.as_deref().with_context(|| format!("{fault} of {target} had no effect"))?;
-            let what = format!("{fault} of {target}: {effect}");
+            let title = fault_title(fault, target);
+            let effect = effect.as_deref().with_context(|| format!("{title} had no effect"))?;
+            let what = format!("{title}: {effect}");
             print_event(&injector, &load, &what);
         }
         Ok(())

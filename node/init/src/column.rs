@@ -23,7 +23,7 @@ use featuregrid_protocol::plan::{FieldRules, NULL_SPELLINGS, ReadingVersion, Tim
 use featuregrid_protocol::time::{Timestamp, epoch};
 
 use crate::names::{self, scalar};
-use crate::sample::SampledColumn;
+use crate::sample::{ConnectType, SampledColumn};
 
 /// The most decimal places that an inferred type has. Values with more are nearly always measurements, and are rounded.
 const SCALE_INFERRED_MAX: usize = 6;
@@ -253,8 +253,8 @@ impl TypedColumn {
     /// The YAML settings that declare the column's type. Settings from a schema in the records take precedence over the
     /// inferred type. Only the fields of a table can be floats.
     pub(crate) fn settings(&self, is_table: bool) -> String {
-        if let Some(settings) = &self.sampled.settings {
-            return settings.clone();
+        if let Some(declared) = self.sampled.connect_type {
+            return declared.settings();
         }
 
         match &self.of {
@@ -288,7 +288,7 @@ impl TypedColumn {
 
         match &self.of {
             // With settings from a schema, the sampled values are still encoded, so their range means nothing.
-            _ if self.sampled.settings.is_some() => {}
+            _ if self.sampled.connect_type.is_some() => {}
             ColumnType::Number(..) => {
                 let numbers = values.filter_map(|value| Some((value.text()?.parse::<f64>().ok()?, value.text()?)));
                 let by_number = |one: &(f64, _), other: &(f64, _)| one.0.total_cmp(&other.0);
@@ -330,8 +330,8 @@ impl TypedColumn {
 
     /// Whether the column is a number that can be retracted from a sum when its row changes. `decimal(38, s)` cannot.
     pub(crate) fn is_subtractable(&self) -> bool {
-        match &self.sampled.settings {
-            Some(from_schema) => from_schema.starts_with("type: decimal("),
+        match self.sampled.connect_type {
+            Some(declared) => matches!(declared, ConnectType::Decimal { .. }),
             None => matches!(self.of, ColumnType::Number(whole, scale) if !needs_wide_decimal(whole, scale)),
         }
     }

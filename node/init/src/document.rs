@@ -249,7 +249,7 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
             format!("an event is {} behind an earlier one", whole_seconds(time.disorder)),
         );
     }
-    if let Some((limit, why)) = limit_for(time.skew, SKEW_DEFAULT).zip(skew_of(source)) {
+    if let Some((limit, why)) = required_skew(source) {
         lines.add_commented(format!("    max_skew: {limit}"), why);
     }
     if can_be_late && time.has_undated {
@@ -257,11 +257,11 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
     }
 }
 
-/// Why the source needs more than the default `max_skew`, if it does.
-pub(crate) fn skew_of(source: &InferredSource) -> Option<String> {
+/// The `max_skew` that the source needs, and the reason; `None` if the default is enough.
+pub(crate) fn required_skew(source: &InferredSource) -> Option<(Span, String)> {
     let time = source.kind.time()?;
-    limit_for(time.skew, SKEW_DEFAULT)?;
-    Some(format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew)))
+    let limit = limit_for(time.skew, SKEW_DEFAULT)?;
+    Some((limit, format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew))))
 }
 
 /// A round limit with room for twice what was observed; `None` if the default has that room.

@@ -110,7 +110,7 @@ fn infer(
     let inferred = document::write(&source, &name, topic.unwrap_or(&name));
 
     definition::compile(&inferred.text, "definitions", None, ControlIndex(0)).map_err(|mistakes| {
-        let cause = document::skew_of(&source).map(|skew| format!(" ({skew})")).unwrap_or_default();
+        let cause = document::required_skew(&source).map(|(_, why)| format!(" ({why})")).unwrap_or_default();
         anyhow!("no valid definitions fit the sample{cause}, so write them by hand:\n{mistakes}")
     })?;
     Ok(inferred)

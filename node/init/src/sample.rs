@@ -16,8 +16,25 @@ pub(crate) struct SampledColumn {
     pub(crate) path: Vec<String>,
     /// The values by row. The vector ends at the last row that has a value.
     pub(crate) values: Vec<DecodedField<'static>>,
-    /// The YAML type settings for the column, if a schema inside the records supplies them.
-    pub(crate) settings: Option<String>,
+    /// The type that a Kafka Connect schema declares for the column.
+    pub(crate) connect_type: Option<ConnectType>,
+}
+
+/// The logical types of Kafka Connect that cannot be inferred from the values alone.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ConnectType {
+    Decimal { scale: u8 },
+    Timestamp { unit: &'static str },
+}
+
+impl ConnectType {
+    /// The field settings that read this type.
+    pub(crate) fn settings(self) -> String {
+        match self {
+            Self::Decimal { scale } => format!("type: decimal({scale}), encoding: base64"),
+            Self::Timestamp { unit } => format!("type: timestamp({unit})"),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -65,7 +82,7 @@ impl EventSample {
         let place = (from.name(), path.to_vec());
         if !self.by_path.contains_key(&place) && next < FIELDS_MAX {
             self.by_path.insert(place.clone(), next);
-            self.columns.push(SampledColumn { from, path: path.to_vec(), values: Vec::new(), settings: None });
+            self.columns.push(SampledColumn { from, path: path.to_vec(), values: Vec::new(), connect_type: None });
         }
         self.columns.get_mut(*self.by_path.get(&place)?)
     }

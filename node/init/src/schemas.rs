@@ -7,7 +7,7 @@ use featuregrid_protocol::schema::avro::{AvroSchema, AvroType};
 use featuregrid_protocol::schema::protobuf::{MessageMeaning, ProtobufSchema, ProtobufType};
 use serde_json::Value;
 
-use crate::sample::EventSample;
+use crate::sample::{ConnectType, EventSample};
 
 /// The maximum nesting depth, which cuts off recursive types.
 const DEPTH_MAX: usize = 6;
@@ -73,16 +73,16 @@ pub(crate) fn add_connect_settings(sample: &mut EventSample, part: RecordPart, j
         let schema = column.path[1..].iter().try_fold(&envelope["schema"], |schema, name| {
             schema["fields"].as_array()?.iter().find(|field| field["field"] == name.as_str())
         });
-        column.settings = schema.and_then(connect_settings);
+        column.connect_type = schema.and_then(connect_type);
     }
 }
 
-fn connect_settings(schema: &Value) -> Option<String> {
+fn connect_type(schema: &Value) -> Option<ConnectType> {
     let name = schema["name"].as_str()?;
     let unit = match name.strip_prefix("io.debezium.time.").or(name.strip_prefix("org.apache.kafka.connect.data."))? {
         "Decimal" => {
             let scale = schema["parameters"]["scale"].as_str()?.parse::<u8>().ok()?;
-            return Some(format!("type: decimal({scale}), encoding: base64"));
+            return Some(ConnectType::Decimal { scale });
         }
         "Date" => "days",
         "Timestamp" => "ms",
@@ -90,5 +90,5 @@ fn connect_settings(schema: &Value) -> Option<String> {
         "NanoTimestamp" => "ns",
         _ => return None,
     };
-    Some(format!("type: timestamp({unit})"))
+    Some(ConnectType::Timestamp { unit })
 }

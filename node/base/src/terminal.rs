@@ -3,6 +3,7 @@
 
 use std::io::{IsTerminal, Write};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 /// Prints a line to stdout. Exits silently if the pipe is closed, as with `| head`.
 #[macro_export]
@@ -28,8 +29,10 @@ pub fn redraw_line(text: &str) {
 
 /// The function behind [`say!`](crate::say). A file or a pipe gets the text as it is.
 pub fn print_line(text: std::fmt::Arguments<'_>) {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
+
     let text = text.to_string();
-    print_styled(&if std::io::stdout().is_terminal() { escaped(&text) } else { text });
+    print_styled(&if *IS_TERMINAL { escaped(&text) } else { text });
 }
 
 /// Lets `write` write text to `out`, which gets it [`escaped`] if it is a terminal.

@@ -64,7 +64,7 @@ pub struct ReferenceEvent {
     pub ts: Timestamp,
     pub partition: PartitionId,
     pub offset: u64,
-    /// Its number in the record.
+    /// The index of the event among the rows of its record.
     pub row: usize,
 }
 

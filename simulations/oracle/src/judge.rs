@@ -47,7 +47,7 @@ pub(crate) struct ReferenceKeyedRow {
 pub(crate) struct ReferencePlace {
     pub(crate) partition: PartitionId,
     pub(crate) offset: Offset,
-    /// Its number in the record.
+    /// The index of the event among the rows of its record.
     pub(crate) row: usize,
 }
 

@@ -48,7 +48,7 @@ fn enriched(text: &str) -> DerivedPlan {
     plan.sources.derived(plan.sources.id_of("enriched").unwrap()).unwrap().clone()
 }
 
-/// Those of the table and of the view.
+/// The ids of the inputs that are looked up in the table and in the view.
 fn ids(text: &str) -> [u64; 2] {
     let derived = enriched(text);
     [0, 1].map(|input| derived.inputs[input].id.0)

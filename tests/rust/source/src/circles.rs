@@ -6,9 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use syn::UseTree;
-use syn::visit::{self, Visit};
-
 use crate::assert_none;
 use crate::files::{SourceFile, rust_files};
 
@@ -18,40 +15,6 @@ const SINGLE_CONCEPTS: [&str; 2] = ["node/kafka", "node/object-store"];
 type ModulePath = Vec<String>;
 type ImportGraph = BTreeMap<ModulePath, BTreeSet<ModulePath>>;
 
-/// The paths that a file names, in imports and in code.
-#[derive(Default)]
-struct NamedPaths(Vec<Vec<String>>);
-
-impl NamedPaths {
-    fn add_tree(&mut self, prefix: &[String], tree: &UseTree) {
-        let with = |name: &syn::Ident| [prefix, &[name.to_string()]].concat();
-        match tree {
-            UseTree::Path(path) => self.add_tree(&with(&path.ident), &path.tree),
-            UseTree::Name(name) => self.0.push(with(&name.ident)),
-            UseTree::Rename(name) => self.0.push(with(&name.ident)),
-            UseTree::Glob(_) => self.0.push(prefix.to_vec()),
-            UseTree::Group(group) => group.items.iter().for_each(|tree| self.add_tree(prefix, tree)),
-        }
-    }
-}
-
-impl Visit<'_> for NamedPaths {
-    fn visit_item_use(&mut self, item: &syn::ItemUse) {
-        self.add_tree(&[], &item.tree);
-    }
-
-    fn visit_path(&mut self, path: &syn::Path) {
-        self.0.push(path.segments.iter().map(|segment| segment.ident.to_string()).collect());
-        visit::visit_path(self, path);
-    }
-
-    fn visit_item_mod(&mut self, module: &syn::ItemMod) {
-        if module.ident != "tests" {
-            visit::visit_item_mod(self, module);
-        }
-    }
-}
-
 fn resolve(module: &[String], path: &[String]) -> Option<ModulePath> {
     match path.iter().take_while(|name| *name == "super").count() {
         0 => (path.first()? == "crate").then(|| [&module[..1], &path[1..]].concat()),
@@ -60,21 +23,19 @@ fn resolve(module: &[String], path: &[String]) -> Option<ModulePath> {
 }
 
 /// Imports between modules that have the same parent.
-fn import_graph(files: impl Iterator<Item = SourceFile>) -> ImportGraph {
+fn import_graph<'f>(files: impl Iterator<Item = &'f SourceFile>) -> ImportGraph {
     let mut modules = BTreeMap::new();
     for file in files {
         let Some((package, module)) = file.module() else { continue };
         if !module.iter().any(|name| name == "tests") {
-            modules.insert([vec![package.to_owned()], module].concat(), file.syntax());
+            modules.insert([vec![package.to_owned()], module].concat(), &file.summary().paths);
         }
     }
     let folders: BTreeSet<&[String]> = modules.keys().map(|module| &module[..module.len() - 1]).collect();
     let mut graph = ImportGraph::new();
-    for (module, syntax) in &modules {
-        let mut paths = NamedPaths::default();
-        paths.visit_file(syntax);
-        for target in paths.0.iter().filter_map(|path| resolve(module, path)) {
-            let Some(depth) = module.iter().zip(&target).position(|(own, other)| own != other) else { continue };
+    for (module, paths) in &modules {
+        for target in paths.iter().filter_map(|path| resolve(module, path)) {
+            let Some(depth) = module.iter().zip(&target).position(|(from, to)| from != to) else { continue };
             let from = &module[..=depth];
             let to = &target[..=depth];
             let is_top_level = depth == 1 && !SINGLE_CONCEPTS.contains(&module[0].as_str());
@@ -97,7 +58,7 @@ fn reaches(graph: &ImportGraph, from: &ModulePath, to: &ModulePath) -> bool {
     visited.contains(to)
 }
 
-fn imports_in_circles(files: impl Iterator<Item = SourceFile>) -> Vec<String> {
+fn imports_in_circles<'f>(files: impl Iterator<Item = &'f SourceFile>) -> Vec<String> {
     let graph = import_graph(files);
     let imports = graph.iter().flat_map(|(from, targets)| targets.iter().map(move |to| (from, to)));
     let circular = imports.filter(|(from, to)| reaches(&graph, to, from));
@@ -117,6 +78,6 @@ fn circle_is_found_through_imports_and_paths_but_not_tests() {
         ("x/src/c/deep.rs", "use super::super::a::*;"),
         ("x/src/d.rs", "mod tests { use crate::a; }"),
     ];
-    let files = files.into_iter().map(|(path, text)| SourceFile { path: path.to_owned(), text: text.to_owned() });
-    assert_eq!(imports_in_circles(files), ["x/a -> x/b", "x/b -> x/c", "x/c -> x/a"]);
+    let files = files.map(|(path, text)| SourceFile::new(path, text));
+    assert_eq!(imports_in_circles(files.iter()), ["x/a -> x/b", "x/b -> x/c", "x/c -> x/a"]);
 }

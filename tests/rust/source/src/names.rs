@@ -2,9 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use syn::visit::{self, Visit};
-use syn::{Item, Visibility};
-
 use crate::assert_none;
 use crate::files::{SourceFile, rust_files, text_files};
 
@@ -27,63 +24,13 @@ fn occurrences(path: &str, words: &str, section: &str) -> Vec<String> {
     found.map(|entry| format!("{path}: {entry}")).collect()
 }
 
-#[derive(Default)]
-struct DeclaredNames {
-    /// Types that are visible outside of their module.
-    public_types: Vec<String>,
-    /// Functions, fields, modules and variables.
-    lower_case: Vec<String>,
-}
-
-impl DeclaredNames {
-    fn of(file: &SourceFile) -> Self {
-        let mut names = Self::default();
-        names.visit_file(&file.syntax());
-        names
-    }
-
-    fn add_type(&mut self, visibility: &Visibility, name: &syn::Ident) {
-        if !matches!(visibility, Visibility::Inherited) {
-            self.public_types.push(name.to_string());
-        }
-    }
-}
-
-impl Visit<'_> for DeclaredNames {
-    fn visit_item(&mut self, item: &Item) {
-        match item {
-            Item::Struct(item) => self.add_type(&item.vis, &item.ident),
-            Item::Enum(item) => self.add_type(&item.vis, &item.ident),
-            Item::Trait(item) => self.add_type(&item.vis, &item.ident),
-            Item::Type(item) => self.add_type(&item.vis, &item.ident),
-            Item::Mod(item) => self.lower_case.push(item.ident.to_string()),
-            _ => {}
-        }
-        visit::visit_item(self, item);
-    }
-
-    fn visit_signature(&mut self, signature: &syn::Signature) {
-        self.lower_case.push(signature.ident.to_string());
-        visit::visit_signature(self, signature);
-    }
-
-    fn visit_field(&mut self, field: &syn::Field) {
-        self.lower_case.extend(field.ident.iter().map(ToString::to_string));
-    }
-
-    fn visit_pat_ident(&mut self, pattern: &syn::PatIdent) {
-        self.lower_case.push(pattern.ident.to_string());
-        visit::visit_pat_ident(self, pattern);
-    }
-}
-
 /// The files that declare a public type, by crate and name.
 fn public_types() -> BTreeMap<(String, String), Vec<String>> {
     let mut types: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for file in rust_files() {
         let Some((package, _)) = file.module() else { continue };
-        for name in DeclaredNames::of(&file).public_types {
-            types.entry((package.to_owned(), name)).or_default().push(file.path.clone());
+        for name in &file.summary().names.public_types {
+            types.entry((package.to_owned(), name.clone())).or_default().push(file.path.clone());
         }
     }
     types
@@ -97,14 +44,14 @@ fn glossary() -> BTreeSet<&'static str> {
 
 #[test]
 fn replaced_type_names_are_gone() {
-    let found = rust_files().flat_map(|file| occurrences(&file.path, &words(&file), "replaced type names"));
+    let found = rust_files().flat_map(|file| occurrences(&file.path, &words(file), "replaced type names"));
     assert_none("use the name of the glossary", &found.collect::<Vec<_>>());
 }
 
 #[test]
 fn replaced_words_name_nothing() {
     let found = rust_files().flat_map(|file| {
-        let names = format!(" {} ", DeclaredNames::of(&file).lower_case.join(" "));
+        let names = format!(" {} ", file.summary().names.lower_case.join(" "));
         occurrences(&file.path, &names, "replaced words")
     });
     assert_none("use the standard term", &found.collect::<Vec<_>>());
@@ -112,8 +59,8 @@ fn replaced_words_name_nothing() {
 
 #[test]
 fn replaced_phrases_are_gone() {
-    let files = text_files().into_iter().filter(|file| file.path != "tests/rust/source/words.txt");
-    let found = files.flat_map(|file| occurrences(&file.path, &words(&file).to_lowercase(), "replaced phrases"));
+    let files = text_files().filter(|file| file.path != "tests/rust/source/words.txt");
+    let found = files.flat_map(|file| occurrences(&file.path, &words(file).to_lowercase(), "replaced phrases"));
     assert_none("use the standard term", &found.collect::<Vec<_>>());
 }
 

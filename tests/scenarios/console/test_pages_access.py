@@ -10,7 +10,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from access_rules import Access, logged
+from access_rules import Access, logged, tls_variables
 from console_shop import (
     ANY_PORT,
     BAD_AMOUNT,
@@ -191,8 +191,8 @@ def test_with_tls_the_port_is_closed_and_the_command_uses_a_certificate(servers,
     assert not logged(node, "listening for the console")
 
     key, certificate = access.authority.issue("viewer.example")
-    for name, file in {"CA": access.ca, "KEY": key, "CERTIFICATE": certificate}.items():
-        monkeypatch.setenv(f"FEATUREGRID_TLS__{name}", str(file))
+    for name, file in tls_variables(access.ca, certificate, key).items():
+        monkeypatch.setenv(name, file)
     flags = ["--address", node.address, "--listen", "127.0.0.1:0", "--no-open"]
     command = servers.spawn(PROGRAM, "console", *flags, stdout=subprocess.PIPE)
     assert_only_reads(console := command.stdout.readline().strip() + "/")

@@ -8,7 +8,8 @@ import time
 
 import pytest
 
-from kubernetes_release import IMAGE, TIMEOUT, await_rollout, first_node, kubectl, pods, tls_variables
+from access_rules import tls_variables
+from kubernetes_release import IMAGE, TIMEOUT, await_rollout, first_node, kubectl, pods
 from servers import DEADLINE, FRAUD, ROOT, featuregrid, json_lines, peer, run, until
 
 RATES = ["--events=100/s", "--reads=10/s"]

@@ -5,8 +5,9 @@ import os
 
 import yaml
 
+from access_rules import tls_variables
 from guide_reader import GuideReader
-from kubernetes_release import IMAGE, NODES, TIMEOUT, Release, await_rollout, build_image, kubectl, pods, tls_variables
+from kubernetes_release import IMAGE, NODES, TIMEOUT, Release, await_rollout, build_image, kubectl, pods
 from lifetime_sum import prepare, served
 from servers import PROGRAM, PUSH, ROOT, featuregrid, free_address, run, until
 

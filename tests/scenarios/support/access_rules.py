@@ -8,6 +8,7 @@ import json
 import os
 import re
 import secrets
+from pathlib import Path
 
 import requests
 import yaml
@@ -30,6 +31,11 @@ def replace(path, text):
     """The file changes at once, as a mounted one does."""
     path.with_suffix(".new").write_text(text)
     path.with_suffix(".new").replace(path)
+
+
+def tls_variables(ca: Path, certificate: Path, key: Path) -> dict[str, str]:
+    files = {"CA": ca, "CERTIFICATE": certificate, "KEY": key}
+    return {f"FEATUREGRID_TLS__{name}": str(file) for name, file in files.items()}
 
 
 def logged(node, message):

@@ -41,11 +41,6 @@ def await_rollout() -> None:
     kubectl("rollout", "status", NODES, TIMEOUT)
 
 
-def tls_variables(ca: Path, certificate: Path, key: Path) -> dict[str, str]:
-    files = {"CA": ca, "CERTIFICATE": certificate, "KEY": key}
-    return {f"FEATUREGRID_TLS__{name}": str(file) for name, file in files.items()}
-
-
 class Release:
     def __init__(self, servers, prepare=None, install=True):
         """`prepare` gets the release before it is installed, to set its `definitions` and `values`."""

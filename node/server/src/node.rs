@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::host::supervisor::SupervisorMessage;
 use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_base::log::outage::OutagePolicy;
-use featuregrid_base::log::{EventLog, LogError, OpenLog};
-use featuregrid_base::retry::{RetryPolicy, wait_until};
+use featuregrid_base::log::{LogError, OpenLog};
+use featuregrid_base::retry::wait_until;
 use featuregrid_base::tasks::{self, TaskHandle};
 use featuregrid_files::schemas::RegistryClient;
 use featuregrid_kafka::KafkaCluster;
@@ -25,7 +25,7 @@ use featuregrid_object_store::settings::S3Options;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions, common, offsets};
+use featuregrid_protocol::position::{OffsetVector, common, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use ractor::ActorRef;
@@ -47,7 +47,6 @@ use crate::ingest::dead_letters::{DeadLetterError, DeadLetterStore};
 use crate::services::NodeServices;
 use crate::sinks::{NodeSinks, SinkSettings};
 use crate::state::outage::LogOutage;
-use crate::state::recovery::RecoveryTracker;
 use crate::store::RestorableError;
 use crate::tables::NodeTables;
 use crate::telemetry::freshness::FreshnessTracker;
@@ -198,7 +197,6 @@ pub struct Node {
     pub(crate) dead_letter_topic: Option<String>,
     /// Records which dead letters were replayed.
     pub dead_letter_file: Arc<DeadLetterFile>,
-    pub recovery: Arc<RecoveryTracker>,
     pub clock: clock_check::ClockCheck,
 
     pub snapshots: SnapshotTask,
@@ -256,69 +254,7 @@ impl Node {
         self.router.replicas().wait_until(|view| view.owned.len() == view.states().len()).await;
     }
 
-    /// Requests immediate snapshots on all nodes and waits until every range is snapshotted at or after `v`.
-    pub async fn make_durable(&self, v: &OffsetVector) {
-        let mut backoff = RetryPolicy::TRANSITION.backoff();
-        while !self.durable().is_some_and(|durable| durable.covers(v)) {
-            self.ownership.request_snapshots();
-            if let Some(cluster_members) = &self.cluster_members {
-                cluster_members.request_snapshots();
-            }
-            backoff.pause().await;
-        }
-    }
-
-    /// The current end offsets of the log.
-    ///
-    /// # Errors
-    /// [`LogError::Unavailable`].
-    pub fn log_ends(&self) -> Result<OffsetVector, LogError> {
-        bounds(&*self.log, &self.partitions()).map(|(_, ends)| ends)
-    }
-
-    /// The end offsets of the log, including those that the derived logs will reach. The request runs on another
-    /// thread, because it blocks while the brokers are unreachable.
-    pub(crate) async fn all_log_ends(&self) -> Result<OffsetVector, LogError> {
-        let log = Arc::clone(&self.log);
-        let partitions = self.partitions();
-        let (_, ends) = OutagePolicy::Fail.spawn_request(move || bounds(&*log, &partitions)).await?;
-        Ok(self.plans.latest().derivations().with_derived_ends(ends))
-    }
-
-    /// Partitions of all sources found so far, ascending.
-    #[must_use]
-    pub fn partitions(&self) -> Vec<PartitionId> {
-        self.progress.partitions()
-    }
-
-    /// Waits until every range has reached `v`. Returns `false` at the deadline, or as soon as a partition halts or
-    /// recovery fails.
-    pub async fn reaches(&self, v: &OffsetVector, deadline: Instant) -> bool {
-        let reached = async {
-            let mut target = v.clone();
-            // A newly discovered partition is at its start offset until its first frame.
-            target.0.retain(|partition, next| *next > self.progress.start_offset(*partition));
-            let mut views = self.router.replicas().subscribe();
-            while views.changed().await.is_ok() {
-                let view = Arc::clone(&views.borrow_and_update());
-                let fed = view.fed();
-                if view.is_restored() && self.router.positions(&fed, &target).await.len() == fed.len() {
-                    break;
-                }
-            }
-        };
-
-        tokio::select! {
-            () = reached => return true,
-            () = self.progress.first_halt() => {}
-            _ = self.recovery.failure.wait() => {}
-            _ = tasks::fatal_failure() => return false,
-            () = tokio::time::sleep_until(deadline.into()) => {}
-        }
-        self.recovery.failure.get().is_none() && !self.is_behind(v).await
-    }
-
-    /// Like [`Self::reaches`], but returns the reason for a failure as an error.
+    /// Like [`NodeServices::reaches`], but returns the reason for a failure as an error.
     pub async fn catch_up(&self, v: &OffsetVector, deadline: Instant) -> Result<(), CatchUpError> {
         if self.reaches(v, deadline).await {
             return Ok(());
@@ -343,21 +279,6 @@ impl Node {
         let v = offsets(&common(self.router.positions(&view.fed(), &OffsetVector::default()).await.values()));
         let plan = self.router.plan();
         plan.views.iter().all(|view| self.progress.staleness(view.source, &v).is_some_and(|age| age <= max))
-    }
-
-    /// Whether some range has not reached `v` or is not restored yet.
-    async fn is_behind(&self, v: &OffsetVector) -> bool {
-        if !self.router.replicas().view().is_restored() {
-            return true;
-        }
-
-        let statuses = self.router.statuses().await;
-        // A newly discovered partition is at its start offset until its first frame.
-        let next = |positions: &PartitionPositions, partition: &PartitionId| {
-            positions.get(partition).map_or_else(|| self.progress.start_offset(*partition), |position| position.next)
-        };
-        let mut ranges = statuses.iter().flat_map(|status| status.ranges.values());
-        ranges.any(|positions| v.0.iter().any(|(partition, offset)| next(positions, partition) < *offset))
     }
 
     /// Resolves with the reason when the node must stop.
@@ -459,18 +380,6 @@ impl Node {
 /// Waits until `has_stopped` is true. Returns `false` if that takes longer than [`STOP_TIMEOUT`].
 async fn wait_for_stop(has_stopped: impl Fn() -> bool) -> bool {
     tokio::time::timeout(STOP_TIMEOUT, wait_until(has_stopped)).await.is_ok()
-}
-
-/// Earliest and end offsets.
-fn bounds(log: &dyn EventLog, partitions: &[PartitionId]) -> Result<(OffsetVector, OffsetVector), LogError> {
-    let mut earliest = OffsetVector::default();
-    let mut ends = OffsetVector::default();
-    for partition in partitions {
-        let bounds = log.bounds(*partition)?;
-        earliest.0.insert(*partition, bounds.earliest);
-        ends.0.insert(*partition, bounds.end);
-    }
-    Ok((earliest, ends))
 }
 
 mod actors;

@@ -1,7 +1,8 @@
 //! The services of a node that its components (sinks, tables, backfills and so on) share. This module depends on none
-//! of those components. `members` sends a request to all nodes of the cluster.
+//! of those components. `members` sends a request to all nodes of the cluster, and `offsets` waits for log offsets.
 
 mod members;
+mod offsets;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -26,6 +27,7 @@ use featuregrid_tables::sources::TableSources;
 use tokio::runtime::Handle;
 
 pub(crate) use self::members::{LiveMember, MemberLevels, MemberReply, REPLY_TIMEOUT};
+pub(crate) use self::offsets::bounds;
 use crate::cluster::ownership::{ActivationDeadline, AppliedDefinitions, ApplyError, OwnershipHandle, RequestedChange};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::snapshots::offsets::durable;
@@ -34,6 +36,7 @@ use crate::routing::ReadRouter;
 use crate::schemas::SchemaCatalog;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
+use crate::state::recovery::RecoveryTracker;
 use crate::state::visibility::VisibleState;
 use crate::telemetry::NodeMetrics;
 
@@ -70,6 +73,7 @@ pub struct NodeServices {
     pub router: Arc<ReadRouter>,
     pub assignment: ShardAssignment,
     pub visible: Arc<VisibleState>,
+    pub recovery: Arc<RecoveryTracker>,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
     /// Runs the shards, and the connections to other nodes.

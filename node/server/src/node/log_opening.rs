@@ -18,13 +18,14 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::actors::ActorDependencies;
-use super::{DeadLetterTopicName, NodeStartError, bounds};
+use super::{DeadLetterTopicName, NodeStartError};
 use crate::cluster::snapshots::inventory::{InventoryError, RangeInventory, inventory};
 use crate::ingest::log_ends;
 use crate::ingest::log_start::partitions_of;
 use crate::ingest::start_offsets::StartOffsets;
 use crate::ingest::topics::KnownTopics;
 use crate::ingest::watch::{self, TopicWatcher};
+use crate::services::bounds;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 

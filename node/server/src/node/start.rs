@@ -28,7 +28,7 @@ use super::log_opening::LogOpening;
 use super::observer::{ShardObserver, liveness_check};
 use super::peer_service::PeerService;
 use super::retention::RetentionTask;
-use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
+use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError};
 use crate::backfill::NodeBackfills;
 use crate::cluster::ownership::{
     ClusterView, LastStart, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode,
@@ -63,7 +63,7 @@ use crate::machine::{affordable, cores};
 use crate::planning::truncation_warning;
 use crate::routing::{ReadRouter, RemoteReads};
 use crate::schemas::SchemaCatalog;
-use crate::services::NodeServices;
+use crate::services::{NodeServices, bounds};
 use crate::sinks::{NodeSinks, SinkContext, TableWaits};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
@@ -156,6 +156,7 @@ impl Node {
             router,
             assignment: context.assignment,
             visible: context.visible,
+            recovery: Arc::clone(&parts.recovery),
             memory_budget: settings.memory_budget,
             runtime: context.runtime,
             metrics: context.metrics,
@@ -257,7 +258,6 @@ impl Node {
             dead_letters,
             dead_letter_topic: settings.dead_letters.map(|topic| topic.name),
             dead_letter_file,
-            recovery: parts.recovery,
             clock,
             backfills,
             tables,

@@ -61,9 +61,9 @@ impl NodeServices {
 
     pub(crate) async fn member_levels(&self, needed: FormatLevel, deadline: Instant) -> MemberLevels {
         let mut levels = MemberLevels::default();
-        let own = SupportedLevel { incarnation: self.me, newest: FormatLevel::NEWEST };
+        let local = SupportedLevel { incarnation: self.me, newest: FormatLevel::NEWEST };
         let deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
-        for MemberReply { name, reply } in self.ask_members(own, deadline, PeerCalls::level).await {
+        for MemberReply { name, reply } in self.ask_members(local, deadline, PeerCalls::level).await {
             match reply {
                 Ok(level) if level.newest >= needed => {
                     levels.confirmed.insert(level.incarnation);
@@ -75,22 +75,22 @@ impl NodeServices {
         levels
     }
 
-    /// The reply of each live member: `own` for this node, and for the others what `ask` gets by the deadline.
+    /// The reply of each live member: `local` for this node, and for the others what `ask` gets by the deadline.
     pub(crate) async fn ask_members<T: Clone, F: Future<Output = anyhow::Result<T>>>(
         &self,
-        own: T,
+        local: T,
         deadline: Instant,
         ask: impl Fn(PeerCalls) -> F,
     ) -> Vec<MemberReply<T>> {
         let request = |LiveMember { name, peer }| {
             // `Ok` holds the pending request to a peer, and `Err` the reply of this node.
-            let asked = peer.map(&ask).ok_or_else(|| own.clone());
+            let asked = peer.map(&ask).ok_or_else(|| local.clone());
             async move {
                 let reply = match asked {
                     Ok(asked) => tokio::time::timeout_at(deadline.into(), asked)
                         .await
                         .unwrap_or_else(|_| Err(anyhow::anyhow!("no reply in time"))),
-                    Err(own) => Ok(own),
+                    Err(local) => Ok(local),
                 };
                 MemberReply { name, reply }
             }

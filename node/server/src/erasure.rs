@@ -1,19 +1,25 @@
-//! Completes erasures in the background, and reports on them (PROTOCOLS X). An erasure is a control log entry that
-//! removes the entities of some keys immediately. Afterwards their data must also be purged from the snapshots, the
-//! other stored objects and each node's data folder.
+//! Starts erasures, completes them in the background, and reports on them (PROTOCOLS X). An erasure is a control log
+//! entry that removes the entities of some keys immediately. Afterwards their data must also be purged from the
+//! snapshots, the other stored objects and each node's data folder.
 //!
+//! - `request`: carries out a request, after the `checks` and a search for `unknown_keys`.
+//! - `proposal`: proposes and activates the control entry.
 //! - `task`: polls the stored progress (`records`) while an erasure is incomplete.
 //! - `node_steps`: what every node does after each poll. `local` cleans and searches this node.
 //! - `store_steps`: what the owner of the first range does. `objects` cleans and searches the object store.
 //! - `status` and `verify`: answer the commands of those names.
 
 pub(crate) mod local;
+mod checks;
 mod node_steps;
 mod objects;
+mod proposal;
 mod records;
+mod request;
 mod status;
 mod store_steps;
 mod task;
+mod unknown_keys;
 mod verify;
 
 use std::sync::Arc;
@@ -35,7 +41,7 @@ pub(crate) struct ErasureService {
     complete: Mutex<Option<ControlIndex>>,
     settled: Mutex<SettledErasures>,
     /// Allows one erasure request at a time, so that one does not resume the table loaders that another has paused.
-    pub(crate) proposals: Semaphore,
+    proposals: Semaphore,
     /// Allows one search at a time, because each holds whole files in memory.
     searches: Semaphore,
 }

@@ -10,7 +10,7 @@
 //! | [`config`] | settings from flags, environment and file |
 //! | [`serve`] | gRPC, Feast's HTTP API, the console, metrics and probes |
 //! | [`node`] | starts and stops the parts of a node; its status |
-//! | `erasure` | removes erased records from the store and from the data folder, and searches for them |
+//! | `erasure` | activates erasures, removes their records from the store and the data folder, and searches for them |
 //! | `janitor` | schedules the sweeps that delete old objects from the store |
 //! | [`store`] | checks and copies the object store as a whole |
 //! | [`sinks`] | sends records to Kafka, HTTP, Redis and Parquet, and asks models |

@@ -58,7 +58,7 @@ impl ErasureService {
     }
 
     /// Whether all live nodes have recorded that they have applied the records before an erasure.
-    pub(crate) async fn is_passed(&self, erasure: ControlIndex) -> bool {
+    pub(super) async fn is_passed(&self, erasure: ControlIndex) -> bool {
         records::live_members(&self.services)
             .await
             .is_ok_and(|live| live.iter().all(|member| member.progress.passed >= erasure))

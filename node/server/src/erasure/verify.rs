@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_actors::erasure::CheckedKeys;
 use featuregrid_actors::ports::ObjectKey;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_erasure::{ErasureFindings, MentionSearch};
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::control::ControlChange;
@@ -13,6 +14,7 @@ use featuregrid_protocol::erasure::ErasureKey;
 use featuregrid_protocol::wire::v1;
 use futures_util::future::join_all;
 
+use super::checks::require_level;
 use super::{ErasureService, objects, records};
 use crate::services::LiveMember;
 
@@ -28,7 +30,14 @@ const NOT_CHANGED: [&str; 5] = [
 ];
 
 impl ErasureService {
-    pub(crate) async fn verify(&self, CheckedKeys { keys, mut warnings }: CheckedKeys) -> v1::VerifyErasureResponse {
+    /// Checks the keys, and searches for them (PROTOCOLS X R7).
+    pub(crate) async fn verify(&self, keys: &[ErasureKey]) -> Result<v1::VerifyErasureResponse, ClassifiedError> {
+        require_level(&self.services)?;
+        let checked = CheckedKeys::to_search(&self.services.plans.latest(), keys).map_err(ClassifiedError::invalid)?;
+        Ok(self.search_everywhere(checked).await)
+    }
+
+    async fn search_everywhere(&self, CheckedKeys { keys, mut warnings }: CheckedKeys) -> v1::VerifyErasureResponse {
         let _permit = self.searches.acquire().await;
         let nodes = join_all(self.services.live_members().into_iter().map(|member| self.search_node(member, &keys)));
         let (mut all, nodes, absent) =

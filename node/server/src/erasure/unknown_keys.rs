@@ -11,20 +11,27 @@ use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::Plan;
 use tokio::time::timeout_at;
 
-use crate::node::Node;
 use crate::routing::{EntityLookup, RoutedRead};
+use crate::services::NodeServices;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns a warning for each join key with unknown values. `keys` must be sorted. Most of the time until `deadline` is
 /// left for the erasure itself.
-pub(super) async fn warnings(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Vec<String> {
+pub(super) async fn warnings(
+    services: &NodeServices,
+    plan: &Plan,
+    keys: &[ErasureKey],
+    deadline: Instant,
+) -> Vec<String> {
     let now = Instant::now();
     let deadline = now + TIMEOUT.min(deadline.saturating_duration_since(now) / 4);
 
     let mut warnings = Vec::new();
     for keys in keys.chunk_by(|one, next| one.join_key == next.join_key) {
-        if let Ok(Some(unknown @ 1..)) = timeout_at(deadline.into(), count_unknown(node, plan, keys, deadline)).await {
+        if let Ok(Some(unknown @ 1..)) =
+            timeout_at(deadline.into(), count_unknown(services, plan, keys, deadline)).await
+        {
             let name = &keys[0].join_key;
             let advice = "check the spelling; a computed key takes its computed value";
             warnings.push(format!("no entity was found for {unknown} of the values of `{name}`; {advice}"));
@@ -35,14 +42,14 @@ pub(super) async fn warnings(node: &Node, plan: &Plan, keys: &[ErasureKey], dead
 
 /// Counts the values of one join key for which no view has an entity. Returns `None` if no view has only that join key,
 /// or if a read fails.
-async fn count_unknown(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Option<usize> {
+async fn count_unknown(services: &NodeServices, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Option<usize> {
     let fits = |view: &usize| matches!(&plan.views[*view].keys[..], [(name, _)] if *name == keys[0].join_key);
     let views = Vec::from_iter((0..plan.views.len()).filter(fits));
     if views.is_empty() {
         return None;
     }
 
-    let ends = node.all_log_ends().await.ok()?;
+    let ends = services.all_log_ends().await.ok()?;
     let mut unknown = Vec::from_iter(keys.iter().filter(|key| key.value.len() <= KEY_PART_BYTES_MAX).map(entity));
     let too_long = keys.len() - unknown.len();
 
@@ -50,7 +57,7 @@ async fn count_unknown(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: 
     for view in views {
         let mut at_least = ends.clone();
         at_least.0.retain(|partition, end| {
-            partition.source() == plan.views[view].source && *end > node.progress.start_offset(*partition)
+            partition.source() == plan.views[view].source && *end > services.progress.start_offset(*partition)
         });
         for entities in std::mem::take(&mut unknown).chunks(READ_ENTITIES_MAX) {
             let read = RoutedRead {
@@ -62,7 +69,7 @@ async fn count_unknown(node: &Node, plan: &Plan, keys: &[ErasureKey], deadline: 
                 deadline,
                 ticket: None,
             };
-            let answers = node.router.read(read).await.ok()?;
+            let answers = services.router.read(read).await.ok()?;
             let absent = answers.iter().zip(entities).filter(|(answer, _)| answer.context.newest_event.is_none());
             unknown.extend(absent.map(|(_, entity)| entity.clone()));
         }

@@ -1,0 +1,174 @@
+//! Proposes and activates the control entry of an erasure (PROTOCOLS X R1).
+//!
+//! The entry removes all records of some keys before its activation offsets. So the proposer first waits until the
+//! cluster has read its logs to the end. It then *holds* (pauses) the loaders of the affected tables, so that they
+//! append no row of these keys after the activation offsets, and activates the entry.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_base::{clock, entropy};
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::erasure::{ErasureKey, ErasureSalt};
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use tokio::time::timeout_at;
+
+use super::ErasureService;
+use super::checks::check_keys;
+use crate::cluster::ownership::ApplyError;
+use crate::services::NodeServices;
+
+enum AttemptError {
+    NotErased(ClassifiedError),
+    /// The entry may still be activated.
+    Undecided(String),
+}
+
+impl From<ClassifiedError> for AttemptError {
+    fn from(error: ClassifiedError) -> Self {
+        Self::NotErased(error)
+    }
+}
+
+/// Activates one entry, and waits until every serving node has switched to it.
+pub(super) async fn erase_once(
+    erasures: &ErasureService,
+    keys: &[ErasureKey],
+    deadline: Instant,
+) -> Result<ControlIndex, ClassifiedError> {
+    let index = activate(erasures, keys, deadline).await.map_err(|error| match error {
+        AttemptError::NotErased(error) => error.context("the keys were not erased"),
+        AttemptError::Undecided(why) => ClassifiedError::timed_out(format!(
+            "it is not known whether the keys were erased: {why}; check `featuregrid members`, then erase them again"
+        )),
+    })?;
+    crash::at(CrashPoint::AfterErasureDecision);
+    await_switch(&erasures.services, index, deadline).await?;
+    Ok(index)
+}
+
+/// Whether a loader has appended after the activation offsets without knowing the erasure. This can happen because a
+/// hold is lost when its node stops.
+pub(super) async fn has_broken_hold(services: &NodeServices, index: ControlIndex) -> Result<bool, ClassifiedError> {
+    let history = services.plans.wait_for(index).await;
+    let Some(erasure) = history.plan(index).and_then(|plan| plan.erasures.all().last()) else { return Ok(false) };
+    for (table, held) in &erasure.request.tables {
+        let log = services.segment_logs.of(*table);
+        if log.refresh().await?.end > held.log_end
+            && log.segment_with(held.log_end).await?.is_none_or(|next| next.head.cursor.ledger.last_erasure < index)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn activate(
+    erasures: &ErasureService,
+    keys: &[ErasureKey],
+    deadline: Instant,
+) -> Result<ControlIndex, AttemptError> {
+    let ErasureService { services, tables, proposals, .. } = erasures;
+    reach(services, &services.all_log_ends().await.map_err(ClassifiedError::from)?, deadline).await?;
+    let _permit = timeout_at(deadline.into(), proposals.acquire()).await.map_err(|_| other_change())?;
+
+    let mut backoff = RetryPolicy::OUTAGE.backoff();
+    loop {
+        let plan = after_repairs(services, deadline).await?;
+        // The loaders of an undecided entry stay held: they must not append after its activation offsets.
+        let error = match attempt(erasures, &plan, &check_keys(&plan, keys)?.keys, deadline).await {
+            Err(AttemptError::NotErased(error)) => error,
+            ended => return ended,
+        };
+        tables.release_holds(&plan).await;
+        if error.is_permanent() || !backoff.pause_before(deadline).await {
+            return Err(error.into());
+        }
+    }
+}
+
+/// Waits until no repair is running, because the erasure's entry would cancel it. Returns the plan then in force.
+async fn after_repairs(services: &NodeServices, deadline: Instant) -> Result<Arc<Plan>, ClassifiedError> {
+    loop {
+        let plan = services.plans.latest();
+        if !plan.backfill().is_some_and(|backfill| backfill.is_repair()) {
+            return Ok(plan);
+        }
+        timeout_at(deadline.into(), services.plans.wait_for_change(&plan)).await.map_err(|_| {
+            ClassifiedError::unavailable("a backfill is repairing lookups; try again when it has ended")
+        })?;
+    }
+}
+
+async fn attempt(
+    erasures: &ErasureService,
+    plan: &Plan,
+    keys: &[ErasureKey],
+    deadline: Instant,
+) -> Result<ControlIndex, AttemptError> {
+    let ErasureService { services, tables, .. } = erasures;
+    let mut request = plan.erasures.request(keys, ErasureSalt([entropy::number(), entropy::number()]), clock::wall());
+    request.tables = tables.hold_for_erasure(plan, &request, deadline).await?;
+    let ends = request.tables.iter().map(|(table, held)| (PartitionId::of_table(*table), held.log_end));
+    let ends = OffsetVector(ends.collect());
+    reach(services, &ends, deadline).await?;
+
+    let change =
+        ControlChange::Erase { definitions: services.plans.text(plan.index).to_string(), request: request.into() };
+    services.activate(&change, plan.revision(), deadline.into()).await.map(|applied| applied.index).map_err(|error| {
+        match error {
+            ApplyError::Superseded | ApplyError::Refused(_) => other_change().into(),
+            // Only an aborted entry ends the wait early.
+            ApplyError::Timeout(why) if Instant::now() < deadline => {
+                ClassifiedError::unavailable(format!("{why}; check `featuregrid members`, then try again")).into()
+            }
+            ApplyError::Timeout(why) => AttemptError::Undecided(why),
+            ApplyError::Ended => AttemptError::Undecided("the lease of this node has ended".to_owned()),
+        }
+    })
+}
+
+fn other_change() -> ClassifiedError {
+    ClassifiedError::aborted("the cluster is making another change; try again when that has ended")
+}
+
+/// Waits until the offsets of the next activation cannot be below `ends`.
+async fn reach(services: &NodeServices, ends: &OffsetVector, deadline: Instant) -> Result<(), ClassifiedError> {
+    // A node without replicas, such as a drained one, has only the snapshots of the others to go by.
+    let has_replicas = || !services.router.replicas().view().fed().is_empty();
+    if services.reaches(ends, deadline).await
+        && (has_replicas() || timeout_at(deadline.into(), services.make_durable(ends)).await.is_ok())
+    {
+        return Ok(());
+    }
+
+    Err(match services.progress.any_halted() {
+        Some(_) => ClassifiedError::refused("a partition is halted before its end; see `featuregrid status`"),
+        None => ClassifiedError::unavailable(
+            "the cluster has not read its logs to the end; see `featuregrid status`, or use a longer timeout",
+        ),
+    })
+}
+
+/// Waits until every serving node has activated the entry `index`. Shards need no check, because they answer only under
+/// the definitions of the node that was called.
+async fn await_switch(services: &NodeServices, index: ControlIndex, deadline: Instant) -> Result<(), ClassifiedError> {
+    let Some(members) = &services.cluster_members else { return Ok(()) };
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
+    while let Some(behind) =
+        members.all().into_iter().find(|member| member.is_up() && member.serves && member.index < index)
+    {
+        if !backoff.pause_before(deadline).await {
+            return Err(ClassifiedError::timed_out(format!(
+                "the keys are erased, but node {} may still return them; check its connection to the object store",
+                behind.name
+            )));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! Carries out a request to erase keys (PROTOCOLS X R1). Preparing the request changes nothing, so a dry run ends after
+//! that step.
+
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::erasure::shared_record_warnings;
+use featuregrid_base::error::ClassifiedError;
+use featuregrid_base::retry::RetryPolicy;
+use featuregrid_protocol::erasure::ErasureKey;
+use featuregrid_protocol::ids::ControlIndex;
+use tokio::time::timeout_at;
+
+use super::checks::{check_keys, require_level};
+use super::proposal::{erase_once, has_broken_hold};
+use super::{ErasureService, unknown_keys};
+
+/// The longest wait for all nodes to apply the deletions of rows. Even a node that is behind does not return the erased
+/// entities.
+const DELETIONS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A checked request, with the views and sources that it affects.
+pub(crate) struct PreparedErasure {
+    /// The keys as the caller spelled them. Each attempt checks them again, because the definitions may change.
+    requested: Vec<ErasureKey>,
+    /// The number of distinct keys.
+    pub(crate) key_count: usize,
+    pub(crate) views: Vec<String>,
+    pub(crate) sources: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+    has_changing_rows: bool,
+}
+
+impl ErasureService {
+    pub(crate) async fn prepare(
+        &self,
+        requested: Vec<ErasureKey>,
+        deadline: Instant,
+    ) -> Result<PreparedErasure, ClassifiedError> {
+        require_level(&self.services)?;
+        let plan = self.services.plans.latest();
+        let checked = check_keys(&plan, &requested)?;
+        let join_keys = checked.join_keys();
+
+        let unknown = unknown_keys::warnings(&self.services, &plan, &checked.keys, deadline).await;
+        let views = plan.views.iter().filter(|view| view.keys.iter().any(|(name, _)| join_keys.contains(name)));
+        let sources = Vec::from_iter(plan.sources.iter().filter(|source| source.has_any_key(&join_keys)));
+        Ok(PreparedErasure {
+            requested,
+            key_count: checked.keys.len(),
+            views: views.map(|view| view.name.clone()).collect(),
+            sources: sources.iter().map(|source| source.name.clone()).collect(),
+            warnings: [checked.warnings, unknown, shared_record_warnings(&plan, &join_keys)].concat(),
+            has_changing_rows: sources.iter().any(|source| source.has_row_key()),
+        })
+    }
+
+    /// Erases the keys, and erases them again if a table loader has resumed too early. Returns the index of the last
+    /// control entry.
+    pub(crate) async fn erase(
+        &self,
+        prepared: &PreparedErasure,
+        deadline: Instant,
+    ) -> Result<ControlIndex, ClassifiedError> {
+        let mut index = erase_once(self, &prepared.requested, deadline).await?;
+        let incomplete =
+            |error: ClassifiedError| error.context("a loader may have brought back erased rows; erase the keys again");
+        while has_broken_hold(&self.services, index).await.map_err(incomplete)? {
+            index = erase_once(self, &prepared.requested, deadline).await.map_err(incomplete)?;
+        }
+        tracing::info!(%index, keys = prepared.key_count, "keys are erased");
+
+        if prepared.has_changing_rows {
+            self.await_deletions(index, deadline.min(Instant::now() + DELETIONS_TIMEOUT)).await;
+        }
+        Ok(index)
+    }
+
+    /// Waits until all nodes have applied the deletions of rows, which also change the aggregates of other entities.
+    async fn await_deletions(&self, index: ControlIndex, deadline: Instant) {
+        let mut backoff = RetryPolicy::OUTAGE.backoff();
+        while timeout_at(deadline.into(), self.is_passed(index)).await == Ok(false) {
+            let has_time = backoff.pause_before(deadline).await;
+            if !has_time {
+                break;
+            }
+        }
+    }
+}

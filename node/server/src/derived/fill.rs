@@ -23,6 +23,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_training::derived::FillJob;
 use featuregrid_training::progress::TrainingProgress;
+use thiserror::Error;
 
 use super::{CHECK_INTERVAL, DerivedSources};
 use crate::machine::cores;
@@ -31,6 +32,26 @@ use crate::services::NodeServices;
 /// The pause between two requests to the store while a fill waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Error)]
+enum FillError {
+    /// A looked-up source is not ready.
+    #[error(transparent)]
+    Input(ClassifiedError),
+    /// Reading the history, computing the lookups or storing them has failed.
+    #[error(transparent)]
+    Job(ClassifiedError),
+}
+
+impl FillError {
+    fn is_retried(&self) -> bool {
+        match self {
+            // An operator can repair a halted source or a refused table while the backfill waits.
+            Self::Input(_) => true,
+            Self::Job(error) => error.kind() == ErrorKind::Unavailable,
+        }
+    }
+}
 
 struct RunningFill<'a> {
     node: &'a DerivedSources,
@@ -62,7 +83,7 @@ impl DerivedSources {
         }
     }
 
-    /// Fills the sources one after the other. A transient error is retried, and any other fails the backfill.
+    /// Fills the sources one after the other. An error that is not retried fails the backfill.
     async fn fill_all(&self, served: &Arc<Plan>, backfill: &Arc<BackfillPlan>) {
         let began = clock::monotonic();
         for source in backfill
@@ -75,7 +96,7 @@ impl DerivedSources {
             let name = &backfill.target.sources[source].name;
             let fill = RunningFill { node: self, services: &self.services, served, backfill, source, name, began };
             while let Err(error) = fill.run().await {
-                if error.kind() == ErrorKind::Unavailable {
+                if error.is_retried() {
                     fill.show(&error.to_string());
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     continue;
@@ -98,11 +119,11 @@ impl RunningFill<'_> {
 
     /// Runs the fill unless its index already exists. A node that stops being the coordinator continues, because it is
     /// ahead of its successor. The first index that is stored wins.
-    async fn run(&self) -> Result<(), ClassifiedError> {
+    async fn run(&self) -> Result<(), FillError> {
         while !self.services.is_coordinator() {
             clock::next_tick(CHECK_INTERVAL).await;
         }
-        if StoredFills::find(&*self.services.objects, self.name, self.backfill.index).await?.is_some() {
+        if self.is_stored().await.map_err(FillError::Job)? {
             return Ok(());
         }
 
@@ -113,11 +134,15 @@ impl RunningFill<'_> {
             [self.source, target.sources.root_source(self.source)].contains(&partition.source())
         });
         for view in target.derivations().looked_up(self.source) {
-            needed.raise(&self.ends_of(view).await.map_err(ClassifiedError::unavailable)?);
+            needed.raise(&self.ends_of(view).await.map_err(FillError::Input)?);
         }
 
         self.await_history(needed).await;
-        self.compute().await
+        self.compute().await.map_err(FillError::Job)
+    }
+
+    async fn is_stored(&self) -> Result<bool, ClassifiedError> {
+        Ok(StoredFills::find(&*self.services.objects, self.name, self.backfill.index).await?.is_some())
     }
 
     /// A lookup with `wait` is repeated that much later if it misses. Waits until this time has passed for the newest
@@ -140,14 +165,17 @@ impl RunningFill<'_> {
     }
 
     /// The offsets up to which the history of a looked-up view is needed. An error describes what is not ready yet.
-    async fn ends_of(&self, view: &ViewPlan) -> Result<OffsetVector, String> {
+    async fn ends_of(&self, view: &ViewPlan) -> Result<OffsetVector, ClassifiedError> {
         if !self.backfill.stages(view) {
             let mut ends = self.backfill.request.ends.clone();
             ends.0.retain(|partition, _| partition.source() == view.source);
             ends.raise(&self.node.ends_after(clock::monotonic(), &self.backfill.target, view, false).await?);
             let is_loaded = !self.served.sources.has_table_log(view.source)
                 || self.services.progress.first_loads.read().contains_key(&view.source);
-            return is_loaded.then_some(ends).ok_or_else(|| format!("the first load of `{}`", view.name));
+            if !is_loaded {
+                return Err(ClassifiedError::unavailable(format!("the first load of `{}`", view.name)));
+            }
+            return Ok(ends);
         }
 
         // The backfill itself loads this table, so the fill needs the end of that load.
@@ -157,7 +185,9 @@ impl RunningFill<'_> {
             Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),
             None => Some(log.end()),
         };
-        let end = end.ok_or_else(|| format!("the load of `{}`; see `featuregrid tables`", view.name))?;
+        let end = end.ok_or_else(|| {
+            ClassifiedError::unavailable(format!("the load of `{}`; see `featuregrid tables`", view.name))
+        })?;
         Ok(OffsetVector([(PartitionId::of_table(view.source), end)].into()))
     }
 
@@ -234,5 +264,21 @@ impl RunningFill<'_> {
                 return outcome.map_err(ClassifiedError::internal)?;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_input_delays_the_fill_and_damaged_history_fails_it() {
+        for error in
+            [ClassifiedError::damaged("why"), ClassifiedError::refused("why"), ClassifiedError::internal("why")]
+        {
+            assert!(FillError::Input(error.clone()).is_retried());
+            assert!(!FillError::Job(error).is_retried());
+        }
+        assert!(FillError::Job(ClassifiedError::unavailable("why")).is_retried());
     }
 }

@@ -12,6 +12,7 @@ use featuregrid_actors::ports::write::WriteVerdict;
 use featuregrid_actors::tables::LoadError;
 use featuregrid_base::clock;
 use featuregrid_base::crash::{self, CrashPoint};
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 use featuregrid_base::tasks::{self, TaskKind, ThreadCancellation};
 use featuregrid_object_store::write::create;
@@ -77,6 +78,10 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
     while until.pause(pause) {
         tasks::panic_if_requested(TaskKind::DerivedLoader);
         let outcome = thread.step();
+        if let Err(error) = &outcome {
+            tracing::debug!(source = thread.name.as_str(), kind = ?error.kind(), "a loader step has failed");
+        }
+
         pause = *outcome.as_ref().unwrap_or(&RETRY_INTERVAL);
         match outcome {
             Ok(_) => {
@@ -85,11 +90,13 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
                 let status = if thread.partitions.is_empty() { None } else { Some(Ok(())) };
                 node.report(&thread.name, TaskKind::DerivedLoader, status);
             }
-            Err(why) if last_success.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
+            Err(error) if last_success.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
                 thread.has_paused = true;
                 let help = "no event is lost meanwhile; see `featuregrid tables`";
-                obstacle.report(format!("the lookups of `{}`: {why}", thread.name), help);
-                node.report(&thread.name, TaskKind::DerivedLoader, Some(Err(LoadError::Waiting(why))));
+                obstacle.report(format!("the lookups of `{}`: {error}", thread.name), help);
+                // The loader retries after every kind of error, so its published state is always `waiting`.
+                let status = LoadError::Waiting(error.to_string());
+                node.report(&thread.name, TaskKind::DerivedLoader, Some(Err(status)));
             }
             Err(_) => {}
         }
@@ -110,7 +117,7 @@ fn delay_of_chain(plan: &Plan, source: SourceId) -> Duration {
 impl LoaderThread<'_> {
     /// Reads, looks up and writes once. Returns the pause before the next step, or the reason why the loader cannot
     /// continue.
-    fn step(&mut self) -> Result<Duration, String> {
+    fn step(&mut self) -> Result<Duration, ClassifiedError> {
         let began = Instant::now();
         self.follow_cluster()?;
 
@@ -149,7 +156,7 @@ impl LoaderThread<'_> {
     }
 
     /// Restarts the loader after a definitions change, and starts or stops partitions as range ownership moves.
-    fn follow_cluster(&mut self) -> Result<(), String> {
+    fn follow_cluster(&mut self) -> Result<(), ClassifiedError> {
         let NodeServices { plans, progress, segment_logs, runtime, .. } = self.services;
         let history = plans.history();
         if history.latest().index != self.loader.plan().index {
@@ -176,9 +183,7 @@ impl LoaderThread<'_> {
 
         for &partition in &self.partitions {
             if self.loader.next_offset(partition).is_none() {
-                let head = runtime
-                    .block_on(segment_logs.of_derived(partition).refresh())
-                    .map_err(|error| error.to_string())?;
+                let head = runtime.block_on(segment_logs.of_derived(partition).refresh())?;
                 self.loader.start(partition, &head, progress.start_offset(plan.sources.root_partition(partition)));
                 self.parent.reassign();
             }
@@ -187,7 +192,7 @@ impl LoaderThread<'_> {
     }
 
     /// Appends all segments that are ready, and returns whether there were any.
-    fn write(&mut self) -> Result<bool, String> {
+    fn write(&mut self) -> Result<bool, ClassifiedError> {
         let visible = self.parent.visible(&self.loader, &self.partitions);
         let mut has_written = false;
         while self.services.plans.latest().index == self.loader.plan().index {
@@ -224,18 +229,66 @@ impl LoaderThread<'_> {
 
 /// Creates the segment in the object store. Returns `false` if another loader has written a segment at this offset
 /// first.
-async fn append(services: &NodeServices, partition: PartitionId, segment: &TableSegment) -> Result<bool, String> {
+async fn append(
+    services: &NodeServices,
+    partition: PartitionId,
+    segment: &TableSegment,
+) -> Result<bool, ClassifiedError> {
     let log = services.segment_logs.of_derived(partition);
     let first = segment.head.first;
-    let body: Arc<[u8]> = segment.encode(services.plans.format_level()).map_err(|error| error.to_string())?.into();
+    let body: Arc<[u8]> = segment.encode(services.plans.format_level()).map_err(ClassifiedError::internal)?.into();
 
     crash::at(CrashPoint::BeforeDerivedSegment);
     let verdict = create(&*services.objects, &log.key(first), Arc::clone(&body), WRITE_TIMEOUT).await;
-    let is_written = matches!(verdict.map_err(|error| error.to_string())?, WriteVerdict::Done { .. });
+    let is_written = matches!(verdict?, WriteVerdict::Done { .. });
     if is_written {
         crash::at(CrashPoint::AfterDerivedSegment);
         log.remember(first, &body);
         log.add(segment.head.clone());
     }
     Ok(is_written)
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::definition::compile;
+    use featuregrid_protocol::ids::ControlIndex;
+
+    use super::*;
+
+    const CHAIN: &str = "project: p
+entities:
+  user: { join_keys: [user_id] }
+sources:
+  payments: { kafka: { topic: payments }, format: json, fields: { user_id: user }, event_timestamp: ts }
+  first:
+    from: payments
+    every: 2s
+    with: { a: { view: of_payments, wait: 5s } }
+    fields: { x: a.n_1d }
+  second:
+    from: payments
+    every: 3s
+    with: { a: { view: of_first, wait: 10s }, b: { view: of_payments, wait: 1s } }
+    fields: { x: a.n_1d + b.n_1d }
+  third:
+    from: payments
+    with: { a: of_first, b: of_second }
+    fields: { x: a.n_1d + b.n_1d }
+feature_views:
+  of_payments: { entity: user, source: payments, features: { n: { count: true, windows: [1d] } } }
+  of_first: { entity: user, source: first, features: { n: { sum: x, windows: [1d] } } }
+  of_second: { entity: user, source: second, features: { n: { sum: x, windows: [1d] } } }
+  of_third: { entity: user, source: third, features: { n: { sum: x, windows: [1d] } } }
+";
+
+    #[test]
+    fn expected_delay_accumulates_along_the_longest_chain() {
+        let plan = compile(CHAIN, "test", None, ControlIndex(0)).unwrap_or_else(|errors| panic!("{errors}"));
+        let seconds = |source| delay_of_chain(&plan, plan.sources.id_of(source).unwrap()).as_secs();
+
+        assert_eq!(seconds("first"), 0);
+        assert_eq!(seconds("second"), 2 + 5);
+        assert_eq!(seconds("third"), 2 + 5 + 3 + 10);
+    }
 }

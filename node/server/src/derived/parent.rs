@@ -15,6 +15,7 @@ use featuregrid_archive::PastError;
 use featuregrid_archive::catalog::SourceHistory;
 use featuregrid_archive::reader::{HistoryPiece, ScanLength};
 use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::{LogError, LogEvent};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::{LogCursor, OffsetVector};
@@ -109,7 +110,11 @@ impl<'a> ParentReader<'a> {
     }
 
     /// Reads up to the offsets that are visible now, as far as the buffer allows.
-    pub(super) fn read(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) -> Result<(), String> {
+    pub(super) fn read(
+        &mut self,
+        loader: &mut DerivedLoader,
+        partitions: &[PartitionId],
+    ) -> Result<(), ClassifiedError> {
         self.hold_unapplied(loader, partitions);
         if self.backlog.as_ref().is_none_or(|backlog| has_reached(loader, &backlog.ends)) {
             self.backlog = Some(LogEndSample { ends: self.visible(loader, partitions), at: clock::monotonic() });
@@ -118,7 +123,7 @@ impl<'a> ParentReader<'a> {
         // A failing partition must not block the others, so the first error is returned only at the end.
         let mut outcome = Ok(());
         for (partition, earliest) in std::mem::take(&mut self.truncated) {
-            let result = self.read_history(loader, partition, earliest).map_err(|error| error.to_string());
+            let result = self.read_history(loader, partition, earliest).map_err(ClassifiedError::from);
             outcome = outcome.and(result);
             match loader.next_offset(partition) {
                 Some(next) if next < earliest => _ = self.truncated.insert(partition, earliest),
@@ -138,7 +143,7 @@ impl<'a> ParentReader<'a> {
         outcome.and(log_result)
     }
 
-    fn read_log(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) -> Result<(), String> {
+    fn read_log(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) -> Result<(), ClassifiedError> {
         if !self.is_assigned {
             self.is_assigned = true;
             let start = |partition: &PartitionId| {
@@ -174,7 +179,7 @@ impl<'a> ParentReader<'a> {
                     self.truncated.insert(partition.in_source(self.source), earliest);
                     self.history = None;
                 }
-                polled => polled.map_err(|error| error.to_string())?,
+                polled => polled?,
             }
         }
         taken
@@ -224,7 +229,7 @@ impl<'a> ParentReader<'a> {
             let flow = reader.read_history(parent.source(), file, &mut |record: &PastRecord<'_>| {
                 if let Some(raw) = record.raw() {
                     pass_to_loader(self.services, self.backlog.as_ref(), loader, partition, raw)
-                        .map_err(anyhow::Error::msg)?;
+                        .map_err(anyhow::Error::new)?;
                 }
                 Ok(if loader.bytes() < self.buffer_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             })?;
@@ -248,12 +253,15 @@ fn pass_to_loader(
     loader: &mut DerivedLoader,
     partition: PartitionId,
     record: &RawRecord<'_>,
-) -> Result<(), String> {
+) -> Result<(), ClassifiedError> {
     let sampled = services.progress.arrival(loader.plan().sources.root_partition(partition), record.offset);
     let in_backlog = backlog.filter(|sample| record.offset < sample.ends.get(partition)).map(|sample| sample.at);
     let arrived = in_backlog.into_iter().chain(sampled).min();
 
     loader.record(partition, record, arrived.unwrap_or_else(clock::monotonic), |needed| {
-        services.schemas.get(needed).map_err(|pending| format!("schema {}: {}", needed.id, pending.reason()))
+        services
+            .schemas
+            .get(needed)
+            .map_err(|pending| services.schemas.classify(&pending).context(format!("schema {}", needed.id)))
     })
 }

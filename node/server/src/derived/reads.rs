@@ -12,8 +12,9 @@ use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{ViewAnswer, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::clock;
+use featuregrid_base::error::ClassifiedError;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
-use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_protocol::plan::{Plan, SourceKind, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
 use futures_util::future::join_all;
 
@@ -46,7 +47,11 @@ impl LookupRound {
     }
 
     /// Makes all lookups that are due. An error describes what the round is waiting for, and the call may be repeated.
-    pub(super) async fn complete(&mut self, node: &DerivedSources, loader: &mut DerivedLoader) -> Result<(), String> {
+    pub(super) async fn complete(
+        &mut self,
+        node: &DerivedSources,
+        loader: &mut DerivedLoader,
+    ) -> Result<(), ClassifiedError> {
         let plan = &*Arc::clone(loader.plan());
         loop {
             let batches = loader.due_reads(self.began);
@@ -65,7 +70,8 @@ impl LookupRound {
             for batches in batches.chunks(2) {
                 let answers = join_all(batches.iter().map(|batch| read(&node.services, plan, batch, &self.ends))).await;
                 for (batch, answers) in batches.iter().zip(answers) {
-                    loader.accept(batch, answers.map_err(|error| explain(&plan.views[batch.selection.view], &error))?);
+                    let view = &plan.views[batch.selection.view].name;
+                    loader.accept(batch, answers.map_err(|error| classify(view, &error))?);
                 }
             }
         }
@@ -81,21 +87,31 @@ impl DerivedSources {
         plan: &Plan,
         view: &ViewPlan,
         loads_files: bool,
-    ) -> Result<OffsetVector, String> {
-        let NodeServices { progress, segment_logs, .. } = &*self.services;
+    ) -> Result<OffsetVector, ClassifiedError> {
+        let NodeServices { progress, .. } = &*self.services;
         let partitions = progress.partitions_of(view.source);
         if let Some(why) = partitions.iter().find_map(|partition| progress.halted(*partition)) {
-            return Err(format!("a partition of `{}` is halted: {why}", plan.source_of(view).name));
+            let name = &plan.source_of(view).name;
+            return Err(ClassifiedError::damaged(format!("a partition of `{name}` is halted: {why}")));
         }
 
-        if !plan.sources.has_table_log(view.source) {
-            let unknown = "the ends of the topics are unknown; check the brokers";
-            let mut ends = sample_after(&self.services, time).await.ok_or(unknown)?;
-            ends.0
-                .retain(|partition, end| partition.source() == view.source && *end > progress.start_offset(*partition));
-            return if ends.0.values().any(|end| *end == Offset::MAX) { Err(unknown.to_owned()) } else { Ok(ends) };
+        match plan.source_of(view).kind {
+            SourceKind::Events | SourceKind::Derived(_) => {
+                let ends = sample_after(&self.services, time).await.ok_or_else(unknown_ends)?;
+                awaited_ends(ends, view.source, |partition| progress.start_offset(partition))
+            }
+            SourceKind::Table(_) | SourceKind::ChangingRows(..) => self.table_end(plan, view, loads_files).await,
         }
+    }
 
+    /// Loads the view's table if necessary, and returns the end of the table log.
+    async fn table_end(
+        &self,
+        plan: &Plan,
+        view: &ViewPlan,
+        loads_files: bool,
+    ) -> Result<OffsetVector, ClassifiedError> {
+        let name = &plan.source_of(view).name;
         let has_files = plan.source_of(view).files().is_some();
         // A table that a backfill is still loading is not waited for. Lookups in it are marked for a later repair.
         let must_load = (loads_files || !has_files) && !plan.backfill().is_some_and(|backfill| backfill.stages(view));
@@ -104,10 +120,25 @@ impl DerivedSources {
         let end = match loaded {
             // Files have no arrival time. While they are rejected or missing, the last good rows are used.
             Err(_) if has_files => 0,
-            loaded => loaded.map_err(|why| format!("table `{}` is {why}", plan.source_of(view).name))?,
+            loaded => loaded.map_err(|error| error.map_message(|state| format!("table `{name}` is {state}")))?,
         };
-        Ok(OffsetVector([(PartitionId::of_table(view.source), end.max(segment_logs.of(view.source).end()))].into()))
+        let known_end = self.services.segment_logs.of(view.source).end();
+        Ok(OffsetVector([(PartitionId::of_table(view.source), end.max(known_end))].into()))
     }
+}
+
+/// Selects the end offsets that a lookup in `source` must wait for. Partitions without records are left out.
+fn awaited_ends(
+    mut ends: OffsetVector,
+    source: SourceId,
+    start_offset: impl Fn(PartitionId) -> Offset,
+) -> Result<OffsetVector, ClassifiedError> {
+    ends.0.retain(|partition, end| partition.source() == source && *end > start_offset(*partition));
+    if ends.0.values().any(|end| *end == Offset::MAX) { Err(unknown_ends()) } else { Ok(ends) }
+}
+
+fn unknown_ends() -> ClassifiedError {
+    ClassifiedError::unavailable("the ends of the topics are unknown; check the brokers")
 }
 
 /// Waits for a sample of the log's end offsets that was taken at or after `time`. Returns `None` if sampling stalls.
@@ -155,10 +186,55 @@ async fn read(
     Ok(answers)
 }
 
-fn explain(view: &ViewPlan, error: &ReadError) -> String {
+fn classify(view: &str, error: &ReadError) -> ClassifiedError {
+    let unreadable = format!("`{view}` cannot be read: {error}");
     match error {
-        ReadError::Behind => format!("`{}` is behind its source", view.name),
-        ReadError::Loading { .. } => error.to_string(),
-        _ => format!("`{}` cannot be read: {error}", view.name),
+        ReadError::Behind => ClassifiedError::unavailable(format!("`{view}` is behind its source")),
+        ReadError::Loading { .. } => ClassifiedError::unavailable(error),
+        ReadError::TooManySteps | ReadError::TooLarge => ClassifiedError::refused(unreadable),
+        ReadError::Stale
+        | ReadError::Rebuilding
+        | ReadError::NoReplica
+        | ReadError::Redefined
+        | ReadError::NoLog { .. }
+        | ReadError::Overloaded => ClassifiedError::unavailable(unreadable),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_base::error::ErrorKind;
+
+    use super::*;
+
+    const LOOKED_UP: SourceId = SourceId(0);
+    const OTHER: SourceId = SourceId(1);
+
+    fn ends(source: SourceId, offsets: &[Offset]) -> OffsetVector {
+        let partitions = (0..).map(|number| PartitionId::of(source, number).unwrap());
+        OffsetVector(partitions.zip(offsets.iter().copied()).collect())
+    }
+
+    #[test]
+    fn lookup_does_not_wait_for_a_partition_at_its_start_offset() {
+        assert_eq!(awaited_ends(ends(LOOKED_UP, &[6, 5]), LOOKED_UP, |_| 5), Ok(ends(LOOKED_UP, &[6])));
+    }
+
+    #[test]
+    fn unknown_end_is_an_outage_only_for_its_source() {
+        let mut sample = ends(LOOKED_UP, &[6]);
+        sample.raise(&ends(OTHER, &[3, Offset::MAX]));
+
+        assert_eq!(awaited_ends(sample.clone(), LOOKED_UP, |_| 0), Ok(ends(LOOKED_UP, &[6])));
+        assert_eq!(awaited_ends(sample, OTHER, |_| 0).unwrap_err().kind(), ErrorKind::Unavailable);
+    }
+
+    #[test]
+    fn lag_is_transient_and_an_oversized_read_is_refused() {
+        assert_eq!(classify("v", &ReadError::Behind), ClassifiedError::unavailable("`v` is behind its source"));
+        assert_eq!(classify("v", &ReadError::NoReplica).kind(), ErrorKind::Unavailable);
+        for error in [ReadError::TooManySteps, ReadError::TooLarge] {
+            assert_eq!(classify("v", &error), ClassifiedError::refused(format!("`v` cannot be read: {error}")));
+        }
     }
 }

@@ -112,7 +112,12 @@ async fn repair(
         .iter()
         .find(|activation| activation.index > index)
         .and_then(|activation| services.plans.entry(activation.index));
-    match end.as_ref().map(|active| &active.entry.change) {
+    outcome_of(end.as_ref().map(|active| &active.entry.change))
+}
+
+/// The outcome of a repair, given the next change in the control log. A transient error causes a prompt retry.
+fn outcome_of(next_change: Option<&ControlChange>) -> Result<(), ClassifiedError> {
+    match next_change {
         Some(ControlChange::EndBackfill { end, .. }) => match end {
             BackfillEnd::Switched => Ok(()),
             BackfillEnd::Cancelled => Err(ClassifiedError::refused("it was cancelled")),
@@ -135,4 +140,19 @@ async fn plan(
         ..ChangeRequest::default()
     };
     ChangePlanner::new(&node.services).plan(Arc::clone(served), &request).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cancelled_or_failed_repair_is_permanent_and_a_replaced_one_is_retried() {
+        let ended = |end| outcome_of(Some(&ControlChange::EndBackfill { definitions: String::new(), end }));
+
+        assert_eq!(ended(BackfillEnd::Switched), Ok(()));
+        assert!(ended(BackfillEnd::Cancelled).unwrap_err().is_permanent());
+        assert_eq!(ended(BackfillEnd::Failed("a gap".into())), Err(ClassifiedError::refused("a gap")));
+        assert!(!outcome_of(None).unwrap_err().is_permanent());
+    }
 }

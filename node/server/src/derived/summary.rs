@@ -10,10 +10,12 @@ use featuregrid_archive::StoredFills;
 use featuregrid_protocol::derived::LoaderCounts;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::table_log::SegmentHead;
+use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1;
 use futures_util::future::join_all;
 
 use super::DerivedSources;
+use crate::routing::LoaderStatus;
 use crate::services::REPLY_TIMEOUT;
 
 impl DerivedSources {
@@ -92,33 +94,8 @@ impl DerivedSources {
 
         let mut summaries = self.known();
         for summary in &mut summaries {
-            let v1::TableSummary { name, state, reason, loader, warnings, derived: Some(derived), .. } = summary else {
-                continue;
-            };
-
-            let mut nodes = BTreeSet::new();
-            for (node, status) in statuses.iter().filter(|(_, status)| status.table == *name) {
-                match &status.outcome {
-                    Some(Err(LoadError::Refused(why))) if derived.needs_repair => {
-                        derived.completes_change = false;
-                        warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));
-                    }
-                    Some(Err(LoadError::Waiting(why))) if reason.is_empty() => {
-                        "waiting".clone_into(state);
-                        reason.clone_from(why);
-                    }
-                    _ => {}
-                }
-                // A refusal comes from the repair task, so its node need not run a loader.
-                if !matches!(status.outcome, Some(Err(LoadError::Refused(_)))) {
-                    nodes.insert(node.as_str());
-                }
-            }
-            *loader = Vec::from_iter(nodes).join(", ");
-
-            if derived.needs_repair && !derived.completes_change && self.repair_pause.is_none() {
-                warnings.push(format!("`backfill.repair` is off; run `featuregrid apply DEFINITIONS --refill {name}`"));
-            }
+            add_statuses(summary, &statuses, self.repair_pause);
+            let v1::TableSummary { name, warnings, derived: Some(derived), .. } = summary else { continue };
 
             // Add the results of the last fill, which computed the lookups of past events.
             if derived.fill_index > 0 {
@@ -134,5 +111,114 @@ impl DerivedSources {
             }
         }
         summaries
+    }
+}
+
+/// Adds what the nodes report about their loaders and repairs. `repair_pause` is `None` if repairs are off.
+fn add_statuses(summary: &mut v1::TableSummary, statuses: &[(String, LoaderStatus)], repair_pause: Option<Span>) {
+    let v1::TableSummary { name, state, reason, loader, warnings, derived: Some(derived), .. } = summary else {
+        return;
+    };
+
+    let mut nodes = BTreeSet::new();
+    for (node, status) in statuses.iter().filter(|(_, status)| status.table == *name) {
+        match &status.outcome {
+            Some(Err(LoadError::Refused(why))) if derived.needs_repair => {
+                derived.completes_change = false;
+                warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));
+            }
+            Some(Err(LoadError::Waiting(why))) if reason.is_empty() => {
+                "waiting".clone_into(state);
+                reason.clone_from(why);
+            }
+            _ => {}
+        }
+        // A refusal comes from the repair task, so its node need not run a loader.
+        if !matches!(status.outcome, Some(Err(LoadError::Refused(_)))) {
+            nodes.insert(node.as_str());
+        }
+    }
+    *loader = Vec::from_iter(nodes).join(", ");
+
+    if derived.needs_repair && !derived.completes_change && repair_pause.is_none() {
+        warnings.push(format!("`backfill.repair` is off; run `featuregrid apply DEFINITIONS --refill {name}`"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REPAIRS_ON: Option<Span> = Some(Span::seconds(60));
+
+    fn ready(derived: v1::DerivedSummary) -> v1::TableSummary {
+        v1::TableSummary {
+            name: "enriched".to_owned(),
+            state: "ready".to_owned(),
+            derived: Some(derived),
+            ..v1::TableSummary::default()
+        }
+    }
+
+    fn status(node: &str, source: &str, outcome: Result<(), LoadError>) -> (String, LoaderStatus) {
+        (node.to_owned(), LoaderStatus { table: source.to_owned(), outcome: Some(outcome), lag: Span(0) })
+    }
+
+    fn waiting(why: &str) -> Result<(), LoadError> {
+        Err(LoadError::Waiting(why.to_owned()))
+    }
+
+    #[test]
+    fn one_waiting_loader_makes_its_source_wait() {
+        let mut summary = ready(v1::DerivedSummary::default());
+        let statuses = [
+            status("c", "other", waiting("no file")),
+            status("b", "enriched", waiting("no broker")),
+            status("a", "enriched", Ok(())),
+        ];
+        add_statuses(&mut summary, &statuses, REPAIRS_ON);
+
+        assert_eq!([summary.state, summary.reason, summary.loader], ["waiting", "no broker", "a, b"]);
+    }
+
+    #[test]
+    fn waiting_loader_does_not_hide_a_halt() {
+        let mut summary = v1::TableSummary {
+            state: "halted".to_owned(),
+            reason: "lost records".to_owned(),
+            ..ready(v1::DerivedSummary::default())
+        };
+        add_statuses(&mut summary, &[status("a", "enriched", waiting("no broker"))], REPAIRS_ON);
+
+        assert_eq!([summary.state, summary.reason], ["halted", "lost records"]);
+    }
+
+    #[test]
+    fn refused_repair_warns_without_naming_its_node_as_a_loader() {
+        let mut summary =
+            ready(v1::DerivedSummary { needs_repair: true, completes_change: true, ..Default::default() });
+        let statuses =
+            [status("a", "enriched", Err(LoadError::Refused("a gap".into()))), status("b", "enriched", Ok(()))];
+        add_statuses(&mut summary, &statuses, REPAIRS_ON);
+
+        assert_eq!([summary.state, summary.loader], ["ready", "b"]);
+        assert!(matches!(&summary.warnings[..], [warning] if warning.ends_with("--refill enriched`: a gap")));
+        assert!(!summary.derived.unwrap().completes_change);
+    }
+
+    #[test]
+    fn refill_is_advised_only_if_no_repair_will_run() {
+        let warnings = |derived, repair_pause| {
+            let mut summary = ready(derived);
+            add_statuses(&mut summary, &[], repair_pause);
+            summary.warnings
+        };
+        let marked = || v1::DerivedSummary { needs_repair: true, ..Default::default() };
+
+        let advice = "`backfill.repair` is off; run `featuregrid apply DEFINITIONS --refill enriched`";
+        assert_eq!(warnings(marked(), None), [advice]);
+        assert!(warnings(marked(), REPAIRS_ON).is_empty());
+        assert!(warnings(v1::DerivedSummary { completes_change: true, ..marked() }, None).is_empty());
+        assert!(warnings(v1::DerivedSummary::default(), None).is_empty());
     }
 }

@@ -119,7 +119,7 @@ impl SchemaCatalog {
         }
     }
 
-    fn classify(&self, pending: &PendingSchema) -> ClassifiedError {
+    pub(crate) fn classify(&self, pending: &PendingSchema) -> ClassifiedError {
         use LookupDelay::*;
         match pending.delay {
             None | Some(Store) => ClassifiedError::unavailable(pending.reason()),

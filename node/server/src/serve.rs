@@ -11,6 +11,7 @@ mod append;
 mod apply;
 mod backfill;
 mod console;
+mod decimal;
 mod erase;
 mod explain;
 mod feast;

@@ -1,7 +1,7 @@
 //! Parses the W3C Trace Context header `traceparent`, for log fields and for the parent of exported spans.
 
 use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
-use tracing::Span;
+use tracing::{Span, field};
 
 pub const HEADER: &str = "traceparent";
 
@@ -11,6 +11,14 @@ struct Traceparent<'h> {
     trace_id: &'h str,
     parent_id: &'h str,
     is_sampled: bool,
+}
+
+/// The log span of a read, with the caller's trace ids. The handler records `entities` after parsing the request.
+pub(crate) fn read_span(api: &'static str, header: Option<&[u8]>) -> Span {
+    let span =
+        tracing::debug_span!("read", api, entities = field::Empty, trace_id = field::Empty, parent_id = field::Empty);
+    record_ids(&span, header);
+    span
 }
 
 /// Sets the fields `trace_id` and `parent_id`, which `span` must have declared. A malformed header is ignored.

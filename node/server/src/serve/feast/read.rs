@@ -21,7 +21,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 use futures_util::FutureExt as _;
-use tracing::{Instrument as _, field};
+use tracing::Instrument as _;
 
 use super::error::FeastError;
 use super::http::JSON;
@@ -64,15 +64,8 @@ pub(super) fn handler(node: Arc<Node>) -> ReadHandler {
 
 async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent: Arc<UnsentReplies>) -> Response {
     let begin = clock::monotonic();
-    let span = tracing::debug_span!(
-        "read",
-        api = "feast",
-        entities = field::Empty,
-        trace_id = field::Empty,
-        parent_id = field::Empty
-    );
     let caller = caller(request.headers());
-    traceparent::record_ids(&span, caller);
+    let span = traceparent::read_span("feast", caller);
     let _traced = traces::span("read", caller);
 
     let response = respond(&state, request, unsent).instrument(span).await.into_response();

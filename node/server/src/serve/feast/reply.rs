@@ -9,6 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{CompactReading, CompactValue, Value, ValueStatus};
 
 use super::request::FeastQuery;
+use crate::serve::decimal::{WholeDecimal, write_decimal};
 use crate::serve::resolved::{AnswerColumns, EncodedWidth, ReplyColumn};
 use crate::telemetry::feature_status::{self, FeatureStatusCounters};
 
@@ -116,17 +117,7 @@ fn compact(text: &mut String, compact_value: CompactValue<'_>) {
     match compact_value {
         CompactValue::Int(int) => text.push_str(buffer.format(int)),
         CompactValue::Decimal { unscaled, scale } => {
-            let digits = buffer.format(unscaled.unsigned_abs());
-            let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale.into()));
-            if unscaled < 0 {
-                text.push('-');
-            }
-            text.push_str(if whole.is_empty() { "0" } else { whole });
-            text.push('.');
-            let significant = fraction.trim_end_matches('0');
-            let zeros = if significant.is_empty() { 1 } else { usize::from(scale) - fraction.len() };
-            text.extend(std::iter::repeat_n('0', zeros));
-            text.push_str(significant);
+            write_decimal(unscaled, scale.into(), WholeDecimal::WithPoint, |piece| text.push_str(piece));
         }
         CompactValue::Large(large) => value(text, large),
         other => value(text, &other.to_value()),

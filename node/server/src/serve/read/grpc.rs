@@ -14,7 +14,7 @@ use featuregrid_protocol::wire::BorrowedRequest;
 use futures_util::FutureExt as _;
 use tonic::Status;
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
-use tracing::{Instrument as _, field};
+use tracing::Instrument as _;
 
 use super::ReadService;
 use crate::listening::{ReadHandler, in_own_task};
@@ -47,15 +47,8 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     let deadline = ticket.expires() - deadline_margin(timeout);
 
     service.node.metrics.record_request(client(&headers));
-    let span = tracing::debug_span!(
-        "read",
-        api = "grpc",
-        entities = field::Empty,
-        trace_id = field::Empty,
-        parent_id = field::Empty
-    );
     let caller = caller(&headers);
-    traceparent::record_ids(&span, caller);
+    let span = traceparent::read_span("grpc", caller);
     let traced = traces::span("read", caller);
 
     // The reply reuses the header map of the request.

@@ -6,6 +6,7 @@ use featuregrid_protocol::wire::v1;
 
 use super::column::{ColumnForm, GatheredColumn};
 use super::protobuf::{ProtobufBuffer as _, zigzag};
+use crate::serve::decimal::{WholeDecimal, write_decimal};
 
 // A field of `GetFeaturesResponse`.
 const FEATURES: u8 = 1;
@@ -79,9 +80,9 @@ fn write_mixed(out: &mut Vec<u8>, value: CompactValue<'_>) {
         CompactValue::Int(int) | CompactValue::Large(&Value::Timestamp(Timestamp(int))) if int != 0 => {
             out.number(INT, zigzag(int))
         }
-        CompactValue::Decimal { unscaled, scale } => {
-            out.nested(DECIMAL, |out| write_digits(out, unscaled, scale.into()))
-        }
+        CompactValue::Decimal { unscaled, scale } => out.nested(DECIMAL, |out| {
+            write_decimal(unscaled, scale.into(), WholeDecimal::Plain, |piece| out.extend_from_slice(piece.as_bytes()));
+        }),
         CompactValue::Large(Value::Text(text)) => out.bytes(TEXT, text.as_bytes()),
         CompactValue::Large(Value::List(items)) => out.nested(LIST, |out| {
             for item in items.iter() {
@@ -94,23 +95,4 @@ fn write_mixed(out: &mut Vec<u8>, value: CompactValue<'_>) {
             }
         }
     });
-}
-
-/// Writes the same text as formatting a [`Value::Decimal`] would.
-fn write_digits(out: &mut Vec<u8>, unscaled: i64, scale: usize) {
-    let mut buffer = itoa::Buffer::new();
-    let digits = buffer.format(unscaled.unsigned_abs());
-    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));
-
-    if unscaled < 0 {
-        out.push(b'-');
-    }
-    out.extend_from_slice(if whole.is_empty() { b"0" } else { whole.as_bytes() });
-
-    let significant = fraction.trim_end_matches('0');
-    if !significant.is_empty() {
-        out.push(b'.');
-        out.resize(out.len() + scale - fraction.len(), b'0');
-        out.extend_from_slice(significant.as_bytes());
-    }
 }

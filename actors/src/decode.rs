@@ -20,13 +20,15 @@ mod formats;
 mod headers;
 mod json;
 mod log_ends;
+mod record;
 mod record_decoder;
+mod record_reader;
 mod project;
 mod rounding;
 pub mod trigger;
 mod typed;
 
-pub use explain::{InputReport, SchemaComparison};
+pub use explain::{InputReport, RecordExplainer, SchemaComparison};
 pub use extract::FieldExtractor;
 pub use fault::FieldFault;
 pub use featuregrid_protocol::frame::DecodedChunk;
@@ -36,9 +38,10 @@ pub use json::lenient::{quote_non_finite, without_prefix};
 pub use json::{JsonDecoder, follow_json};
 pub use log_ends::{LogEndHistory, LogEndSample};
 pub(crate) use project::LookupArguments;
+pub use record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 pub(crate) use record_decoder::DraftTimes;
 pub(crate) use record_decoder::checksum;
-pub use record_decoder::{ChangedRow, DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+pub use record_decoder::{ChangedRow, ErasureMatcher, RecordDecoder, SchemaLoader};
 pub use rounding::RoundingTally;
 
 #[cfg(test)]

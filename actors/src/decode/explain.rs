@@ -19,17 +19,40 @@ pub use report::InputReport;
 use serde::de::IgnoredAny;
 
 use super::fault::FieldFault;
-use super::field::one_line;
-use super::field::{DecodedField, excerpt};
-
+use super::field::{DecodedField, excerpt, one_line};
 use super::json::JsonDecoder;
-use super::record_decoder::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
+use super::record::{DeadReason, RawRecord, RecordOutcome};
+use super::record_decoder::RecordDecoder;
+use super::record_reader::RecordReader;
 
 /// The number of bad values that one explanation names.
 const FAULTS_MAX: usize = 3;
 
-/// All of these methods refer to the most recently processed record.
+/// Explains the record that a decoder processed last.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordExplainer<'d> {
+    reader: &'d RecordReader,
+    faults: &'d [FieldFault],
+    /// The event time that the most recent time check used.
+    event_time: Timestamp,
+    /// The partition's maximum event time.
+    max_event_time: Timestamp,
+}
+
 impl RecordDecoder {
+    #[inline]
+    #[must_use]
+    pub fn explainer(&self) -> RecordExplainer<'_> {
+        RecordExplainer {
+            reader: &self.reader,
+            faults: self.faults(),
+            event_time: self.last_event_time(),
+            max_event_time: self.position().max,
+        }
+    }
+}
+
+impl RecordExplainer<'_> {
     /// Why the record was refused, or which of its values were left out. `None` if nothing is wrong with it.
     #[must_use]
     pub fn explain(&self, record: &RawRecord<'_>, outcome: RecordOutcome) -> Option<InputQuotation> {
@@ -37,10 +60,10 @@ impl RecordDecoder {
     }
 
     fn explain_outcome(&self, record: &RawRecord<'_>, outcome: RecordOutcome) -> Option<String> {
-        let source = self.source_plan();
+        let source = self.reader.source_plan();
         let payload = record.payload.unwrap_or_default();
-        let time = self.last_event_time();
-        let edge = source.stays_late_before(self.partition());
+        let time = self.event_time;
+        let edge = source.stays_late_before(self.reader.partition);
 
         Some(match outcome {
             RecordOutcome::Late if time < edge => {
@@ -48,7 +71,7 @@ impl RecordDecoder {
             }
             RecordOutcome::Late => {
                 let (clock, what) = match source.lateness_clock {
-                    LatenessClock::EventTime => (self.position().max, "the newest event before it"),
+                    LatenessClock::EventTime => (self.max_event_time, "the newest event before it"),
                     LatenessClock::AppendTime => (record.log_timestamp, "the timestamp of the record"),
                 };
                 let allowed = source.allowed_lateness;
@@ -56,7 +79,7 @@ impl RecordDecoder {
             }
             RecordOutcome::Dead(DeadReason::BeforeImport) => format!(
                 "event_timestamp: {time} lies before {}, up to which an import has the events",
-                self.plan().imports().imported_until(self.partition().source())
+                self.reader.plan.imports().imported_until(self.reader.partition.source())
             ),
             RecordOutcome::Dead(DeadReason::Undated) => {
                 "the record has no timestamp; let the producer set one, or write `undated: accept`".to_owned()
@@ -85,7 +108,7 @@ impl RecordDecoder {
                 format!("the payload has {} bytes; the limit is {RECORD_BYTES_MAX}", payload.len())
             }
             RecordOutcome::Dead(reason @ (DeadReason::Undecodable | DeadReason::UnknownSchema)) => {
-                match self.format_decoder() {
+                match &self.reader.extractor.format {
                     None => undecodable_json(payload),
                     Some(decoder) => decoder.explain(record, reason),
                 }
@@ -102,9 +125,9 @@ impl RecordDecoder {
                 };
                 format!("explode: {} is missing or empty{}", list.location(), search::advice(&list, None, record))
             }
-            _ if !self.faults().is_empty() => {
+            _ if !self.faults.is_empty() => {
                 // The fault that made a view reject the record is the last one of that view.
-                let faults = self.faults().iter().rev().take(FAULTS_MAX);
+                let faults = self.faults.iter().rev().take(FAULTS_MAX);
                 faults.map(|fault| self.explain_fault(record, fault)).collect::<Vec<_>>().join("; ")
             }
             RecordOutcome::Dead(reason) => reason.name().replace('_', " "),
@@ -113,14 +136,14 @@ impl RecordDecoder {
     }
 
     fn explain_fault(&self, record: &RawRecord<'_>, fault: &FieldFault) -> String {
-        let Some(field) = self.source_plan().slots().nth(fault.slot) else { return String::new() };
+        let Some(field) = self.reader.source_plan().slots().nth(fault.slot) else { return String::new() };
         match fault.value {
             DecodedField::Null if field.from == RecordPart::Lookups => format!(
                 "{}: the lookup has found no value, so the join key is null; a default with coalesce(...) also counts this event, and a new row only later ones",
                 field.name
             ),
             DecodedField::Missing
-                if field.from == RecordPart::Key && record.key.is_none() && self.source_plan().has_row_key() =>
+                if field.from == RecordPart::Key && record.key.is_none() && self.reader.source_plan().has_row_key() =>
             {
                 format!(
                     "{}: the key of the record is missing; `push` takes it as --key, and a file as `key` of a log record or as a column of CSV or Parquet",
@@ -134,32 +157,32 @@ impl RecordDecoder {
                 "{}: {}{}",
                 field.name,
                 value::describe(field, fault),
-                value::consequence(self.source_plan(), field, fault)
+                value::consequence(self.reader.source_plan(), field, fault)
             ),
         }
     }
 
     fn path_advice(&self, field: &FieldPlan, record: &RawRecord<'_>) -> String {
-        search::advice(field, self.source_plan().explode.as_deref(), record)
+        search::advice(field, self.reader.source_plan().explode.as_deref(), record)
     }
 
     /// Whether neither this record nor an earlier one had a row, which suggests that `explode` has the wrong path.
     #[must_use]
     pub fn finds_no_rows(&self, outcome: RecordOutcome) -> bool {
-        outcome == RecordOutcome::Unmatched && self.last_event_time() == Timestamp::MIN
+        outcome == RecordOutcome::Unmatched && self.event_time == Timestamp::MIN
     }
 
-    /// Explains one of [`Self::unseen_slots`]: a declared field that no event has contained so far.
+    /// Explains one of [`RecordDecoder::unseen_slots`]: a declared field that no event has contained so far.
     #[must_use]
     pub fn explain_unseen(&self, record: &RawRecord<'_>, slot: FieldSlot) -> InputQuotation {
-        let Some(field) = self.source_plan().slots().nth(slot) else { return InputQuotation::default() };
+        let Some(field) = self.reader.source_plan().slots().nth(slot) else { return InputQuotation::default() };
         format!("{}: no event has {}{}", field.name, field.location(), self.path_advice(field, record)).into()
     }
 
     /// Returns a warning if the event time is before 1980 or far in the future.
     #[must_use]
     pub fn explain_implausible_time(&self) -> Option<String> {
-        let time = self.last_event_time();
+        let time = self.event_time;
         let when = self.implausibility().filter(|_| time != Timestamp::MIN)?;
         let advice = self.plausible_time_field().map_or_else(
             || "name that unit in `type`".to_owned(),
@@ -171,8 +194,8 @@ impl RecordDecoder {
     /// If the event time is implausible, suggests a field declaration that would read the same number as a plausible
     /// time.
     pub(crate) fn plausible_time_field(&self) -> Option<String> {
-        let time = self.implausibility().map(|_| self.last_event_time())?;
-        let field = &self.source_plan().event_timestamp;
+        let time = self.implausibility().map(|_| self.event_time)?;
+        let field = &self.reader.source_plan().event_timestamp;
         // Recover the number in the record by converting the time back to a unit. A nanosecond is shorter than the
         // resolution of a timestamp, which makes the divisor zero.
         let count_in = |unit: TimeUnit| {
@@ -190,13 +213,13 @@ impl RecordDecoder {
     /// Describes why the event time is implausible, if it is. Undated tables are exempt, because their rows may be
     /// valid from 1970 on.
     fn implausibility(&self) -> Option<&'static str> {
-        epoch::implausibility(self.last_event_time()).filter(|_| self.source_plan().has_own_times())
+        epoch::implausibility(self.event_time).filter(|_| self.reader.source_plan().has_own_times())
     }
 
     /// Returns a warning that tombstones delete nothing, if a feature looks like the current value of a profile.
     #[must_use]
     pub fn explain_tombstone(&self) -> Option<String> {
-        let (view, feature) = self.plan().lifetime_last(self.partition().source())?;
+        let (view, feature) = self.reader.plan.lifetime_last(self.reader.partition.source())?;
         Some(format!(
             "a tombstone deletes nothing: {}:{} keeps its last value, as it does after a null; for current values, declare the topic under `tables`",
             view.name, feature.name

@@ -13,7 +13,7 @@ use super::explode::{ExplodedRows, JsonExploder};
 use super::field::DecodedField;
 use super::formats::FormatDecoder;
 use super::json::JsonDecoder;
-use super::record_decoder::{DeadReason, RawRecord};
+use super::record::{DeadReason, RawRecord};
 
 #[derive(Debug)]
 pub struct FieldExtractor {

@@ -39,7 +39,7 @@ feature_views:
     };
     match decoder.record(&record).unwrap() {
         RecordOutcome::Routed(_) => decoder.last_event_time().to_string(),
-        outcome => decoder.explain(&record, outcome).unwrap_or_default().reveal(),
+        outcome => decoder.explainer().explain(&record, outcome).unwrap_or_default().reveal(),
     }
 }
 

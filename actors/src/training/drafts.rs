@@ -115,7 +115,7 @@ impl RecordDrafter {
 
         while let Some((id, mut decoder)) = self.decoders.used.pop_first() {
             batch.rounding.push((id.source(), decoder.take_rounding()));
-            batch.unseen.insert(id, decoder.take_unseen_slots());
+            batch.unseen.insert(id, decoder.chunk.take_unseen_slots());
             self.decoders.idle.insert(id, decoder);
         }
         batch

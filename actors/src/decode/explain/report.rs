@@ -14,7 +14,8 @@ use xxhash_rust::xxh3::Xxh3Builder;
 
 use super::SchemaComparison;
 use crate::decode::fault::{FaultKind, FieldFault};
-use crate::decode::record_decoder::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+use crate::decode::record::{ParsedRecord, RawRecord, RecordOutcome};
+use crate::decode::record_decoder::RecordDecoder;
 
 /// A summary of input problems, for commands that read the user's own files and may therefore quote their content. The
 /// size of the report depends on the definitions, not on the number of records.
@@ -73,41 +74,43 @@ impl InputReport {
         }
 
         let source = decoder.partition().source();
+        let explainer = decoder.explainer();
         let refusal = outcome.refusal();
         for fault @ FieldFault { slot, kind, value, .. } in decoder.faults() {
             let effect = refusal.unwrap_or(if *kind == FaultKind::Rounded { "rounded" } else { "partly used" });
             let class = Xxh3Builder::new().hash_one((kind, discriminant(value)));
             let kind = ProblemKind { source, effect: effect.into(), fault: Some((*slot, class)) };
-            self.count(kind, &place, || Some(decoder.explain_fault(record, fault)));
+            self.count(kind, &place, || Some(explainer.explain_fault(record, fault)));
         }
         if let Some(effect) = refusal.filter(|_| decoder.faults().is_empty()) {
             self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
-                decoder.explain_outcome(record, outcome)
+                explainer.explain_outcome(record, outcome)
             });
         }
 
         if is_repeat {
-            self.routed += u64::from(matches!(outcome, RecordOutcome::Routed(_)) && decoder.implausibility().is_none());
+            self.routed +=
+                u64::from(matches!(outcome, RecordOutcome::Routed(_)) && explainer.implausibility().is_none());
             return;
         }
 
-        if decoder.finds_no_rows(outcome) {
-            let explain = || format!("{}: {}", place(), decoder.explain_outcome(record, outcome).unwrap_or_default());
+        if explainer.finds_no_rows(outcome) {
+            let explain = || format!("{}: {}", place(), explainer.explain_outcome(record, outcome).unwrap_or_default());
             self.without_rows.entry(source).or_insert_with(explain);
         }
         self.unmatched += u64::from(outcome == RecordOutcome::Unmatched);
         if let RecordOutcome::Routed(_) = outcome {
             self.routed += 1;
-            if let Some(effect) = decoder.implausibility() {
+            if let Some(effect) = explainer.implausibility() {
                 self.implausible = (self.implausible.0 + 1, effect.into());
                 self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
-                    decoder.explain_implausible_time()
+                    explainer.explain_implausible_time()
                 });
             }
         }
 
         if outcome == RecordOutcome::Tombstone {
-            let explain = || decoder.explain_tombstone().map(|text| format!("{}: {text}", place()));
+            let explain = || explainer.explain_tombstone().map(|text| format!("{}: {text}", place()));
             self.tombstones.entry(source).or_insert_with(explain);
         }
 
@@ -115,7 +118,7 @@ impl InputReport {
         if outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN {
             let slots = decoder.unseen_slots();
             let explain_all =
-                || slots.iter().map(|slot| (*slot, decoder.explain_unseen(record, *slot).reveal())).collect();
+                || slots.iter().map(|slot| (*slot, explainer.explain_unseen(record, *slot).reveal())).collect();
             self.unseen.entry(source).or_insert_with(explain_all).retain(|(slot, _)| slots.contains(slot));
         }
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::one_line;
 use crate::decode::field::excerpt;
 use crate::decode::json::lenient;
-use crate::decode::record_decoder::RawRecord;
+use crate::decode::record::RawRecord;
 
 /// Bounds of the search, which may run on a thread that reads the log.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;

@@ -92,11 +92,11 @@ fn text_payload_is_one_value() {
 
 #[test]
 fn schema_id_is_taken_from_a_header_before_the_prefix() {
-    let decoder = compile("avro", &["a"], "").unwrap();
-    let id = |payload: &[u8], name: &str, value: &[u8]| {
+    let mut decoder = compile("avro", &["a"], "").unwrap();
+    let mut id = |payload: &[u8], name: &str, value: &[u8]| {
         let headers = vec![(name.to_owned(), Some(value.to_vec()))];
         let record = RawRecord { payload: Some(payload), headers: RecordHeaders::new(&headers), ..Default::default() };
-        decoder.missing_schema(&record).map(|needed| needed.id.to_string()).unwrap_or_default()
+        decoder.schemas().missing(&record).map(|needed| needed.id.to_string()).unwrap_or_default()
     };
     let prefixed = b"\0\0\0\x01\x02";
     assert_eq!(id(prefixed, "other", b""), "258");

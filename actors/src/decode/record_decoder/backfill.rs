@@ -10,7 +10,9 @@ use featuregrid_protocol::plan::{BackfillPlan, Plan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPosition};
 use featuregrid_protocol::time::Timestamp;
 
-use super::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
+use super::RecordDecoder;
+use super::kind_state::KindState;
+use crate::decode::record::{DeadReason, RawRecord, RecordOutcome};
 
 impl RecordDecoder {
     /// A decoder of the prepared views alone, for records that are known to be events.
@@ -24,10 +26,10 @@ impl RecordDecoder {
 
         // The indexes of prepared views follow those of the served views.
         let first_view = backfill.first_view as u16;
-        for projector in &mut decoder.projectors {
+        for projector in &mut decoder.chunk.projectors {
             projector.index += first_view;
         }
-        if let Some(row_key) = &mut decoder.row_key
+        if let KindState::ChangingRows(row_key) = &mut decoder.kind
             && let Some(row_view) = &mut row_key.row_view
         {
             *row_view += first_view;
@@ -37,8 +39,9 @@ impl RecordDecoder {
 
     /// Adds the rows of the prepared views to the chunks, up to the next [`Self::switch`].
     pub(crate) fn enable_backfill(&mut self, backfill: &BackfillPlan) {
-        let decoder = || Self::of_prepared_views(backfill, &self.plan, self.partition, PartitionPosition::start(0));
-        let takes_rows = backfill.reads(self.partition.source()) && !backfill.is_addition();
+        let decoder =
+            || Self::of_prepared_views(backfill, &self.reader.plan, self.reader.partition, PartitionPosition::start(0));
+        let takes_rows = backfill.reads(self.reader.partition.source()) && !backfill.is_addition();
         self.prepared = takes_rows.then(|| Box::new(decoder()));
     }
 
@@ -53,21 +56,21 @@ impl RecordDecoder {
         let is_event = self.is_archived(outcome) || outcome == RecordOutcome::Dead(DeadReason::TooLarge);
         let Some(prepared) = self.prepared.as_mut().filter(|_| is_event) else { return };
 
-        prepared.position.max = max_before;
+        prepared.chunk.position.max = max_before;
         // Lend the open batch to the other decoder, so that the rows of both end up in one chunk.
-        std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);
+        std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
         prepared.record(&RawRecord { admit: true, ..*record });
         // Before a cut, this map holds only the doubt counters of the prepared views, which must survive the switch.
-        for (id, doubts) in std::mem::take(&mut prepared.open.deltas.views) {
-            self.open.deltas.views.entry(id).or_default().rows += doubts.rows;
+        for (id, doubts) in std::mem::take(&mut prepared.chunk.open.deltas.views) {
+            self.chunk.open.deltas.views.entry(id).or_default().rows += doubts.rows;
         }
-        std::mem::swap(&mut prepared.open.rows, &mut self.open.rows);
+        std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
     }
 
     /// Skips records that cannot be read, and of which only the maximum event time is known.
     pub fn skip_to(&mut self, cursor: LogCursor) {
         self.advance_to(cursor.next);
-        self.position.max = self.position.max.max(cursor.max);
+        self.chunk.position.max = self.chunk.position.max.max(cursor.max);
     }
 
     /// Takes the doubt counters that past records have raised. A *doubt* is an event that an approximate lookup may
@@ -75,14 +78,15 @@ impl RecordDecoder {
     pub(crate) fn take_past_doubts(&mut self) -> PartitionCounters {
         let mut doubts = PartitionCounters::default();
         if self.prepared.is_none() {
-            doubts.views = std::mem::take(&mut self.open.deltas.views);
+            doubts.views = std::mem::take(&mut self.chunk.open.deltas.views);
         }
         doubts
     }
 
     /// The number of rows that prepared views have rejected since the last call. Call this before `cut`.
     pub(crate) fn take_rejected_rows(&mut self) -> u64 {
-        let views = self.prepared.as_mut().map_or(&mut self.open.views, |prepared| &mut prepared.open.views);
+        let views =
+            self.prepared.as_mut().map_or(&mut self.chunk.open.views, |prepared| &mut prepared.chunk.open.views);
         let rejected = views.iter().map(|counters| counters.rejected).sum();
         views.fill(Default::default());
         rejected

@@ -6,12 +6,11 @@
 //!
 //! [`EventId`]: featuregrid_protocol::row::EventId
 
-use featuregrid_protocol::plan::FieldSlot;
 use featuregrid_protocol::row::{RowBatch, RowHead};
-use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::time::epoch;
+use featuregrid_protocol::time::{Timestamp, epoch};
 
-use super::{ParsedRecord, RecordDecoder, RecordOutcome};
+use super::RecordDecoder;
+use crate::decode::record::{ParsedRecord, RecordOutcome};
 
 /// The oldest and newest event time of a record that was drafted without any problem.
 #[derive(Clone, Copy, Debug)]
@@ -29,32 +28,26 @@ impl RecordDecoder {
         rows: &mut RowBatch,
         decode: impl FnOnce(&mut Self) -> Option<RecordOutcome>,
     ) -> Option<DraftTimes> {
-        std::mem::swap(&mut self.open.rows, rows);
+        std::mem::swap(&mut self.chunk.open.rows, rows);
         let outcome = decode(self);
-        std::mem::swap(&mut self.open.rows, rows);
+        std::mem::swap(&mut self.chunk.open.rows, rows);
 
-        self.position.next = 0;
-        let oldest = std::mem::replace(&mut self.last_event_time, Timestamp::MIN);
-        let newest = std::mem::replace(&mut self.position.max, Timestamp::MIN);
+        self.chunk.position.next = 0;
+        let oldest = std::mem::replace(&mut self.chunk.last_event_time, Timestamp::MIN);
+        let newest = std::mem::replace(&mut self.chunk.position.max, Timestamp::MIN);
 
         // Tables cannot be drafted, because their maximum time is not one of the times of their rows.
-        let is_used = !self.is_table
-            && self.erased.is_none()
+        let is_used = !self.kind.has_table_log()
+            && self.erased().is_none()
             && matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
         let is_plausible = [oldest, newest].into_iter().all(|time| epoch::implausibility(time).is_none());
-        (is_used && is_plausible && self.faults.list.is_empty() && self.new_schema().is_none())
+        (is_used && is_plausible && self.chunk.faults.list.is_empty() && self.new_schema().is_none())
             .then_some(DraftTimes { oldest, newest })
     }
 
     /// Whether a draft needs the offset of its record, for a field or for an erasure.
     pub(crate) fn reads_offset(&self) -> bool {
-        self.extractor.reads_offset() || self.has_erasures() && self.source_plan().past.keys.log.is_some()
-    }
-
-    /// Returns [`Self::unseen_slots`], and starts over with all slots.
-    pub(crate) fn take_unseen_slots(&mut self) -> Vec<FieldSlot> {
-        let all = (0..self.source_plan().slots().count()).collect();
-        std::mem::replace(&mut self.unseen, all)
+        self.reader.extractor.reads_offset() || self.has_erasures() && self.reader.source_plan().past.keys.log.is_some()
     }
 
     /// Counts a drafted record with these rows, which stay with the caller, and returns the maximum event time before
@@ -66,10 +59,10 @@ impl RecordDecoder {
         DraftTimes { oldest, newest }: DraftTimes,
         rows: &[RowHead],
     ) -> Option<Timestamp> {
-        let max_before = self.accept_times(self.source(), record, oldest, newest).ok()?;
+        let max_before = self.chunk.accept_times(record, oldest, newest).ok()?;
         for row in rows {
-            if let Some(at) = self.projectors.iter().position(|projector| projector.index == row.view) {
-                self.open.views[at].rows += 1;
+            if let Some(at) = self.chunk.projectors.iter().position(|projector| projector.index == row.view) {
+                self.chunk.open.views[at].rows += 1;
             }
         }
 

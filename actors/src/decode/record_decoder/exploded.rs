@@ -5,14 +5,13 @@
 
 use featuregrid_protocol::limits::{RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::mutations::{self, Mutation};
-use featuregrid_protocol::plan::RecordPart;
-use featuregrid_protocol::row::{RowBatch, RowPlace};
+use featuregrid_protocol::row::RowBatch;
 
-use super::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+use super::events::EventClassifier;
 use crate::decode::explode::ExplodedRows;
-use crate::decode::project::ProjectionInput;
+use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 
-impl RecordDecoder {
+impl EventClassifier<'_> {
     pub(super) fn classify_rows(
         &mut self,
         record: &RawRecord<'_>,
@@ -24,15 +23,14 @@ impl RecordDecoder {
         }
 
         // First pass: check the event times of all rows.
-        let source = self.source();
         let mut fields = Vec::new();
         let mut times = Vec::with_capacity(rows.len());
         for row in 0..rows.len() {
             rows.load(row, &mut fields);
-            self.extractor.complete(record, &mut fields);
-            match self.event_time(&fields) {
+            self.reader.extractor.complete(record, &mut fields);
+            match self.reader.event_time(&fields) {
                 Some(ts) => times.push(ts),
-                None => return self.without_time(&fields),
+                None => return self.chunk.without_time(&fields),
             }
         }
 
@@ -40,60 +38,48 @@ impl RecordDecoder {
             return RecordOutcome::Unmatched;
         };
         let oldest = if mutations::enabled(Mutation::NewestRowDecidesLateness) { newest } else { oldest };
-        let RawRecord { offset, log_timestamp, admit, .. } = *record;
-        let whole = ParsedRecord { offset, log_timestamp, admit, event_time: None, fields: &[] };
-        let max_before = match self.accept_times(source, &whole, oldest, newest) {
+        let whole = record.parsed(None, &[]);
+        let max_before = match self.chunk.accept_times(&whole, oldest, newest) {
             Ok(max_before) => max_before,
             Err(outcome) => {
                 if mutations::enabled(Mutation::RowsAcceptedSingly) {
-                    self.classify_event(source, &ParsedRecord { fields: &fields, ..whole }, times[times.len() - 1]);
+                    self.classify_event(&ParsedRecord { fields: &fields, ..whole }, times[times.len() - 1]);
                 }
                 return outcome;
             }
         };
 
         // Second pass: project the rows, and roll back if they become too large.
-        let counters_before = self.open.views.clone();
-        let rows_before = self.open.rows.len();
-        let triggers_before = self.triggers.as_ref().map_or(0, |triggers| triggers.rows.len());
-        let bytes_before = self.open.rows.bytes();
+        let counters_before = self.chunk.open.views.clone();
+        let rows_before = self.chunk.open.rows.len();
+        let triggers_before = self.chunk.triggers.as_ref().map_or(0, |triggers| triggers.rows.len());
+        let bytes_before = self.chunk.open.rows.bytes();
         let mut is_rejected = false;
         for (row, ts) in times.into_iter().enumerate() {
             rows.load(row, &mut fields);
-            self.extractor.complete(record, &mut fields);
+            self.reader.extractor.complete(record, &mut fields);
             self.write_lookups(row, &mut fields);
             let event = ParsedRecord { event_time: Some(ts), fields: &fields, ..whole };
             let outcome = self.project(&event, ts, max_before, Some(row));
             is_rejected |= outcome == RecordOutcome::Dead(DeadReason::Rejected);
             inspect(&event);
 
-            if self.open.rows.bytes() - bytes_before > RECORD_ROW_BYTES_MAX {
+            if self.chunk.open.rows.bytes() - bytes_before > RECORD_ROW_BYTES_MAX {
                 // The maximum event time stays advanced: this size depends on the views, and lateness must not.
-                self.open.rows = first_rows(&self.open.rows, rows_before);
-                self.open.views = counters_before;
-                if let Some(triggers) = &mut self.triggers {
+                self.chunk.open.rows = first_rows(&self.chunk.open.rows, rows_before);
+                self.chunk.open.views = counters_before;
+                if let Some(triggers) = &mut self.chunk.triggers {
                     triggers.rows = first_rows(&triggers.rows, triggers_before);
                 }
                 return RecordOutcome::Dead(DeadReason::TooLarge);
             }
         }
 
-        match self.open.rows.len() - rows_before {
+        match self.chunk.open.rows.len() - rows_before {
             0 if is_rejected => RecordOutcome::Dead(DeadReason::Rejected),
             0 => RecordOutcome::Unmatched,
             taken => RecordOutcome::Routed(taken),
         }
-    }
-}
-
-/// Distinguishes an event from the other rows of its record: by its place, and by its id unless each row has its own.
-pub(super) fn number_row(event: &mut ProjectionInput<'_>, row: usize) {
-    let number = if mutations::enabled(Mutation::RowsSharePlace) { 0 } else { row };
-    event.place = RowPlace::of_row(event.place.offset(), number);
-    if let (Some(field), Some(list), Ok(Some(id))) = (&event.source.event_id, &event.source.explode, &mut event.id)
-        && !(field.from == RecordPart::Payload && field.path.starts_with(list))
-    {
-        *id = id.of_row(row);
     }
 }
 

@@ -9,12 +9,14 @@ use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue, RecordLoo
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::LOOKUP_BYTES_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{DerivedPast, DoubtCounters, LookupInput, Plan};
-use featuregrid_protocol::position::{LogCursor, PartitionCounters};
+use featuregrid_protocol::plan::{DerivedPast, DerivedPlan, DoubtCounters, LookupInput, Plan};
+use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPosition};
 use featuregrid_protocol::time::Timestamp;
 
-use super::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-use crate::decode::DecodedField;
+use super::RecordDecoder;
+use crate::decode::field::DecodedField;
+use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
+use crate::decode::record_reader::{RecordReader, source_of};
 
 #[derive(Debug)]
 pub(super) struct LookupSlots {
@@ -40,15 +42,14 @@ struct DoubtRule {
 }
 
 impl LookupSlots {
-    pub(super) fn new(plan: &Plan, partition: PartitionId) -> Option<Box<Self>> {
-        let source = plan.source(partition.source())?;
-        let derived = source.derived()?;
+    pub(super) fn new(plan: &Plan, partition: PartitionId, derived: &DerivedPlan) -> Self {
+        let source = source_of(plan, partition);
         let rules = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
             by: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
             doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)).collect(),
         });
 
-        Some(Box::new(Self {
+        Self {
             inputs: derived.inputs.clone(),
             start: if partition.is_import() {
                 LogCursor::start(Offset::MAX)
@@ -59,7 +60,16 @@ impl LookupSlots {
             current: RecordLookups::default(),
             doubt_rules: rules.collect(),
             counts_marked: source.past.derived.is_recorded,
-        }))
+        }
+    }
+
+    /// Adopts the parent's maximum event time when `offset` reaches the start of the derived log, which has no earlier
+    /// records of its own (trace L6).
+    #[inline]
+    pub(super) fn pass_start(&self, offset: Offset, position: &mut PartitionPosition) {
+        if offset >= self.start.next && !enabled(Mutation::L6StartsWithoutMaximum) {
+            position.max = position.max.max(self.start.max);
+        }
     }
 
     /// Loads the lookups of `record`. The error is the outcome of a record that yields no events in the derived source.
@@ -102,7 +112,7 @@ impl LookupSlots {
     }
 
     /// Writes each looked-up value to its slot, and the name of its mark to the following slot.
-    fn write(&self, row: usize, fields: &mut [DecodedField<'_>]) {
+    pub(super) fn write(&self, row: usize, fields: &mut [DecodedField<'_>]) {
         for &LookupInput { id, slot, .. } in &self.inputs {
             let found = self.find(row, id);
             let mark = self.flagged_mark(row, id);
@@ -139,7 +149,7 @@ impl RecordDecoder {
     /// Sets the encoded lookups that replace the headers of the next records. Has no effect unless the source is
     /// derived.
     pub fn set_filled_lookups(&mut self, filled: Option<&[u8]>) {
-        if let Some(lookups) = &mut self.lookups {
+        if let Some(lookups) = self.kind.lookups_mut() {
             lookups.filled = filled.map(<[u8]>::to_vec);
         }
     }
@@ -147,63 +157,48 @@ impl RecordDecoder {
     /// Whether a fill has values for the record.
     #[must_use]
     pub fn has_filled_lookups(&self) -> bool {
-        self.lookups.as_ref().is_some_and(|lookups| lookups.filled.is_some() && !lookups.is_erased())
+        self.kind.lookups().is_some_and(|lookups| lookups.filled.is_some() && !lookups.is_erased())
     }
 
     /// Takes the lookups of the last record, which must have been accepted.
     pub fn take_lookups(&mut self) -> RecordLookups {
-        self.lookups.as_mut().map(|lookups| std::mem::take(&mut lookups.current)).unwrap_or_default()
-    }
-
-    #[inline]
-    pub(super) fn write_lookups(&self, row: usize, fields: &mut [DecodedField<'_>]) {
-        if let Some(lookups) = &self.lookups {
-            lookups.write(row, fields);
-        }
-    }
-
-    /// Adopts the parent's maximum event time when `offset` reaches the start of the derived log, which has no earlier
-    /// records of its own (trace L6).
-    #[inline]
-    pub(super) fn pass_start(&mut self, offset: Offset) {
-        if let Some(lookups) = &self.lookups
-            && offset >= lookups.start.next
-            && !enabled(Mutation::L6StartsWithoutMaximum)
-        {
-            self.position.max = self.position.max.max(lookups.start.max);
-        }
+        self.kind.lookups_mut().map(|lookups| std::mem::take(&mut lookups.current)).unwrap_or_default()
     }
 
     /// Like [`Self::advance_to`], but also adopts the starting event time if the `later` plan re-adds a removed source
     /// at `next`.
     pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
-        let start = later.source(self.partition.source()).map(|source| source.past.derived.start_of(self.partition));
-        match start.filter(|start| start.next == next && self.position.next < next) {
+        let start = later
+            .source(self.reader.partition.source())
+            .map(|source| source.past.derived.start_of(self.reader.partition));
+        match start.filter(|start| start.next == next && self.chunk.position.next < next) {
             Some(start) if !enabled(Mutation::L6StartsWithoutMaximum) => self.skip_to(start),
             _ => self.advance_to(next),
         }
     }
 
-    pub(super) fn classify_with_lookups(&mut self, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
-        if let Some(lookups) = &mut self.lookups
-            && let Err(outcome) = lookups.begin_record(&RawRecord::default())
-        {
-            return outcome;
-        }
-        self.classify_event(self.source(), &ParsedRecord { fields: &self.all_fields(event), ..*event }, ts)
-    }
-
     /// The fields of the last [`Self::event`] as views see them, with its lookups.
     #[must_use]
     pub fn all_fields<'r>(&self, event: &ParsedRecord<'r>) -> Vec<DecodedField<'r>> {
-        let source = self.source_plan();
-        let (inherited, rest) = event.fields.split_at(source.record_fields());
-        let mut fields = inherited.to_vec();
-        fields.resize(source.fields.len(), DecodedField::Missing);
-        fields.extend_from_slice(rest);
-
-        self.extractor.rewrite(&mut fields);
-        self.write_lookups(0, &mut fields);
-        fields
+        fields_with_lookups(&self.reader, self.kind.lookups(), event)
     }
+}
+
+/// Rewrites the fields of a record that was read from columns, and inserts the looked-up values.
+pub(super) fn fields_with_lookups<'r>(
+    reader: &RecordReader,
+    lookups: Option<&LookupSlots>,
+    event: &ParsedRecord<'r>,
+) -> Vec<DecodedField<'r>> {
+    let source = reader.source_plan();
+    let (inherited, rest) = event.fields.split_at(source.record_fields());
+    let mut fields = inherited.to_vec();
+    fields.resize(source.fields.len(), DecodedField::Missing);
+    fields.extend_from_slice(rest);
+
+    reader.extractor.rewrite(&mut fields);
+    if let Some(lookups) = lookups {
+        lookups.write(0, &mut fields);
+    }
+    fields
 }

@@ -9,16 +9,20 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ROW_RECORD_BYTES_MAX;
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::plan::{Plan, RowKeyPlan, SourcePlan};
 use featuregrid_protocol::row::{RowHead, RowPlace, row_words};
 use featuregrid_protocol::table_log::RecordVersion;
 use featuregrid_protocol::time::Timestamp;
 
-use super::table::{checksum, undated_time};
-use super::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, source_of};
+use super::chunk_builder::ChunkBuilder;
+use super::table::{checksum, is_unserved, undated_time};
+use crate::decode::extract::FieldExtractor;
 use crate::decode::fault::FieldFaults;
+use crate::decode::field::DecodedField;
+use crate::decode::headers::RecordHeaders;
 use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowKeyProjector, UNAVAILABLE};
-use crate::decode::{DecodedField, RecordHeaders};
+use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
+use crate::decode::record_reader::RecordReader;
 
 /// The row that a record changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,17 +37,19 @@ pub struct ChangedRow {
 }
 
 #[derive(Debug)]
-pub(super) struct RowKeyDecoder {
+pub(super) struct RowKeyState {
     projector: RowKeyProjector,
     /// The index of the row view, or `None` if this decoder produces no rows for it.
     pub(super) row_view: Option<u16>,
+    /// The row that the last record has replaced or deleted.
+    pub(super) changed_row: Option<ChangedRow>,
 }
 
-impl RowKeyDecoder {
-    pub(super) fn new(plan: &Plan, partition: PartitionId) -> Option<Box<Self>> {
-        let projector = RowKeyProjector::new(source_of(plan, partition).row_key()?);
+impl RowKeyState {
+    pub(super) fn new(plan: &Plan, partition: PartitionId, row_key: &RowKeyPlan) -> Self {
+        let projector = RowKeyProjector::new(row_key);
         let row_view = plan.served_views().position(|view| view.is_row_view() && view.source == partition.source());
-        Some(Box::new(Self { projector, row_view: row_view.map(|index| index as u16) }))
+        Self { projector, row_view: row_view.map(|index| index as u16), changed_row: None }
     }
 }
 
@@ -67,42 +73,26 @@ fn is_in_future(source: &SourcePlan, time: Timestamp, load_time: Timestamp) -> b
     time - load_time > source.max_skew
 }
 
-impl RecordDecoder {
-    /// Stops producing rows for the row view, for callers that handle only [`Plan::views`].
-    #[must_use]
-    pub fn without_row_view(mut self) -> Self {
-        if let Some(row_key) = &mut self.row_key {
-            row_key.row_view = None;
-        }
-        self
-    }
+pub(super) struct ChangeClassifier<'d> {
+    pub(super) reader: &'d RecordReader,
+    pub(super) chunk: &'d mut ChunkBuilder,
+    pub(super) row_key: &'d mut RowKeyState,
+}
 
-    /// The row that the last record has replaced or deleted. A dead letter may have one too.
-    #[must_use]
-    pub fn changed_row(&self) -> Option<&ChangedRow> {
-        self.changed_row.as_ref()
-    }
-
-    /// Whether the history and backfills need the last record, which had this outcome.
-    pub(crate) fn is_archived(&self, outcome: RecordOutcome) -> bool {
-        outcome.is_accepted() || self.changed_row.is_some()
-    }
-
-    pub(super) fn classify_change(
+impl ChangeClassifier<'_> {
+    pub(super) fn classify(
         &mut self,
         record: &RawRecord<'_>,
         inspect: &mut dyn FnMut(&ParsedRecord<'_>),
     ) -> RecordOutcome {
-        self.changed_row = None;
+        self.row_key.changed_row = None;
         let mut fields = Vec::new();
-        let extracted = self.extract_row(record, &mut fields);
-        let RawRecord { offset, log_timestamp, admit, .. } = *record;
-        let event =
-            ParsedRecord { offset, log_timestamp, admit, event_time: self.event_time(&fields), fields: &fields };
+        let extracted = extract_row(&self.reader.extractor, record, &mut fields);
+        let event = record.parsed(self.reader.event_time(&fields), &fields);
 
         // An unlinked record has no key header. An empty key marks a record that the loader refused.
         let outcome = match (record.headers.last(RecordHeaders::ROW_KEY), extracted) {
-            _ if self.is_unserved(record) => RecordOutcome::Unmatched,
+            _ if is_unserved(self.reader.source_plan(), record) => RecordOutcome::Unmatched,
             (None | Some([]), Err(reason)) => RecordOutcome::Dead(reason),
             (None, Ok(())) => self.classify_unlinked(&event, record.payload.is_none()),
             (Some([]), Ok(())) => match self.find_row(&event, record.payload.is_none()) {
@@ -113,76 +103,75 @@ impl RecordDecoder {
             (Some(key), _) => self.classify_linked(record, &event, key),
         };
 
-        if self.is_archived(outcome) {
+        if outcome.is_accepted() || self.row_key.changed_row.is_some() {
             self.advance_clock(&event);
-            inspect(&ParsedRecord { event_time: event.event_time.or(Some(undated_time(log_timestamp))), ..event });
+            inspect(&ParsedRecord {
+                event_time: event.event_time.or(Some(undated_time(record.log_timestamp))),
+                ..event
+            });
         }
         outcome
     }
 
-    /// Like [`Self::classify_change`], for a record that was read from columns.
-    pub(super) fn classify_parsed_change(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
+    /// Like [`Self::classify`], for a record that was read from columns.
+    pub(super) fn classify_parsed(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
         let mut fields = event.fields.to_vec();
-        self.extractor.rewrite(&mut fields);
+        self.reader.extractor.rewrite(&mut fields);
         invalidate_placeholders(&mut fields);
         self.advance_clock(event);
         self.classify_unlinked(&ParsedRecord { fields: &fields, ..*event }, false)
     }
 
-    /// Extracts the record's fields. After an error, all fields are `Missing`.
-    pub(super) fn extract_row<'r>(
-        &self,
-        record: &RawRecord<'r>,
-        fields: &mut Vec<DecodedField<'r>>,
-    ) -> Result<(), DeadReason> {
-        let extracted = match record.payload {
-            _ if record.own_bytes() > ROW_RECORD_BYTES_MAX => Err(DeadReason::TooLarge),
-            Some(_) => self.extractor.payload(record, fields),
-            None => Ok(()),
-        };
-        if extracted.is_err() {
-            fields.clear();
-        }
-        fields.resize(self.extractor.slots, DecodedField::Missing);
-        extracted?;
+    /// Applies the `remains` of an erased change, which may still retract the previous version of its row. The fields
+    /// of `original` identify the row if the change is not linked.
+    pub(super) fn classify_remains(
+        &mut self,
+        original: &ParsedRecord<'_>,
+        remains: &RawRecord<'_>,
+        inspect: &mut dyn FnMut(&ParsedRecord<'_>),
+    ) -> RecordOutcome {
+        self.row_key.changed_row = None;
+        self.advance_clock(&remains.parsed(remains.erased_times().map(|times| times.newest), &[]));
 
-        self.extractor.complete(record, fields);
-        invalidate_placeholders(fields);
-        Ok(())
+        match remains.headers.last(RecordHeaders::ROW_KEY) {
+            Some(_) => self.classify(remains, inspect),
+            None if original.fields.is_empty() => RecordOutcome::Unmatched,
+            None => self.classify_unlinked(original, true),
+        }
     }
 
     /// Raises the partition's maximum event time (T) to the record's load time, and to its event time unless that is
     /// too far in the future.
-    pub(super) fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
-        self.position.max = self.position.max.max(undated_time(event.log_timestamp));
+    fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
+        self.chunk.position.max = self.chunk.position.max.max(undated_time(event.log_timestamp));
         if let Some(time) = event.event_time
-            && !is_in_future(self.source_plan(), time, event.log_timestamp)
+            && !is_in_future(self.reader.source_plan(), time, event.log_timestamp)
         {
-            self.position.max = self.position.max.max(time);
+            self.chunk.position.max = self.chunk.position.max.max(time);
         }
     }
 
     /// Determines the row that an event changes. Returns `None` if the row key or an input of `delete_if` is unusable.
     fn find_row(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> Option<ChangedRow> {
-        let projector = &self.row_key.as_ref()?.projector;
+        let projector = &self.row_key.projector;
         let input = ProjectionInput {
-            source: source_of(&self.plan, self.partition),
+            source: self.reader.source_plan(),
             fields: event.fields,
             ts: event.event_time.unwrap_or_default(),
             place: RowPlace::of(event.offset),
             id: Ok(None),
         };
         Some(ChangedRow {
-            key: projector.key(&input, &mut self.faults).ok()?,
-            is_deleted: is_tombstone || projector.deletes(&input, &mut self.faults).ok()?,
+            key: projector.key(&input, &mut self.chunk.faults).ok()?,
+            is_deleted: is_tombstone || projector.deletes(&input, &mut self.chunk.faults).ok()?,
             since: if event.log_timestamp == Timestamp::MAX { Timestamp::MIN } else { event.log_timestamp },
             is_linked: false,
         })
     }
 
-    pub(super) fn classify_unlinked(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> RecordOutcome {
-        self.changed_row = self.find_row(event, is_tombstone);
-        match &self.changed_row {
+    fn classify_unlinked(&mut self, event: &ParsedRecord<'_>, is_tombstone: bool) -> RecordOutcome {
+        self.row_key.changed_row = self.find_row(event, is_tombstone);
+        match &self.row_key.changed_row {
             None => RecordOutcome::Dead(DeadReason::Rejected),
             Some(row) if row.is_deleted => RecordOutcome::Tombstone,
             Some(_) => self.add_row(event),
@@ -190,40 +179,42 @@ impl RecordDecoder {
     }
 
     fn classify_linked(&mut self, record: &RawRecord<'_>, event: &ParsedRecord<'_>, key: &[u8]) -> RecordOutcome {
-        let rows_before = self.open.rows.len();
-        if !self.projectors.is_empty()
+        let rows_before = self.chunk.open.rows.len();
+        if !self.chunk.projectors.is_empty()
             && let Some(old) = record.replaced()
         {
             self.retract(&old, event);
         }
 
-        self.last_event_time = record.log_timestamp;
+        self.chunk.last_event_time = record.log_timestamp;
         let added = if record.payload.is_some() { Some(self.add_row(event)) } else { None };
         let since = record.headers.first_timestamp().unwrap_or(record.log_timestamp);
         let row = ChangedRow { key: key.to_vec(), is_deleted: added.is_none(), since, is_linked: true };
         self.store_record(record, &row);
-        self.changed_row = Some(row);
+        self.row_key.changed_row = Some(row);
 
         added
             .filter(|outcome| outcome.refusal().is_some())
-            .unwrap_or(RecordOutcome::Routed(self.open.rows.len() - rows_before))
+            .unwrap_or(RecordOutcome::Routed(self.chunk.open.rows.len() - rows_before))
     }
 
     fn add_row(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
-        let Some(time) = event.event_time else { return self.without_time(event.fields) };
-        self.last_event_time = time;
-        if is_in_future(self.source_plan(), time, event.log_timestamp) {
+        let Some(time) = event.event_time else { return self.chunk.without_time(event.fields) };
+        self.chunk.last_event_time = time;
+        if is_in_future(self.reader.source_plan(), time, event.log_timestamp) {
             return RecordOutcome::Dead(DeadReason::Future);
         }
-        self.project(event, time, self.position.max, Some(RowPlace::ADDITION))
+        self.chunk.project(event, time, self.chunk.position.max, Some(RowPlace::ADDITION))
     }
 
     /// Appends the retractions of the `old` version. Faults are discarded, because they were reported when that version
     /// was added.
     fn retract(&mut self, old: &RecordVersion, new: &ParsedRecord<'_>) {
-        let source = source_of(&self.plan, self.partition);
+        let source = self.reader.source_plan();
         let mut fields = Vec::new();
-        let time = self.extract_row(&(&old.record).into(), &mut fields).ok().and_then(|()| self.event_time(&fields));
+        let time = extract_row(&self.reader.extractor, &(&old.record).into(), &mut fields)
+            .ok()
+            .and_then(|()| self.reader.event_time(&fields));
         let load_time = old.load_time.unwrap_or(new.log_timestamp);
         let was_added =
             |time: &Timestamp| !is_in_future(source, *time, load_time) || enabled(Mutation::U3RetractsFuture);
@@ -233,15 +224,15 @@ impl RecordDecoder {
         let place = RowPlace::of_row(new.offset, RowPlace::RETRACTION);
         let input = ProjectionInput { source, fields: &fields, ts, place, id: Ok(None) };
         let faults = &mut FieldFaults::default();
-        for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
-            let outcome = projector.project(&input, &mut self.open.rows, faults);
+        for (projector, counters) in self.chunk.projectors.iter_mut().zip(&mut self.chunk.open.views) {
+            let outcome = projector.project(&input, &mut self.chunk.open.rows, faults);
             counters.rows += u64::from(outcome == ProjectionOutcome::Row);
         }
     }
 
     /// Appends the row of the row view.
     fn store_record(&mut self, record: &RawRecord<'_>, row: &ChangedRow) {
-        let Some(view) = self.row_key.as_ref().and_then(|row_key| row_key.row_view) else { return };
+        let Some(view) = self.row_key.row_view else { return };
         let ts = record.log_timestamp;
         let mut words = Vec::new();
         if !row.is_deleted {
@@ -252,8 +243,30 @@ impl RecordDecoder {
         let hash = KeyHash::of(&row.key);
         let place = RowPlace::of_row(record.offset, RowPlace::ADDITION);
         let head = RowHead { hash, ts, place, present: 1, bad: 0, view, key_len: 0, number_len: 0 };
-        self.open.rows.push(head, &row.key, &words);
+        self.chunk.open.rows.push(head, &row.key, &words);
     }
+}
+
+/// Extracts the record's fields. After an error, all fields are `Missing`.
+pub(super) fn extract_row<'r>(
+    extractor: &FieldExtractor,
+    record: &RawRecord<'r>,
+    fields: &mut Vec<DecodedField<'r>>,
+) -> Result<(), DeadReason> {
+    let extracted = match record.payload {
+        _ if record.own_bytes() > ROW_RECORD_BYTES_MAX => Err(DeadReason::TooLarge),
+        Some(_) => extractor.payload(record, fields),
+        None => Ok(()),
+    };
+    if extracted.is_err() {
+        fields.clear();
+    }
+    fields.resize(extractor.slots, DecodedField::Missing);
+    extracted?;
+
+    extractor.complete(record, fields);
+    invalidate_placeholders(fields);
+    Ok(())
 }
 
 /// Marks Debezium's placeholders for unavailable values as invalid, so that no filter mistakes one for the real value.

@@ -4,73 +4,84 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::Offset;
-use featuregrid_protocol::plan::{EarlierFormat, SourcePlan};
 use featuregrid_protocol::schema::{ParsedSchema, SchemaId, SchemaSubject};
 
-use super::{FieldExtractor, RawRecord, RecordDecoder, source_of};
+use super::RecordDecoder;
+use super::kind_state::KindState;
 use crate::decode::formats::FormatDecoder;
+use crate::decode::record::RawRecord;
+use crate::decode::record_reader::RecordReader;
 use crate::schemas::NeededSchema;
 
+/// Prepares a decoder for the schemas and the format of its next record.
+#[derive(Debug)]
+pub struct SchemaLoader<'d> {
+    reader: &'d mut RecordReader,
+    kind: &'d KindState,
+    /// The decoder ignores records before this offset, so they need no schemas.
+    next: Offset,
+    /// The decoder of the prepared views, which parses the same records.
+    prepared: Option<&'d mut RecordDecoder>,
+}
+
 impl RecordDecoder {
-    /// Loads the record's missing schemas through `get`. Call this before [`Self::record`] if the source uses a schema
-    /// registry, because a schema that is not loaded is treated as unknown.
     #[inline]
-    pub fn load_schemas<E>(
+    #[must_use]
+    pub fn schemas(&mut self) -> SchemaLoader<'_> {
+        SchemaLoader {
+            reader: &mut self.reader,
+            kind: &self.kind,
+            next: self.chunk.position.next,
+            prepared: self.prepared.as_deref_mut(),
+        }
+    }
+
+    /// The schema of the last payload, if no earlier payload used it.
+    #[inline]
+    #[must_use]
+    pub fn new_schema(&self) -> Option<(SchemaId, &ParsedSchema)> {
+        let Some(FormatDecoder::Binary(decoder)) = &self.reader.extractor.format else { return None };
+        decoder.new_schema()
+    }
+}
+
+impl SchemaLoader<'_> {
+    /// Loads the record's missing schemas through `get`. Call this before [`RecordDecoder::record`] if the source uses
+    /// a schema registry, because a schema that is not loaded is treated as unknown.
+    #[inline]
+    pub fn load<E>(
         &mut self,
         record: &RawRecord<'_>,
         mut get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
-        self.select_format(record.offset);
-        while let Some(needed) = self.missing_schema(record) {
-            self.add_schema(needed.id, get(&needed)?);
+        self.reader.select_format(record.offset);
+        while let Some(needed) = self.missing(record) {
+            self.add(needed.id, get(&needed)?);
         }
         Ok(())
-    }
-
-    /// Switches to the record format that was in force at `offset`. A training set reads the whole history under one
-    /// plan, but needs the columns or schemas that each record was written with.
-    #[inline]
-    pub(super) fn select_format(&mut self, offset: Offset) {
-        if !self.format_offsets.contains(&offset) {
-            self.change_format(offset);
-        }
-    }
-
-    #[cold]
-    fn change_format(&mut self, offset: Offset) {
-        let earlier = &source_of(&self.plan, self.plan.sources.root_partition(self.partition)).past.earlier_formats;
-        let end = |old: &EarlierFormat| old.ends.get(&self.partition.number()).copied().unwrap_or(0);
-        let (passed, remaining) = earlier.split_at(earlier.partition_point(|old| end(old) <= offset));
-        self.format_offsets = passed.last().map_or(0, end)..remaining.first().map_or(Offset::MAX, end);
-
-        if !earlier.is_empty() {
-            let source = source_of(&self.plan, self.partition);
-            let format = remaining.first().map_or(&source.format, |old| &old.format).clone();
-            self.extractor = FieldExtractor::new(&SourcePlan { format, ..source.clone() }, self.partition);
-        }
     }
 
     /// A schema of the record's payload or key that is not loaded.
     #[inline]
     #[must_use]
-    pub fn missing_schema(&self, record: &RawRecord<'_>) -> Option<NeededSchema> {
-        let Some(FormatDecoder::Binary(decoder)) = &self.extractor.format else { return None };
-        if record.offset < self.position.next {
+    pub fn missing(&mut self, record: &RawRecord<'_>) -> Option<NeededSchema> {
+        let Some(FormatDecoder::Binary(decoder)) = &self.reader.extractor.format else { return None };
+        if record.offset < self.next {
             return None;
         }
 
         // A change of a row also carries the record that it replaces, which may have another schema.
         let missing_in_replaced = || {
-            let replaced = self.row_key.as_ref().and_then(|_| record.replaced())?;
+            let replaced = self.kind.row_key().and_then(|_| record.replaced())?;
             decoder.missing(&RawRecord::from(&replaced.record))
         };
         let Some((id, is_key)) = decoder.missing(record).or_else(missing_in_replaced) else {
-            return self.prepared.as_ref()?.missing_schema(record);
+            return self.prepared.as_mut()?.schemas().missing(record);
         };
 
-        let source = self.source_plan();
+        let source = self.reader.source_plan();
         Some(NeededSchema {
-            source: self.partition.source(),
+            source: self.reader.partition.source(),
             id,
             subject: SchemaSubject { topic: source.topic.clone(), is_key },
             level: source.level,
@@ -78,34 +89,21 @@ impl RecordDecoder {
         })
     }
 
-    /// The schema of the last payload, if no earlier payload used it.
-    #[inline]
-    #[must_use]
-    pub fn new_schema(&self) -> Option<(SchemaId, &ParsedSchema)> {
-        let Some(FormatDecoder::Binary(decoder)) = &self.extractor.format else { return None };
-        decoder.new_schema()
-    }
-
-    pub fn add_schema(&mut self, id: SchemaId, schema: Arc<ParsedSchema>) {
+    pub fn add(&mut self, id: SchemaId, schema: Arc<ParsedSchema>) {
         if let Some(prepared) = &mut self.prepared {
-            prepared.add_schema(id, Arc::clone(&schema));
+            prepared.schemas().add(id, Arc::clone(&schema));
         }
-        if let Some(FormatDecoder::Binary(decoder)) = &mut self.extractor.format {
+        if let Some(FormatDecoder::Binary(decoder)) = &mut self.reader.extractor.format {
             decoder.load(id, schema);
         }
-    }
-
-    /// The decoder of the payload format, or `None` for JSON.
-    pub(in crate::decode) fn format_decoder(&self) -> Option<&FormatDecoder> {
-        self.extractor.format.as_ref()
     }
 
     /// Selects whether the next payloads are JSON whatever the source's format is, as the events in a file may be.
     pub fn set_json_payloads(&mut self, is_json: bool) {
         if is_json {
-            self.extractor.format = None;
-        } else if self.extractor.format.is_none() {
-            self.extractor.format = FormatDecoder::new(self.source_plan());
+            self.reader.extractor.format = None;
+        } else if self.reader.extractor.format.is_none() {
+            self.reader.extractor.format = FormatDecoder::new(self.reader.source_plan());
         }
     }
 }

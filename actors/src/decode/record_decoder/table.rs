@@ -6,32 +6,37 @@
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::RECORD_BYTES_MAX;
-use featuregrid_protocol::plan::{DatedRows, FieldKind, PathStep, TimeUnit};
-use featuregrid_protocol::row::{Row, RowPlace};
+use featuregrid_protocol::plan::{DatedRows, FieldKind, PathStep, SourcePlan, TimeUnit};
+use featuregrid_protocol::row::RowPlace;
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome, source_of};
+use super::chunk_builder::ChunkBuilder;
 use crate::decode::field::DecodedField;
 use crate::decode::headers::RecordHeaders;
 use crate::decode::project::{ProjectionInput, ProjectionOutcome, RowChange};
+use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
+use crate::decode::record_reader::RecordReader;
 
-impl RecordDecoder {
-    pub(super) fn classify_version(
+pub(super) struct TableClassifier<'d> {
+    pub(super) reader: &'d RecordReader,
+    pub(super) chunk: &'d mut ChunkBuilder,
+}
+
+impl TableClassifier<'_> {
+    pub(super) fn classify(
         &mut self,
         record: &RawRecord<'_>,
         inspect: &mut dyn FnMut(&ParsedRecord<'_>),
     ) -> RecordOutcome {
-        for projector in &mut self.projectors {
-            projector.key.clear();
-        }
+        self.clear_last_key();
 
-        let time_slot = self.source().fields;
-        let mut fields = vec![DecodedField::Missing; self.extractor.slots];
+        let time_slot = self.reader.source_plan().fields.len();
+        let mut fields = vec![DecodedField::Missing; self.reader.extractor.slots];
         let change = self.extract_version(record, &mut fields);
         let row_time = if self.dated_rows().is_some() {
-            self.event_time(&fields)
+            self.reader.event_time(&fields)
         } else {
             let time = record.headers.first_timestamp().unwrap_or_else(|| undated_time(record.log_timestamp));
             fields[time_slot] = DecodedField::Time { count: time.0, unit: TimeUnit::Micros };
@@ -42,8 +47,8 @@ impl RecordDecoder {
         let mut event = ParsedRecord { offset, log_timestamp, admit, event_time: row_time, fields: &fields };
         let outcome = match change {
             // Other definitions may be able to read the record, so it must reach the history and the backfill's view.
-            _ if self.is_unserved(record) => {
-                self.position.max = self.position.max.max(undated_time(log_timestamp));
+            _ if is_unserved(self.reader.source_plan(), record) => {
+                self.chunk.position.max = self.chunk.position.max.max(undated_time(log_timestamp));
                 event.event_time.get_or_insert(undated_time(log_timestamp));
                 RecordOutcome::Unmatched
             }
@@ -60,6 +65,20 @@ impl RecordDecoder {
         outcome
     }
 
+    /// Like [`Self::classify`], for a record that was read from columns.
+    pub(super) fn classify_parsed(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
+        let mut fields = event.fields.to_vec();
+        self.reader.extractor.rewrite(&mut fields);
+        self.project_version(&ParsedRecord { fields: &fields, ..*event }, RowChange::Put(0))
+    }
+
+    /// Applies the load time of an erased record, which has neither a key nor a row.
+    pub(super) fn classify_remains(&mut self, log_timestamp: Timestamp) -> RecordOutcome {
+        self.clear_last_key();
+        self.chunk.position.max = self.chunk.position.max.max(undated_time(log_timestamp));
+        RecordOutcome::Unmatched
+    }
+
     fn extract_version<'r>(
         &self,
         record: &RawRecord<'r>,
@@ -68,12 +87,12 @@ impl RecordDecoder {
         let change = match record.payload {
             None => RowChange::Delete(record.headers.last(RecordHeaders::ROW_KEY)),
             Some(payload) if payload.len() > RECORD_BYTES_MAX => return Err(DeadReason::TooLarge),
-            Some(_) => self.extractor.payload(record, fields).map(|()| RowChange::Put(checksum(record)))?,
+            Some(_) => self.reader.extractor.payload(record, fields).map(|()| RowChange::Put(checksum(record)))?,
         };
-        self.extractor.complete(record, fields);
+        self.reader.extractor.complete(record, fields);
 
         // The file loader stores vectors in headers, as raw bytes.
-        let source = self.source_plan();
+        let source = self.reader.source_plan();
         for (field, value) in source.fields.iter().zip(fields).filter(|_| source.files().is_some()) {
             if let (Some(FieldKind::Vector(_)), [PathStep::Name(column)]) = (field.kind, &field.path[..])
                 && let Some(bytes) = record.headers.last(&[RecordHeaders::VECTOR_PREFIX, column].concat())
@@ -82,12 +101,6 @@ impl RecordDecoder {
             }
         }
         Ok(change)
-    }
-
-    /// Whether the record was loaded for a backfill whose definitions are not served (PROTOCOLS T R11).
-    pub(super) fn is_unserved(&self, record: &RawRecord<'_>) -> bool {
-        let stage = record.headers.number(RecordHeaders::STAGE).map(ControlIndex);
-        stage.is_some_and(|stage| self.source_plan().past.unserved_stages.contains(&stage))
     }
 
     /// If the record withdraws a version that its file no longer contains, moves `event` to that version's time. The
@@ -110,29 +123,30 @@ impl RecordDecoder {
         }
     }
 
-    pub(super) fn project_version(&mut self, event: &ParsedRecord<'_>, change: RowChange<'_>) -> RecordOutcome {
+    fn project_version(&mut self, event: &ParsedRecord<'_>, change: RowChange<'_>) -> RecordOutcome {
         let dated = self.dated_rows();
         let Some(time) = event.event_time.or_else(|| dated.is_none().then(|| undated_time(event.log_timestamp))) else {
-            return self.without_time(event.fields);
+            return self.chunk.without_time(event.fields);
         };
-        self.last_event_time = time;
-        let source = source_of(&self.plan, self.partition);
+        self.chunk.last_event_time = time;
+        let source = self.reader.source_plan();
         if time - event.log_timestamp > source.max_skew && source.level < FormatLevel::FUTURE_TABLE_ROWS {
             return RecordOutcome::Dead(DeadReason::Future);
         }
 
-        self.position.max = self.position.max.max(undated_time(event.log_timestamp));
-        self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
-        let (Some(projector), Some(counters)) = (self.projectors.first_mut(), self.open.views.first_mut()) else {
+        self.chunk.position.max = self.chunk.position.max.max(undated_time(event.log_timestamp));
+        self.chunk.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
+        let (Some(projector), Some(counters)) = (self.chunk.projectors.first_mut(), self.chunk.open.views.first_mut())
+        else {
             return RecordOutcome::Unmatched;
         };
 
         let ts = dated.map_or(time, |dated| time + dated.delay);
         let input =
             ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id: Ok(None) };
-        self.faults.rounding.begin_event();
+        self.chunk.faults.rounding.begin_event();
         counters.rows += 1;
-        let outcome = projector.project_version(&input, change, &mut self.open.rows, &mut self.faults);
+        let outcome = projector.project_version(&input, change, &mut self.chunk.open.rows, &mut self.chunk.faults);
         if outcome == ProjectionOutcome::Row {
             return RecordOutcome::Routed(1);
         }
@@ -140,24 +154,21 @@ impl RecordDecoder {
         RecordOutcome::Dead(DeadReason::Rejected)
     }
 
-    pub(in crate::decode) fn dated_rows(&self) -> Option<DatedRows> {
-        self.source_plan().table()?.dated
+    fn dated_rows(&self) -> Option<DatedRows> {
+        self.reader.source_plan().table()?.dated
     }
 
-    /// Passes the row of the last record to `take`, and forgets it. For a caller that needs no chunks.
-    pub(crate) fn take_version<T>(&mut self, take: impl FnOnce(Row<'_>) -> T) -> Option<T> {
-        let taken = self.open.rows.iter().next().map(take);
-        self.open.rows.clear();
-        taken
-    }
-
-    /// The canonical key of the last record of a table. A rejected record may have one too.
-    pub(crate) fn last_row_key(&self) -> Option<&[u8]> {
-        if self.row_key.is_some() {
-            return self.changed_row().map(|row| &row.key[..]);
+    fn clear_last_key(&mut self) {
+        for projector in &mut self.chunk.projectors {
+            projector.key.clear();
         }
-        self.projectors.first().map(|projector| &projector.key[..]).filter(|key| !key.is_empty())
     }
+}
+
+/// Whether the record was loaded for a backfill whose definitions are not served (PROTOCOLS T R11).
+pub(super) fn is_unserved(source: &SourcePlan, record: &RawRecord<'_>) -> bool {
+    let stage = record.headers.number(RecordHeaders::STAGE).map(ControlIndex);
+    stage.is_some_and(|stage| source.past.unserved_stages.contains(&stage))
 }
 
 /// The time of an undated row: its log timestamp, or the Unix epoch for a record from a file that has none.

@@ -5,6 +5,8 @@ use featuregrid_protocol::plan::{
     AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
     MeasureType, MissingPolicy, ReadingVersion, SourceKind, SourcePlan, UndatedPolicy, ViewPlan,
 };
+use featuregrid_protocol::position::ViewCounters;
+use featuregrid_protocol::row::EventId;
 use featuregrid_protocol::shared::SharedVec;
 use proptest::prelude::*;
 
@@ -14,6 +16,7 @@ use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::time::Span;
 
 use super::*;
+use crate::decode::record::DeadReason;
 
 fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan {
     ViewPlan {

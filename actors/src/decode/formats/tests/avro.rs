@@ -78,7 +78,7 @@ fn key_has_its_own_schema_and_spoils_only_its_fields() {
     let format = format!("{{ avro: {{ schemas: {{ 1: '{payload}', 2: '{key}', 3: none }} }} }}");
     let mut decoder = compile(&format, &["a", "{ from: key, path: id }"], "").unwrap();
     let with_key = |key| RawRecord { payload: Some(b"\0\0\0\0\x01\x02"), key: Some(key), ..RawRecord::default() };
-    assert_eq!(decoder.missing_schema(&with_key(b"\0\0\0\0\x04")).unwrap().id.to_string(), "4");
+    assert_eq!(decoder.schemas().missing(&with_key(b"\0\0\0\0\x04")).unwrap().id.to_string(), "4");
     assert_eq!(read_record(&mut decoder, with_key(b"\0\0\0\0\x02\x0a")), "1|5");
     assert_eq!(read_record(&mut decoder, with_key(b"{\"id\":5}")), "1|5");
     assert_eq!(read_record(&mut decoder, with_key(b"\0\0\0\0\x03\x0a")), "1|Invalid");

@@ -6,7 +6,8 @@ use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry
 use featuregrid_protocol::definition::{compile, next_plan};
 use featuregrid_protocol::erasure::{ErasureKey, ErasureSalt};
 use featuregrid_protocol::format_level::FormatLevel;
-use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, SourceId};
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::table_log::RecordVersion;
@@ -150,7 +151,7 @@ impl TestLog {
         let mut decoder = self.decoder();
         let records = (0..)
             .zip(&self.records)
-            .map(|(offset, it)| decoder.remains(&placed(offset, it)).unwrap_or_else(|| it.clone()));
+            .map(|(offset, it)| decoder.erasure_matcher().remains(&placed(offset, it)).unwrap_or_else(|| it.clone()));
         Self { records: records.collect(), ..self.clone() }
     }
 
@@ -359,7 +360,7 @@ fn records_of_files_are_erased_by_log_timestamp_or_else_event_time() {
     Arc::make_mut(&mut log.plan).sources.iter_mut().for_each(|source| source.past.keys.log = None);
     let is_erased = |(log_timestamp, at): (Timestamp, i64)| {
         let record = record(&payment("ann", at));
-        log.decoder().remains(&RawRecord { log_timestamp, ..placed(0, &record) }).is_some()
+        log.decoder().erasure_matcher().remains(&RawRecord { log_timestamp, ..placed(0, &record) }).is_some()
     };
     let times = [(second(99), 100), (second(100), 99), (Timestamp::MAX, 99), (Timestamp::MAX, 100)];
     assert_eq!(times.map(is_erased), [true, false, true, false]);
@@ -417,9 +418,11 @@ fn new_lookups_may_erase_an_event() {
     let mut judge = log.decoder();
     let mut found = Vec::new();
     log.decoder().record_and_inspect(&placed(3, &log.records[3]), |event| {
-        found.extend(["ann", "bob"].map(|friend| judge.is_erased_with(event, lookups(&log, friend).of_row(0))));
+        found.extend(
+            ["ann", "bob"].map(|friend| judge.erasure_matcher().is_erased_with(event, lookups(&log, friend).of_row(0))),
+        );
     });
-    assert!(judge.erases_by_lookups());
+    assert!(judge.erasure_matcher().erases_by_lookups());
     assert_eq!(found, [true, false]);
 }
 

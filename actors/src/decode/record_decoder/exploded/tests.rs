@@ -8,6 +8,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::{definition, key};
 
 use super::*;
+use crate::decode::record_decoder::RecordDecoder;
 
 const ROWS: &str = "explode: rows, fields: { k: rows.k }, event_timestamp: rows.at";
 

@@ -1,0 +1,317 @@
+//! Checks the times of parsed events, projects them into rows, and collects the rows and counters in chunks.
+//!
+//! A chunk may also contain *trigger rows*, which carry the key and fields of an event to a sink.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::mutations::{self, Mutation};
+use featuregrid_protocol::plan::{FieldSlot, LatenessClock, Plan, RecordPart, SourcePlan};
+use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, RecordFingerprint, ViewCounters};
+use featuregrid_protocol::row::{EventId, Row, RowBatch, RowPlace};
+use featuregrid_protocol::time::Timestamp;
+
+use super::last_record::LastRecord;
+use crate::decode::DecodedChunk;
+use crate::decode::fault::{FaultKind, FieldFaults};
+use crate::decode::field::DecodedField;
+use crate::decode::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
+use crate::decode::record::{DeadReason, ParsedRecord, RecordOutcome};
+use crate::decode::record_reader::source_of;
+use crate::decode::rounding::RoundingTally;
+use crate::decode::trigger::TriggerProjector;
+
+/// The position of a partition, and everything that its records have produced since the last cut.
+#[derive(Debug)]
+pub(crate) struct ChunkBuilder {
+    plan: Arc<Plan>,
+    partition: PartitionId,
+    /// Caches `PlanImports::imported_until`, so that newer records skip the search for their import interval.
+    imported_until: Timestamp,
+    pub(super) projectors: Vec<ViewProjector>,
+    pub(super) triggers: Option<Box<TriggerProjector>>,
+
+    pub(super) position: PartitionPosition,
+    pub(super) open: OpenChunk,
+    /// A chunk that sinks forced to end before the last record, until the caller takes it.
+    ended: Option<DecodedChunk>,
+    /// The slots whose path has not occurred in any event.
+    pub(super) unseen: Vec<FieldSlot>,
+
+    pub(super) last_record: LastRecord,
+    pub(super) last_event_time: Timestamp,
+    pub(super) faults: FieldFaults,
+    /// If the current record is a replayed dead letter, the offset at which the views rejected it.
+    pub(super) rejected_at: Option<Offset>,
+}
+
+/// The chunk being filled.
+#[derive(Debug)]
+pub(super) struct OpenChunk {
+    pub(super) from: Offset,
+    max_before: Timestamp,
+    last_before: Option<RecordFingerprint>,
+    pub(super) deltas: PartitionCounters,
+    pub(super) views: Vec<ViewCounters>,
+    pub(super) rows: RowBatch,
+}
+
+impl OpenChunk {
+    fn at(position: &PartitionPosition, views: usize) -> Self {
+        Self {
+            from: position.next,
+            max_before: position.max,
+            last_before: position.last,
+            deltas: PartitionCounters::default(),
+            views: vec![ViewCounters::default(); views],
+            rows: RowBatch::default(),
+        }
+    }
+}
+
+impl ChunkBuilder {
+    pub(super) fn new(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
+        let projectors = ViewProjector::all(&plan, partition.source());
+        Self {
+            imported_until: plan.imports().imported_until(partition.source()),
+            open: OpenChunk::at(&start, projectors.len()),
+            unseen: all_slots(&plan, partition),
+            plan,
+            partition,
+            projectors,
+            triggers: None,
+            position: start,
+            ended: None,
+            last_record: LastRecord::default(),
+            last_event_time: Timestamp::MIN,
+            faults: FieldFaults::default(),
+            rejected_at: None,
+        }
+    }
+
+    /// Ends the open chunk and returns it. The next chunk has the views of `plan`.
+    pub(super) fn switch(&mut self, plan: Arc<Plan>) -> Option<DecodedChunk> {
+        let before = self.cut();
+
+        self.projectors = ViewProjector::all(&plan, self.partition.source());
+        self.open = OpenChunk::at(&self.position, self.projectors.len());
+        self.imported_until = plan.imports().imported_until(self.partition.source());
+        self.faults.rounding = RoundingTally::default();
+        self.unseen = all_slots(&plan, self.partition);
+        self.plan = plan;
+        before
+    }
+
+    /// Enables trigger rows. Call this again after each [`Self::switch`], and call [`Self::take_ended`] after each
+    /// record.
+    pub(crate) fn enable_triggers(&mut self) {
+        self.triggers = TriggerProjector::new(&self.plan, self.partition.source());
+    }
+
+    /// Records the fault of an event that has no usable time, and returns its outcome.
+    pub(super) fn without_time(&mut self, fields: &[DecodedField<'_>]) -> RecordOutcome {
+        self.faults.add(source_of(&self.plan, self.partition).fields.len(), FaultKind::EventTime, fields);
+        RecordOutcome::Dead(DeadReason::NoTimestamp)
+    }
+
+    /// Checks the times of a record's rows, advances the partition's maximum event time and returns the previous one.
+    #[inline]
+    pub(super) fn accept_times(
+        &mut self,
+
+        event: &ParsedRecord<'_>,
+        oldest: Timestamp,
+        newest: Timestamp,
+    ) -> Result<Timestamp, RecordOutcome> {
+        let source = source_of(&self.plan, self.partition);
+        self.last_event_time = oldest;
+        if newest - event.log_timestamp > source.max_skew {
+            self.last_event_time = newest;
+            return Err(RecordOutcome::Dead(DeadReason::Future));
+        }
+        if oldest < self.imported_until
+            && !event.admit
+            && self.plan.imports().arrives_after_import(self.partition, event.offset, oldest)
+        {
+            return Err(RecordOutcome::Dead(DeadReason::BeforeImport));
+        }
+
+        let clock = match source.lateness_clock {
+            LatenessClock::EventTime => self.position.max,
+            LatenessClock::AppendTime => event.log_timestamp,
+        };
+        if oldest < source.stays_late_before(self.partition).max(clock - source.allowed_lateness) && !event.admit {
+            if mutations::enabled(Mutation::LateMovesPrefix) {
+                self.position.max = oldest;
+            }
+            return Err(RecordOutcome::Late);
+        }
+
+        let max_before = self.position.max;
+        if self.triggers.is_some() {
+            self.make_room(event.offset, max_before.max(newest));
+        }
+        self.position.max = max_before.max(newest);
+        Ok(max_before)
+    }
+
+    /// Ends the open chunk before the record at `offset` if the new maximum event time `max` is too far past the
+    /// chunk's earlier events, which sinks could then no longer evaluate (trace S7).
+    fn make_room(&mut self, offset: Offset, max: Timestamp) {
+        // After the cut, the second call of `admits` registers `max` as the first time of the new chunk.
+        while self.triggers.as_mut().is_some_and(|triggers| !triggers.admits(max)) {
+            self.position.next = offset;
+            self.ended = self.cut();
+            self.position.next = offset + 1;
+        }
+    }
+
+    /// Adds the event's rows for all views and sinks. `row` is the number of the event in an exploded record.
+    #[inline]
+    pub(super) fn project(
+        &mut self,
+        event: &ParsedRecord<'_>,
+        ts: Timestamp,
+        max_before: Timestamp,
+        row: Option<usize>,
+    ) -> RecordOutcome {
+        if !self.unseen.is_empty() {
+            self.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
+        }
+
+        let source = source_of(&self.plan, self.partition);
+        self.faults.rounding.begin_event();
+        let id = event_id(source, event.fields, max_before, &mut self.faults);
+        let event = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
+        if let Some(row) = row {
+            number_row(event, row);
+        }
+
+        let mut accepted = 0;
+        let mut rejected = 0;
+        for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
+            // Skip a replayed dead letter if the view's backfill has already read the original (trace G12).
+            if let (Some(original), Some(backfilled)) = (self.rejected_at, &projector.backfilled)
+                && backfilled.has_read(self.partition, original)
+            {
+                continue;
+            }
+            match projector.project(event, &mut self.open.rows, &mut self.faults) {
+                ProjectionOutcome::Unmatched => {}
+                ProjectionOutcome::Row => {
+                    counters.rows += 1;
+                    accepted += 1;
+                }
+                ProjectionOutcome::Rejected => {
+                    counters.rows += 1;
+                    counters.rejected += 1;
+                    rejected += 1;
+                }
+            }
+        }
+
+        if let Some(triggers) = &mut self.triggers
+            && !source.is_replaced(self.partition, event.place.offset(), ts)
+        {
+            triggers.project(event, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - accepted..]);
+        }
+
+        match (accepted, rejected) {
+            (0, 0) => RecordOutcome::Unmatched,
+            (0, _) => RecordOutcome::Dead(DeadReason::Rejected),
+            _ => RecordOutcome::Routed(accepted),
+        }
+    }
+
+    /// Ends the open chunk; `None` if it covers nothing.
+    pub(super) fn cut(&mut self) -> Option<DecodedChunk> {
+        if self.open.from == self.position.next {
+            return None;
+        }
+
+        let level = source_of(&self.plan, self.partition).level;
+        self.position.last = self.last_record.take_fingerprint(level).or(self.position.last);
+        let next =
+            OpenChunk { rows: self.open.rows.empty_like(), ..OpenChunk::at(&self.position, self.projectors.len()) };
+        let mut open = std::mem::replace(&mut self.open, next);
+
+        for (projector, counters) in self.projectors.iter().zip(&open.views) {
+            if *counters != ViewCounters::default() {
+                open.deltas.views.insert(projector.view_id(), *counters);
+            }
+        }
+        self.position.counters += &open.deltas;
+        if let Some(triggers) = &mut self.triggers {
+            open.rows = triggers.merge(&open.rows);
+        }
+
+        Some(DecodedChunk {
+            index: self.plan.index,
+            from: open.from,
+            to: self.position.next,
+            max_before: open.max_before,
+            max_after: self.position.max,
+            last_before: open.last_before,
+            last_after: self.position.last,
+            deltas: open.deltas,
+            rows: open.rows,
+        })
+    }
+
+    /// Appends the chunk that `make_room` has ended, if any, to `into`.
+    #[inline]
+    pub(crate) fn take_ended(&mut self, into: &mut Vec<DecodedChunk>) {
+        if self.ended.is_some() {
+            into.extend(self.ended.take());
+        }
+    }
+
+    /// Passes the row of the last record to `take`, and forgets it. For a caller that needs no chunks.
+    pub(crate) fn take_version<T>(&mut self, take: impl FnOnce(Row<'_>) -> T) -> Option<T> {
+        let taken = self.open.rows.iter().next().map(take);
+        self.open.rows.clear();
+        taken
+    }
+
+    /// Returns the slots whose path has not occurred in any event, and starts over with all slots.
+    pub(crate) fn take_unseen_slots(&mut self) -> Vec<FieldSlot> {
+        std::mem::replace(&mut self.unseen, all_slots(&self.plan, self.partition))
+    }
+}
+
+fn all_slots(plan: &Plan, partition: PartitionId) -> Vec<FieldSlot> {
+    (0..source_of(plan, partition).slots().count()).collect()
+}
+
+/// The id of an event. `max_before` is the partition's maximum event time before the record.
+fn event_id(
+    source: &SourcePlan,
+    fields: &[DecodedField<'_>],
+    max_before: Timestamp,
+    faults: &mut FieldFaults,
+) -> Result<Option<EventId>, WrongType> {
+    let slot = source.fields.len() + 1;
+    let Some((plan, field)) = source.event_id.as_ref().zip(fields.get(slot)) else { return Ok(None) };
+    match field {
+        _ if field.is_null(&plan.rules) => return Ok(None),
+        DecodedField::Text(text) => return Ok(Some(EventId::of(text, max_before))),
+        _ => {}
+    }
+
+    if let Some(text) = field.key(plan) {
+        return Ok(Some(EventId::of(&text, max_before)));
+    }
+    faults.add(slot, FaultKind::EventId, fields);
+    WrongType(plan.rules.on_error).ignore_if_allowed().map(|()| None)
+}
+
+/// Distinguishes an event from the other rows of its record: by its place, and by its id unless each row has its own.
+fn number_row(event: &mut ProjectionInput<'_>, row: usize) {
+    let number = if mutations::enabled(Mutation::RowsSharePlace) { 0 } else { row };
+    event.place = RowPlace::of_row(event.place.offset(), number);
+    if let (Some(field), Some(list), Ok(Some(id))) = (&event.source.event_id, &event.source.explode, &mut event.id)
+        && !(field.from == RecordPart::Payload && field.path.starts_with(list))
+    {
+        *id = id.of_row(row);
+    }
+}

@@ -1,0 +1,134 @@
+//! Classifies the records of an event source or a derived source. Only these records can be late.
+
+use featuregrid_protocol::table_log::TimeRange;
+use featuregrid_protocol::time::Timestamp;
+
+use super::chunk_builder::ChunkBuilder;
+use super::erasure_state::ErasureState;
+use super::lookups::{LookupSlots, fields_with_lookups};
+use crate::decode::field::DecodedField;
+use crate::decode::record::{ParsedRecord, RawRecord, RecordOutcome};
+use crate::decode::record_reader::RecordReader;
+
+pub(super) struct EventClassifier<'d> {
+    pub(super) reader: &'d RecordReader,
+    pub(super) chunk: &'d mut ChunkBuilder,
+    pub(super) erasures: &'d mut ErasureState,
+    /// The looked-up values, if the source is derived.
+    pub(super) lookups: Option<&'d mut LookupSlots>,
+}
+
+impl EventClassifier<'_> {
+    #[inline]
+    pub(super) fn classify(
+        &mut self,
+        record: &RawRecord<'_>,
+        mut inspect: impl FnMut(&ParsedRecord<'_>),
+    ) -> RecordOutcome {
+        if let Err(outcome) = self.reader.check_envelope(record) {
+            return outcome;
+        }
+
+        self.chunk.rejected_at = if record.admit { record.headers.rejected_offset() } else { None };
+        if let Some(lookups) = &mut self.lookups
+            && let Err(outcome) = lookups.begin_record(record)
+        {
+            return outcome;
+        }
+        if let Some(triggers) = &mut self.chunk.triggers {
+            triggers.begin_record(record.headers);
+        }
+
+        if self.reader.extractor.explodes() {
+            return match self.reader.extractor.rows(record) {
+                Ok(rows) => self.classify_rows(record, &rows, &mut inspect),
+                Err(reason) => RecordOutcome::Dead(reason),
+            };
+        }
+
+        let mut fields = Vec::with_capacity(self.reader.extractor.slots);
+        if let Err(reason) = self.reader.extractor.payload(record, &mut fields) {
+            return RecordOutcome::Dead(reason);
+        }
+        self.reader.extractor.complete(record, &mut fields);
+        self.write_lookups(0, &mut fields);
+        let event = record.parsed(self.reader.event_time(&fields), &fields);
+
+        if self.erasures.may_be_erased(self.reader, event.offset, event.log_timestamp)
+            && let Some(remains) = self.erasures.remains_of_fields(self.reader, self.lookups.as_deref(), &event)
+        {
+            let times = RawRecord::from(&remains).erased_times();
+            self.erasures.last_remains = Some(remains);
+            return self.classify_remains(&event, times);
+        }
+
+        let Some(ts) = event.event_time else { return self.chunk.without_time(&fields) };
+        let outcome = self.classify_event(&event, ts);
+        if outcome.is_accepted() {
+            inspect(&event);
+        }
+        outcome
+    }
+
+    /// Like [`Self::classify`], for a record that was read from columns.
+    #[inline]
+    pub(super) fn classify_parsed(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
+        let Some(ts) = event.event_time else { return self.chunk.without_time(event.fields) };
+        if let Some(lookups) = &mut self.lookups
+            && let Err(outcome) = lookups.begin_record(&RawRecord::default())
+        {
+            return outcome;
+        }
+
+        let fields = if self.lookups.is_some() {
+            fields_with_lookups(self.reader, self.lookups.as_deref(), event)
+        } else if self.reader.extractor.may_rewrite(event.fields) {
+            let mut fields = event.fields.to_vec();
+            self.reader.extractor.rewrite(&mut fields);
+            fields
+        } else {
+            return self.classify_event(event, ts);
+        };
+        self.classify_event(&ParsedRecord { fields: &fields, ..*event }, ts)
+    }
+
+    /// Applies the event times of an erased record, which still decide the lateness of later records.
+    #[cold]
+    pub(super) fn classify_remains(&mut self, original: &ParsedRecord<'_>, times: Option<TimeRange>) -> RecordOutcome {
+        let Some(times) = times else { return RecordOutcome::Tombstone };
+        match self.chunk.accept_times(original, times.oldest, times.newest) {
+            Ok(_) => RecordOutcome::Unmatched,
+            Err(_) => RecordOutcome::Tombstone,
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn classify_event(&mut self, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
+        match self.chunk.accept_times(event, ts, ts) {
+            Ok(max_before) => self.project(event, ts, max_before, self.reader.extractor.explodes().then_some(0)),
+            Err(outcome) => outcome,
+        }
+    }
+
+    /// Adds the doubts and the rows of an accepted event. `row` is the number of the event in an exploded record.
+    #[inline(always)]
+    pub(super) fn project(
+        &mut self,
+        event: &ParsedRecord<'_>,
+        ts: Timestamp,
+        max_before: Timestamp,
+        row: Option<usize>,
+    ) -> RecordOutcome {
+        if let Some(lookups) = &self.lookups {
+            lookups.count_doubts(row.unwrap_or(0), ts, &mut self.chunk.open.deltas);
+        }
+        self.chunk.project(event, ts, max_before, row)
+    }
+
+    #[inline]
+    pub(super) fn write_lookups(&self, row: usize, fields: &mut [DecodedField<'_>]) {
+        if let Some(lookups) = &self.lookups {
+            lookups.write(row, fields);
+        }
+    }
+}

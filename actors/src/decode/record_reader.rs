@@ -1,0 +1,92 @@
+//! Parses the records of one partition, in the format that was in force when each was written.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::limits::RECORD_BYTES_MAX;
+use featuregrid_protocol::plan::{EarlierFormat, Plan, SourcePlan, UndatedPolicy};
+use featuregrid_protocol::time::Timestamp;
+
+use super::extract::FieldExtractor;
+use super::field::DecodedField;
+use super::record::{DeadReason, RawRecord, RecordOutcome};
+
+#[derive(Debug)]
+pub(super) struct RecordReader {
+    pub(super) plan: Arc<Plan>,
+    pub(super) partition: PartitionId,
+    pub(super) extractor: FieldExtractor,
+    /// The offsets whose records have the format that `extractor` was built for.
+    format_offsets: Range<Offset>,
+    /// Whether the source's `undated` policy applies.
+    pub(super) reads_log: bool,
+}
+
+impl RecordReader {
+    pub(super) fn new(plan: Arc<Plan>, partition: PartitionId) -> Self {
+        let extractor = FieldExtractor::new(source_of(&plan, partition), partition);
+        Self { plan, partition, extractor, format_offsets: 0..0, reads_log: false }
+    }
+
+    pub(super) fn switch(&mut self, plan: Arc<Plan>) {
+        self.extractor = FieldExtractor::new(source_of(&plan, self.partition), self.partition);
+        self.plan = plan;
+    }
+
+    /// The partition's source in the active plan.
+    #[inline]
+    pub(super) fn source_plan(&self) -> &SourcePlan {
+        source_of(&self.plan, self.partition)
+    }
+
+    /// Runs the checks that precede parsing. The error is the outcome of a record that fails them.
+    #[inline]
+    pub(super) fn check_envelope(&self, record: &RawRecord<'_>) -> Result<(), RecordOutcome> {
+        let payload = record.payload.ok_or(RecordOutcome::Tombstone)?;
+        if record.log_timestamp == Timestamp::MAX
+            && self.reads_log
+            && self.source_plan().undated == UndatedPolicy::Reject
+        {
+            return Err(RecordOutcome::Dead(DeadReason::Undated));
+        }
+        if payload.len() > RECORD_BYTES_MAX { Err(RecordOutcome::Dead(DeadReason::TooLarge)) } else { Ok(()) }
+    }
+
+    #[inline]
+    pub(super) fn event_time(&self, fields: &[DecodedField<'_>]) -> Option<Timestamp> {
+        let source = self.source_plan();
+        fields[source.fields.len()].event_time(&source.event_timestamp.rules, source.level)
+    }
+
+    /// Switches to the record format that was in force at `offset`. A training set reads the whole history under one
+    /// plan, but needs the columns or schemas that each record was written with.
+    #[inline]
+    pub(super) fn select_format(&mut self, offset: Offset) {
+        if !self.format_offsets.contains(&offset) {
+            self.change_format(offset);
+        }
+    }
+
+    #[cold]
+    fn change_format(&mut self, offset: Offset) {
+        let earlier = &source_of(&self.plan, self.plan.sources.root_partition(self.partition)).past.earlier_formats;
+        let end = |old: &EarlierFormat| old.ends.get(&self.partition.number()).copied().unwrap_or(0);
+        let (passed, remaining) = earlier.split_at(earlier.partition_point(|old| end(old) <= offset));
+        self.format_offsets = passed.last().map_or(0, end)..remaining.first().map_or(Offset::MAX, end);
+
+        if !earlier.is_empty() {
+            let source = source_of(&self.plan, self.partition);
+            let format = remaining.first().map_or(&source.format, |old| &old.format).clone();
+            self.extractor = FieldExtractor::new(&SourcePlan { format, ..source.clone() }, self.partition);
+        }
+    }
+}
+
+#[inline]
+pub(super) fn source_of(plan: &Plan, partition: PartitionId) -> &SourcePlan {
+    let Some(source) = plan.source(partition.source()) else {
+        unreachable!("{partition} is read under {}, which does not have its source", plan.index)
+    };
+    source
+}

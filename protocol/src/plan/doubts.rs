@@ -18,12 +18,14 @@
 //! A ladder holds the aggregates of a view, and a repair is an automatic backfill that recomputes approximate lookups.
 //! A repair builds a new ladder, whose ids have another prefix, and so effectively resets the counters.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{LadderPlan, ViewPlan};
 use crate::ids::ViewId;
+use crate::position::PartitionCounters;
 use crate::time::{Span, Timestamp};
 
 const DAY: Span = Span::seconds(86_400);
@@ -40,30 +42,73 @@ impl DoubtCounters {
     /// The id that counts the events whose lookups need a repair.
     #[must_use]
     pub fn until_repair(self) -> ViewId {
-        ViewId(self.0 | UNTIL_REPAIR)
+        self.id(DoubtPeriod::UntilRepair)
     }
 
     /// The id that counts the events on the day of `time` whose lookups no repair would change. These doubts end when
     /// the windows have passed that day.
     #[must_use]
     pub fn of_day(self, time: Timestamp) -> ViewId {
-        let day = (time.0.max(0) / DAY.0).unsigned_abs();
-        ViewId(self.0 | day.min(UNTIL_REPAIR))
+        self.id(DoubtPeriod::containing(time))
     }
 
-    /// All counter ids of the ladder. A greater id has a later [`Self::newest_event`].
+    /// Whether `id` is one of the ladder's counters.
     #[must_use]
-    pub fn all(self) -> RangeInclusive<ViewId> {
-        ViewId(self.0)..=self.until_repair()
+    pub fn contains(self, id: ViewId) -> bool {
+        self.ids().contains(&id)
     }
 
-    /// An upper bound on the times of the events counted under `id`: the end of its day, or the maximum timestamp for
-    /// doubts that last until a repair.
+    /// An upper bound on the event times of the ladder's doubts in `counters`, or `None` if there are no doubts.
     #[must_use]
-    pub fn newest_event(id: ViewId) -> Timestamp {
-        match id.0 & DAY_MASK {
-            UNTIL_REPAIR => Timestamp::MAX,
-            day => Timestamp((day.cast_signed() + 1) * DAY.0) - Span::TICK,
+    pub fn newest_event_in(self, counters: &PartitionCounters) -> Option<Timestamp> {
+        counters.views.range(self.ids()).next_back().map(|(id, _)| DoubtPeriod::of_id(*id).end())
+    }
+
+    /// Like [`Self::newest_event_in`], for a set of counter ids.
+    #[must_use]
+    pub fn newest_event_among(self, ids: &BTreeSet<ViewId>) -> Option<Timestamp> {
+        ids.range(self.ids()).next_back().map(|id| DoubtPeriod::of_id(*id).end())
+    }
+
+    /// All counter ids of the ladder. A greater id has a later period.
+    fn ids(self) -> RangeInclusive<ViewId> {
+        self.id(DoubtPeriod::Day(0))..=self.id(DoubtPeriod::UntilRepair)
+    }
+
+    fn id(self, period: DoubtPeriod) -> ViewId {
+        match period {
+            DoubtPeriod::Day(day) => ViewId(self.0 | day),
+            DoubtPeriod::UntilRepair => ViewId(self.0 | UNTIL_REPAIR),
+        }
+    }
+}
+
+/// The event times that one counter covers.
+#[derive(Clone, Copy, Debug)]
+enum DoubtPeriod {
+    /// A day since 1970. `UtcDay` would change the stored ids of far-future events, because it ends in the year 9999.
+    Day(u64),
+    UntilRepair,
+}
+
+impl DoubtPeriod {
+    fn containing(time: Timestamp) -> Self {
+        Self::of_number((time.0.max(0) / DAY.0).unsigned_abs())
+    }
+
+    fn of_id(id: ViewId) -> Self {
+        Self::of_number(id.0 & DAY_MASK)
+    }
+
+    fn of_number(day: u64) -> Self {
+        if day < UNTIL_REPAIR { Self::Day(day) } else { Self::UntilRepair }
+    }
+
+    /// The last time within the period.
+    fn end(self) -> Timestamp {
+        match self {
+            Self::Day(day) => Timestamp((day.cast_signed() + 1) * DAY.0) - Span::TICK,
+            Self::UntilRepair => Timestamp::MAX,
         }
     }
 }
@@ -88,9 +133,10 @@ mod tests {
     fn id_bounds_the_time_of_its_events() {
         let counters = DoubtCounters(7 << 22);
         let ids =
-            [Timestamp::MIN, Timestamp(DAY.0 - 1), Timestamp(DAY.0), Timestamp::MAX].map(|it| counters.of_day(it));
-        assert!(ids.iter().all(|id| counters.all().contains(id)));
+            [Timestamp::MIN, Timestamp(DAY.0 - 1), Timestamp(DAY.0), Timestamp::MAX].map(|time| counters.of_day(time));
+        assert!(ids.iter().all(|id| counters.contains(*id)));
+        assert_eq!(ids.map(|id| id.0), [0x1c0_0000, 0x1c0_0000, 0x1c0_0001, 0x1ff_ffff], "snapshots store these ids");
         let ends = [Timestamp(DAY.0 - 1), Timestamp(DAY.0 - 1), Timestamp(2 * DAY.0 - 1), Timestamp::MAX];
-        assert_eq!(ids.map(DoubtCounters::newest_event), ends);
+        assert_eq!(ids.map(|id| counters.newest_event_among(&BTreeSet::from([id]))), ends.map(Some));
     }
 }

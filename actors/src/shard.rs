@@ -7,20 +7,25 @@
 //! Frames are applied unchecked, because `feed::FeedReceiver` has admitted them. Each range has its own plan and
 //! frontier, because a replaying range may lag behind.
 //!
-//! - `range`, `slab`, `router`, `frontier`, `layout`: data structures. `lookahead`: prefetching.
+//! [`Shard`] owns the state, and adds, removes and converts whole ranges. Other jobs belong to types that borrow only
+//! the fields that they need, such as [`ShardReader`], [`RangeScanner`] and [`ShardStatistics`].
+//!
+//! - `ranges`, `range`, `slab`, `router`, `frontier`, `layout`, `buffers`: data structures.
+//! - `lookahead`: prefetching.
 //! - `assignment`, `frame_batch`: which rows go to a shard, and how they are collected for it.
 //! - `apply`, `read`: applying frames and reading features. `answers`: the results of a batch of reads.
 //! - `entities`: additional queries for sinks. `table`: the rows of tables.
 //! - `switch`, `translate`: plan changes. `backfill`: past rows for the prepared views.
 //! - `scan`, `mark`, `snapshot`, `install`, `loading`: taking and restoring snapshots. `split`: splitting ranges.
 //! - `bounded`, `eviction`: the memory limit and eviction to disk. `expiry`: freeing expired entities.
-//! - `digest`, `explain`, `inspect`, `hot_keys`, `page_owners`: diagnostics.
+//! - `statistics`, `digest`, `explain`, `inspect`, `hot_keys`, `page_owners`: diagnostics.
 
 mod answers;
 mod apply;
 mod assignment;
 mod backfill;
 mod bounded;
+mod buffers;
 mod hot_keys;
 mod derivation;
 mod digest;
@@ -40,11 +45,13 @@ mod mark;
 mod eviction;
 mod page_owners;
 mod range;
+mod ranges;
 mod read;
 mod router;
 mod slab;
 mod snapshot;
 mod split;
+mod statistics;
 mod switch;
 mod table;
 mod translate;
@@ -56,10 +63,11 @@ pub use answers::{AnswerTable, PackedAnswers, ViewAnswer};
 pub use assignment::{GroupedRows, ShardAssignment};
 pub use bounded::{BoundedShard, CleanupProgress, EvictionStore, MemoryBound, MemoryEvictionStore, NoEvictionStore};
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
+pub use entities::EntityDirectory;
 pub use eviction::EvictedRecord;
 pub use expiry::SweepBudget;
 pub use explain::{EntityExplanation, ExplainQuery, FeatureWindows, TileFacts, VersionFacts};
-use featuregrid_protocol::ids::{ControlIndex, ViewId};
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPositions;
@@ -74,74 +82,43 @@ pub use install::InstallError;
 pub use loading::{RangeAssembler, RestoreSlice};
 pub use page_owners::PageOwners;
 pub(crate) use read::HashedKey;
-pub use read::{ReadingContext, ResultSelection, ViewReading};
-pub use scan::{ScanProgress, ScannedRange, SnapshotScope};
-use smallvec::SmallVec;
+pub use read::{ReadingContext, ResultSelection, ShardReader, ViewReading};
+pub use scan::{RangeScanner, ScanProgress, ScannedRange, SnapshotScope};
 pub use snapshot::RangeSnapshot;
+pub use statistics::ShardStatistics;
 #[cfg(feature = "host")]
 pub(crate) use table::ascending;
-pub use table::{RecordQuery, StoredKey, StoredRow, TableSection};
+pub use table::{RecordQuery, StoredKey, StoredRow, TableRowReader, TableSection};
 
 pub use self::apply::AppliedFrame;
+use self::buffers::{ReadBuffers, WriteBuffers};
 use self::eviction::EvictionState;
 use self::expiry::SweepCursor;
 use self::frontier::FrontierTable;
 use self::known_plans::KnownPlans;
-use self::layout::{PlanLayout, ViewBoundsCache};
+use self::layout::PlanLayout;
 use self::range::{PageEntry, RangeState};
-use self::router::{RangeLookup, RangeLookupTable};
+use self::ranges::ShardRanges;
 use self::scan::GenerationStarts;
 use self::slab::PageSlab;
-use self::translate::{RowTranslation, TranslatedValues};
 pub use crate::entity::{LastApplied, LevelFacts, PageFacts};
-use crate::window::{LadderBounds, WindowResults};
 
 /// The entities of a set of ranges that do not overlap.
 #[derive(Debug)]
 pub struct Shard {
     layout: Arc<PlanLayout>,
     plans: KnownPlans,
-    /// In ascending order of prefix.
-    ranges: Vec<RangeState>,
-    /// Index over [`Shard::ranges`], rebuilt lazily after they change.
-    router: Option<RangeLookupTable>,
+    ranges: ShardRanges,
     frontiers: FrontierTable,
     slab: PageSlab,
     /// The pages of dropped ranges that are still to be freed.
     dropped: Vec<hashbrown::hash_table::IntoIter<PageEntry>>,
     records: EvictionState,
     sweep: SweepCursor,
-    scratch: ScratchBuffers,
+    scratch: WriteBuffers,
+    read_buffers: ReadBuffers,
     /// Whether reads may cache merged tiles in their pages.
     is_caching: bool,
-}
-
-/// Buffers reused between calls, so that neither updates nor reads allocate.
-#[derive(Debug, Default)]
-struct ScratchBuffers {
-    unmatched_retractions: u64,
-    leaving: Vec<u64>,
-    /// One per group of the view being read. Only those in [`ScratchBuffers::wanted`] are valid.
-    window_results: Vec<WindowResults>,
-    wanted: Vec<bool>,
-    /// The index bucket of each ladder's page, for the entity being read.
-    buckets: SmallVec<[Option<usize>; 4]>,
-    derivation: derivation::DerivationState,
-    /// Whether the entity that was read last has a row in a window.
-    has_rows: bool,
-    /// Whether the current read differs from the last one only in its request values.
-    is_repeat: bool,
-    /// The bounds of all ladders, for the current frame or snapshot.
-    bounds: Vec<LadderBounds>,
-    view_bounds: ViewBoundsCache,
-    /// Per range: whether the frame advances it.
-    moving: Vec<bool>,
-    /// Cached row translations for the pair of plans in `translated`.
-    translations: Vec<Option<(usize, Vec<Option<RowTranslation>>)>>,
-    translated: Option<(ControlIndex, ControlIndex)>,
-    values: TranslatedValues,
-    /// Rows since the last hot-key sample.
-    rows_since_sample: u32,
 }
 
 impl Shard {
@@ -154,14 +131,14 @@ impl Shard {
         Self {
             plans,
             layout,
-            ranges: Vec::new(),
-            router: None,
+            ranges: ShardRanges::default(),
             frontiers: FrontierTable::default(),
             slab: PageSlab::default(),
             dropped: Vec::new(),
             records: EvictionState::default(),
             sweep: SweepCursor::default(),
-            scratch: ScratchBuffers::default(),
+            scratch: WriteBuffers::default(),
+            read_buffers: ReadBuffers::default(),
             is_caching: true,
         }
     }
@@ -182,13 +159,7 @@ impl Shard {
         lookup_marks::pass_ended_backfills(&self.layout.plan, &mut positions);
         let marks = GenerationStarts::at(&positions);
         let frontier = self.frontiers.join(positions);
-        self.insert_range(RangeState::new(range, Arc::clone(&self.layout), frontier, marks));
-    }
-
-    fn insert_range(&mut self, state: RangeState) {
-        let at = self.ranges.partition_point(|other| other.range < state.range);
-        self.ranges.insert(at, state);
-        self.router = None;
+        self.ranges.insert(RangeState::new(range, Arc::clone(&self.layout), frontier, marks));
     }
 
     /// Removes a range and returns whether it was present.
@@ -215,25 +186,25 @@ impl Shard {
     /// The shard's range that contains `hash`, if any.
     #[must_use]
     pub fn range_of(&self, hash: KeyHash) -> Option<RangeId> {
-        self.find(hash).map(|at| self.ranges[at].range)
+        self.ranges.find(hash).map(|at| self.ranges[at].range)
     }
 
     #[must_use]
     pub fn positions(&self, range: RangeId) -> Option<&PartitionPositions> {
-        let state = &self.ranges[self.find_range(range)?];
+        let state = &self.ranges[self.ranges.find_range(range)?];
         Some(self.frontiers.positions(state.frontier))
     }
 
     /// The id of the frontier of a key's range. Two ranges share an id only while they have the same positions.
     #[must_use]
     pub fn frontier_of(&self, hash: KeyHash) -> Option<usize> {
-        self.find(hash).map(|at| self.ranges[at].frontier)
+        self.ranges.find(hash).map(|at| self.ranges[at].frontier)
     }
 
     /// The control index whose plan a range's pages follow.
     #[must_use]
     pub fn index(&self, range: RangeId) -> Option<ControlIndex> {
-        self.find_range(range).map(|at| self.ranges[at].layout.plan.index)
+        self.ranges.find_range(range).map(|at| self.ranges[at].layout.plan.index)
     }
 
     /// The newest plan.
@@ -242,96 +213,12 @@ impl Shard {
         &self.layout.plan
     }
 
-    /// Rows of a view, over all ranges.
-    #[must_use]
-    pub fn rows(&self, view: ViewId) -> RowCounts {
-        let all = self.ranges.iter().map(|state| state.rows_of(view));
-        all.fold(RowCounts::default(), |sum, rows| RowCounts {
-            applied: sum.applied + rows.applied,
-            duplicate: sum.duplicate + rows.duplicate,
-        })
-    }
-
-    /// Bytes of the slots in use, of the index and of event ids.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.page_bytes() + self.index_bytes()
-    }
-
-    /// The part of [`Shard::bytes`] in pages, with their caches of merged tiles.
-    #[must_use]
-    pub fn page_bytes(&self) -> usize {
-        self.slab.used_bytes()
-    }
-
     /// Allows reads to cache merged tiles, or drops all such caches.
     pub(crate) fn set_caching(&mut self, is_caching: bool) {
         let was_caching = std::mem::replace(&mut self.is_caching, is_caching);
         if was_caching && !is_caching {
             self.slab.drop_caches();
         }
-    }
-
-    /// How many times reads have merged the collections of a closed tile.
-    #[must_use]
-    pub fn merged_tiles(&self) -> u64 {
-        self.scratch.window_results.iter().map(|results| results.merged_tiles).sum()
-    }
-
-    /// The part of [`Shard::bytes`] that cannot be evicted: the index and event ids.
-    #[must_use]
-    pub fn index_bytes(&self) -> usize {
-        self.ranges.iter().map(RangeState::index_bytes).sum()
-    }
-
-    /// The part of [`Shard::bytes`] used by event ids.
-    #[must_use]
-    pub fn id_bytes(&self) -> usize {
-        self.ranges.iter().map(|state| state.ids.bytes()).sum()
-    }
-
-    /// Allocated bytes, including free slots.
-    #[must_use]
-    pub fn reserved_bytes(&self) -> usize {
-        self.slab.reserved_bytes() + self.ranges.iter().map(RangeState::index_bytes).sum::<usize>()
-    }
-
-    /// Keys that have a page, in memory or not, counted once for each view.
-    #[must_use]
-    pub fn entities(&self) -> usize {
-        self.ranges.iter().map(RangeState::entities).sum()
-    }
-
-    #[must_use]
-    pub fn bytes_per_entity(&self) -> usize {
-        self.bytes().div_ceil(self.entities().max(1))
-    }
-
-    /// The recent hot keys of a range, hottest first. Empty if no key dominates.
-    #[must_use]
-    pub fn hot_keys(&self, range: RangeId) -> Vec<HotKey> {
-        self.find_range(range).map_or_else(Vec::new, |at| self.ranges[at].hot_keys.hot_keys())
-    }
-
-    fn find_range(&self, range: RangeId) -> Option<usize> {
-        self.ranges.binary_search_by_key(&range, |state| state.range).ok().filter(|at| !self.ranges[*at].is_loading)
-    }
-
-    /// The index of the range that contains a hash.
-    #[inline]
-    fn find(&self, hash: KeyHash) -> Option<usize> {
-        match self.router.as_ref().map_or(RangeLookup::Search, |router| router.route(hash)) {
-            RangeLookup::Absent => None,
-            RangeLookup::Found(at) => Some(at),
-            RangeLookup::Search => self.search(hash),
-        }
-    }
-
-    /// Like `find`, by binary search. Ranges do not overlap, so only the last one that starts at or before the hash can
-    /// contain it.
-    fn search(&self, hash: KeyHash) -> Option<usize> {
-        let after = self.ranges.partition_point(|state| state.range.prefix <= hash.0);
-        after.checked_sub(1).filter(|at| self.ranges[*at].range.contains(hash) && !self.ranges[*at].is_loading)
     }
 }
 

@@ -155,7 +155,7 @@ impl Actor for ShardActor {
                 let _ = reply.send(pages);
             }
             ShardMessage::RowHashes(section, permit, reply) => {
-                let hashes = state.shard.shard().row_hashes(section);
+                let hashes = state.shard.shard_mut().table_rows().row_hashes(section);
                 drop(permit);
                 let _ = reply.send(hashes);
             }
@@ -169,7 +169,9 @@ impl Actor for ShardActor {
                 drop(permit);
                 let _ = reply.send(rows);
             }
-            ShardMessage::Hashes(range, _permit, reply) => _ = reply.send(state.shard.shard().hashes_within(range)),
+            ShardMessage::Hashes(range, _permit, reply) => {
+                let _ = reply.send(state.shard.shard().directory().hashes_within(range));
+            }
             ShardMessage::PagesWith(hashes, _permit, reply) => _ = reply.send(state.shard.pages_with(&hashes)?),
             ShardMessage::Clean(erasure, _permit, reply) => {
                 let _ = reply.send(state.shard.clean(erasure)?);
@@ -184,7 +186,7 @@ impl Actor for ShardActor {
                 let hash = KeyHash::of(&query.key);
                 let shard = state.shard.with_entities(once(hash))?;
                 let is_current = shard.range_of(hash).and_then(|range| shard.index(range)) == Some(index);
-                let explanation = is_current.then(|| shard.explain(&query)).flatten();
+                let explanation = is_current.then(|| shard.reader().explain(&query)).flatten();
                 state.enforce_memory_limit()?;
                 drop(permit);
                 let _ = reply.send(explanation);
@@ -223,7 +225,7 @@ impl Actor for ShardActor {
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Scan(range, scope, reply) => {
-                let has_started = state.shard.shard_mut().begin_scan_of(range, &scope).is_some();
+                let has_started = state.shard.shard_mut().scanner().begin_scan_of(range, &scope).is_some();
                 if has_started {
                     state.scans.insert(range, reply);
                     myself.cast(ShardMessage::Slice(range))?;
@@ -286,7 +288,7 @@ impl ShardState {
             return Ok(true);
         }
 
-        let scanned = self.shard.shard_mut().take_scan(range);
+        let scanned = self.shard.shard_mut().scanner().take_scan(range);
         if let Some(reply) = self.scans.remove(&range) {
             let _ = reply.send(scanned);
         }
@@ -310,14 +312,14 @@ impl ShardState {
             return Ok(ShardReadReply { outcomes, ..ShardReadReply::default() });
         }
 
-        let bytes_before = self.shard.shard().page_bytes();
+        let bytes_before = self.shard.shard().statistics().page_bytes();
         let shard = self.shard.with_entities(read.items.iter().map(|item| item.hash))?;
         let readings = read.items.iter().map(|item| read.selections[item.selection].results.len()).sum();
         let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
         let mut outcomes = Vec::with_capacity(read.items.len());
         let mut charge = AnswerCharge::new(read.meter);
         let mut refusal = None;
-        let steps_max = shard.derivation_steps() + READ_STEPS_MAX;
+        let steps_max = shard.reader().derivation_steps() + READ_STEPS_MAX;
         let mut last = None;
 
         // Most ranges share their positions (a frontier), and callers sort by range. So cache the last frontier, its
@@ -348,12 +350,13 @@ impl ShardState {
             let current = Some((hash, selection, *as_of, key));
             let previous = last.take();
             if previous == current {
-                shard.repeat_read();
+                shard.reader().repeat_read();
             }
-            let context = shard.read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
+            let context =
+                shard.reader().read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
             last = current;
 
-            if shard.derivation_steps() > steps_max {
+            if shard.reader().derivation_steps() > steps_max {
                 refusal = Some(ShardReadOutcome::TooManySteps);
             } else if !charge.follow(answers.bytes()) {
                 refusal = Some(ShardReadOutcome::NoMemory);
@@ -374,7 +377,7 @@ impl ShardState {
         }
 
         // A read adds memory if it reloads evicted entities, or caches merged tiles.
-        if self.shard.shard().page_bytes() > bytes_before {
+        if self.shard.shard().statistics().page_bytes() > bytes_before {
             self.enforce_memory_limit()?;
         }
         Ok(ShardReadReply { outcomes, answers, charge })
@@ -382,8 +385,8 @@ impl ShardState {
 
     fn inspect(&mut self, view: usize, key: &[u8]) -> io::Result<Option<ActorFacts>> {
         let hash = KeyHash::of(key);
-        let is_evicted = !self.shard.shard().evicted_records(once(hash)).is_empty();
-        let facts = self.shard.with_entities(once(hash))?.inspect(view, key);
+        let is_evicted = self.shard.is_evicted(hash);
+        let facts = self.shard.with_entities(once(hash))?.reader().inspect(view, key);
         self.enforce_memory_limit()?;
         Ok(facts.map(|facts| ActorFacts { is_evicted, ..facts }))
     }
@@ -406,22 +409,23 @@ impl ShardState {
 
     fn status(&self) -> ShardStatus {
         let shard = self.shard.shard();
+        let statistics = shard.statistics();
         let ranges = shard.ranges().filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();
-        let rows = shard.plan().views.iter().map(|view| (view.id, shard.rows(view.id))).collect();
-        let busy = shard.ranges().map(|range| (range, shard.hot_keys(range))).filter(|(_, busy)| !busy.is_empty());
+        let rows = shard.plan().views.iter().map(|view| (view.id, statistics.rows(view.id))).collect();
+        let busy = shard.ranges().map(|range| (range, statistics.hot_keys(range))).filter(|(_, busy)| !busy.is_empty());
         ShardStatus {
             busy: busy.collect(),
             ranges,
             rows,
-            entities: shard.entities(),
-            evicted: shard.evicted(),
+            entities: statistics.entities(),
+            evicted: statistics.evicted(),
             evicted_bytes: self.shard.evicted_bytes(),
             reloaded: self.shard.reloaded(),
-            unmatched_retractions: shard.unmatched_retractions(),
+            unmatched_retractions: statistics.unmatched_retractions(),
             scanned_evicted: self.shard.scanned_evicted(),
-            bytes: shard.bytes(),
-            index_bytes: shard.index_bytes(),
-            merged_tiles: shard.merged_tiles(),
+            bytes: statistics.bytes(),
+            index_bytes: statistics.index_bytes(),
+            merged_tiles: statistics.merged_tiles(),
             reads: self.reads,
         }
     }

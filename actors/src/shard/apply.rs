@@ -15,13 +15,16 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::time::Timestamp;
 
+use super::Shard;
+use super::buffers::WriteBuffers;
+use super::frontier::FrontierTable;
 use super::hot_keys::SAMPLE_INTERVAL;
+use super::known_plans::KnownPlans;
 use super::lookahead::{CACHED_BYTES, PageAccess, PageLocation, PageLookahead};
 use super::range::{RangeState, id_rules};
-use super::router::RangeLookupTable;
+use super::ranges::ShardRanges;
 use super::slab::PageSlab;
 use super::translate::{TranslatedValues, translations};
-use super::{ScratchBuffers, Shard};
 use crate::dedup::KnownIds;
 use crate::entity::IncomingRow;
 
@@ -31,19 +34,69 @@ pub struct AppliedFrame {
     pub rows: usize,
 }
 
+/// Applies live frames and backfill frames to the ranges of a shard.
+#[derive(Debug)]
+pub(super) struct FrameApplier<'s> {
+    plans: &'s KnownPlans,
+    pub(super) ranges: &'s mut ShardRanges,
+    pub(super) frontiers: &'s mut FrontierTable,
+    pub(super) slab: &'s mut PageSlab,
+    pub(super) scratch: &'s mut WriteBuffers,
+}
+
 impl Shard {
+    fn applier(&mut self) -> FrameApplier<'_> {
+        FrameApplier {
+            plans: &self.plans,
+            ranges: &mut self.ranges,
+            frontiers: &mut self.frontiers,
+            slab: &mut self.slab,
+            scratch: &mut self.scratch,
+        }
+    }
+
     /// Applies the rows of `frame` that lie in `ranges`, and advances those ranges to the frame's end.
     /// `feed::FeedReceiver` must have admitted the frame for exactly these ranges. If the frame precedes a range's
     /// activation, its older plan must be registered.
     pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> AppliedFrame {
         if frame.partition.is_backfill() {
-            return AppliedFrame { rows: self.apply_backfill(frame, ranges) };
+            return AppliedFrame { rows: self.applier().apply_backfill(frame, ranges) };
         }
 
-        while let Some(child) = self.find_moving(ranges) {
+        while let Some(child) = self.applier().find_moving(ranges) {
             self.split_for(child);
         }
+        self.applier().apply_live(frame)
+    }
 
+    /// Raises T to `clock`, and applies rows of one view without deduplicating them. Training uses this: its shard has
+    /// one range and is read every few rows, so the bookkeeping of a frame would cost more than its rows.
+    #[inline]
+    pub(crate) fn apply_admitted<'r>(
+        &mut self,
+        view: usize,
+        clock: Timestamp,
+        rows: impl Iterator<Item = (PartitionId, &'r Row<'r>)>,
+    ) {
+        let [state] = &mut self.ranges[..] else { unreachable!("a replay has one range") };
+        let view = &self.layout.views[view];
+        self.frontiers.raise_clock(state.frontier, view.source, clock);
+        let bounds =
+            self.read_buffers.view_bounds.get(&self.layout, view, view.t_max(self.frontiers.clocks(state.frontier)));
+        for (partition, row) in rows {
+            for (ladder, bounds) in view.ladders.clone().zip(bounds) {
+                let arrival = IncomingRow { partition, row, columns: u64::MAX };
+                // An unmatched retraction is no error here: its addition may have been skipped, because no window
+                // reaches it.
+                let _ = state.apply_row(ladder, &mut self.slab, bounds, &mut self.scratch.leaving, arrival, None);
+            }
+        }
+    }
+}
+
+impl FrameApplier<'_> {
+    /// Applies a live frame to the ranges that [`Self::find_moving`] has marked.
+    fn apply_live(&mut self, frame: &Frame) -> AppliedFrame {
         for (state, _) in self.ranges.iter().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             self.frontiers.mark(state.frontier);
         }
@@ -65,36 +118,6 @@ impl Shard {
         }
         self.merge_frontiers(last_frontier);
         AppliedFrame { rows }
-    }
-
-    /// The number of retractions that found no row to subtract. Each indicates a bug.
-    #[must_use]
-    pub fn unmatched_retractions(&self) -> u64 {
-        self.scratch.unmatched_retractions
-    }
-
-    /// Raises T to `clock`, and applies rows of one view without deduplicating them. Training uses this: its shard has
-    /// one range and is read every few rows, so the bookkeeping of a frame would cost more than its rows.
-    #[inline]
-    pub(crate) fn apply_admitted<'r>(
-        &mut self,
-        view: usize,
-        clock: Timestamp,
-        rows: impl Iterator<Item = (PartitionId, &'r Row<'r>)>,
-    ) {
-        let [state] = &mut self.ranges[..] else { unreachable!("a replay has one range") };
-        let view = &self.layout.views[view];
-        self.frontiers.raise_clock(state.frontier, view.source, clock);
-        let bounds =
-            self.scratch.view_bounds.get(&self.layout, view, view.t_max(self.frontiers.clocks(state.frontier)));
-        for (partition, row) in rows {
-            for (ladder, bounds) in view.ladders.clone().zip(bounds) {
-                let arrival = IncomingRow { partition, row, columns: u64::MAX };
-                // An unmatched retraction is no error here: its addition may have been skipped, because no window
-                // reaches it.
-                let _ = state.apply_row(ladder, &mut self.slab, bounds, &mut self.scratch.leaving, arrival, None);
-            }
-        }
     }
 
     /// Sets `scratch.moving` for the shard's ranges that are in `ranges`. If `ranges` has a child of one of them, stops
@@ -119,8 +142,7 @@ impl Shard {
 
     /// Applies the rows that lie in the ranges marked in `scratch.moving`, and returns their number.
     fn apply_rows(&mut self, frame: &Frame) -> usize {
-        let loaded = self.ranges.iter().enumerate().filter(|(_, state)| !state.is_loading);
-        self.router.get_or_insert_with(|| RangeLookupTable::new(loaded.map(|(at, state)| (at, state.range))));
+        self.ranges.build_router();
 
         let mut rows = 0;
         // Bounds are shared by ranges with the same plan and frontier.
@@ -131,8 +153,8 @@ impl Shard {
         let mut lookahead = (!is_cached).then(|| PageLookahead::new(PageAccess::APPEND, heads.len()));
         for (index, row) in frame.chunk.rows.iter().enumerate() {
             let location = match &mut lookahead {
-                Some(lookahead) => lookahead.locate(self, index, key_of),
-                None => self.locate(usize::from(row.head.view), row.head.hash),
+                Some(lookahead) => lookahead.locate(self.ranges, self.slab, index, key_of),
+                None => self.ranges.locate(usize::from(row.head.view), row.head.hash),
             };
             let Some(PageLocation { range, hint, .. }) =
                 location.filter(|location| self.scratch.moving[location.range])
@@ -160,11 +182,11 @@ impl Shard {
             if frame.chunk.index == state.layout.plan.index {
                 let is_deferred = defer_row(state, frame.partition, &row, self.frontiers.positions(state.frontier));
                 if !is_deferred {
-                    let is_handled = apply_row(state, &mut self.slab, &mut self.scratch, frame.partition, &row, hint);
+                    let is_handled = apply_row(state, self.slab, self.scratch, frame.partition, &row, hint);
                     rows += usize::from(is_handled);
                 }
             } else if let Some(plan) = self.plans.get(frame.chunk.index) {
-                let is_handled = apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row);
+                let is_handled = apply_older(plan, state, self.slab, self.scratch, frame, &row);
                 rows += usize::from(is_handled);
             } else {
                 // Continuing would lose these rows. After a panic the shard is rebuilt from the log.
@@ -176,7 +198,7 @@ impl Shard {
 
     fn merge_frontiers(&mut self, moved: Option<usize>) {
         let Some((from, to)) = moved.and_then(|moved| self.frontiers.merge_equal(moved)) else { return };
-        for state in &mut self.ranges {
+        for state in self.ranges.iter_mut() {
             if state.frontier == from {
                 state.frontier = to;
             }
@@ -222,7 +244,7 @@ pub(super) fn admit(
 pub(super) fn apply_row(
     state: &mut RangeState,
     slab: &mut PageSlab,
-    scratch: &mut ScratchBuffers,
+    scratch: &mut WriteBuffers,
     partition: PartitionId,
     row: &Row<'_>,
     mut hint: Option<usize>,
@@ -257,7 +279,7 @@ fn apply_older(
     plan: &Plan,
     state: &mut RangeState,
     slab: &mut PageSlab,
-    scratch: &mut ScratchBuffers,
+    scratch: &mut WriteBuffers,
     frame: &Frame,
     row: &Row<'_>,
 ) -> bool {

@@ -17,9 +17,9 @@ use featuregrid_protocol::position::{LogCursor, PartitionPosition, PartitionPosi
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::row::{Row, RowBatch};
 
-use super::Shard;
-use super::apply::{admit, apply_row};
+use super::apply::{FrameApplier, admit, apply_row};
 use super::range::RangeState;
+use super::ranges::ShardRanges;
 
 /// The rows of prepared views in the live frames of one partition, from an offset up to the range's position.
 #[derive(Debug)]
@@ -84,15 +84,17 @@ impl RangeState {
     }
 }
 
-impl Shard {
-    /// The entities that must be in memory for [`Shard::apply`].
-    pub fn entities_of<'s>(&'s self, frame: &'s Frame) -> impl Iterator<Item = KeyHash> + 's {
-        let ranges = if frame.partition.is_backfill() { &self.ranges[..] } else { &[] };
+impl ShardRanges {
+    /// The entities that must be in memory for [`super::Shard::apply`].
+    pub(super) fn entities_of<'s>(&'s self, frame: &'s Frame) -> impl Iterator<Item = KeyHash> + 's {
+        let ranges = if frame.partition.is_backfill() { &self[..] } else { &[] };
         let tails = ranges.iter().filter_map(|state| state.tails.get(&frame.partition.live()));
         let reached = tails.filter(|tail| tail.from <= frame.chunk.to).flat_map(|tail| tail.rows.heads());
         frame.chunk.rows.heads().iter().chain(reached).map(|head| head.hash)
     }
+}
 
+impl FrameApplier<'_> {
     /// Applies a backfill frame and returns the number of its applied rows. Unlike a live frame, it needs no admission:
     /// each range applies the part that continues its position, if any.
     pub(super) fn apply_backfill(&mut self, frame: &Frame, ranges: &RangeSet) -> usize {
@@ -109,7 +111,7 @@ impl Shard {
         for row in &frame.chunk.rows {
             let is_taken =
                 |at: &usize| steps[*at].as_ref().is_some_and(|step| step.offsets.contains(&row.head.place.offset()));
-            if let Some(at) = self.find(row.head.hash).filter(is_taken) {
+            if let Some(at) = self.ranges.find(row.head.hash).filter(is_taken) {
                 rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
             }
         }
@@ -153,7 +155,7 @@ impl Shard {
             }
             return 0;
         }
-        usize::from(apply_row(state, &mut self.slab, &mut self.scratch, partition, row, None))
+        usize::from(apply_row(state, self.slab, self.scratch, partition, row, None))
     }
 
     fn move_frontiers(&mut self, partition: PartitionId, steps: Vec<Option<BackfillStep>>) {

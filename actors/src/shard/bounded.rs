@@ -151,6 +151,11 @@ impl BoundedShard {
         self.bound.as_ref().map_or(0, |bound| bound.store.bytes())
     }
 
+    #[must_use]
+    pub fn is_evicted(&self, hash: KeyHash) -> bool {
+        !self.shard.ranges.evicted_records(std::iter::once(hash)).is_empty()
+    }
+
     /// How many times an evicted entity was brought back into memory.
     #[must_use]
     pub fn reloaded(&self) -> u64 {
@@ -169,18 +174,18 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::with_entities`].
     pub fn stored_keys(&mut self, section: TableSection, hashes: &[KeyHash]) -> io::Result<Option<Vec<StoredKey>>> {
-        let numbers = self.shard.evicted_records(hashes.iter().copied());
+        let numbers = self.shard.ranges.evicted_records(hashes.iter().copied());
         let records = self.read(&numbers)?;
-        let pages = Vec::from_iter(records.into_iter().flat_map(|record| self.shard.live_pages(record)));
-        self.shard.rows_with(section, hashes, pages.into_iter()).map_err(io::Error::other)
+        let pages = Vec::from_iter(records.into_iter().flat_map(|record| self.shard.ranges.live_pages(record)));
+        self.shard.table_rows().rows_with(section, hashes, pages.into_iter()).map_err(io::Error::other)
     }
 
-    /// Like [`Shard::stored_records`], but first reloads the rows, which are about to change.
+    /// Like [`super::TableRowReader::stored_records`], but first reloads the rows, which are about to change.
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].
     pub fn stored_records(&mut self, query: &RecordQuery) -> io::Result<Option<Vec<StoredRow>>> {
-        Ok(self.with_entities(query.hashes.iter().copied())?.stored_records(query))
+        Ok(self.with_entities(query.hashes.iter().copied())?.table_rows().stored_records(query))
     }
 
     /// All pages with these hashes, including erased ones that the store still has. Evicted pages stay evicted.
@@ -188,7 +193,7 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::with_entities`].
     pub fn pages_with(&mut self, hashes: &[KeyHash]) -> io::Result<Vec<SnapshotPage>> {
-        let evicted = self.read(&self.shard.evicted_records(hashes.iter().copied()))?;
+        let evicted = self.read(&self.shard.ranges.evicted_records(hashes.iter().copied()))?;
         let resident = hashes.iter().flat_map(|hash| self.shard.resident_pages(*hash));
         Ok(resident.chain(evicted.into_iter().flat_map(|record| record.pages)).collect())
     }
@@ -198,7 +203,7 @@ impl BoundedShard {
     /// # Errors
     /// A record is unreadable or damaged. The shard must be rebuilt.
     pub fn with_entities(&mut self, hashes: impl Iterator<Item = KeyHash>) -> io::Result<&mut Shard> {
-        let numbers = self.shard.evicted_records(hashes);
+        let numbers = self.shard.ranges.evicted_records(hashes);
         self.reload(&numbers)
     }
 
@@ -207,7 +212,7 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::with_entities`].
     pub fn with_entities_of(&mut self, frame: &Frame) -> io::Result<&mut Shard> {
-        let numbers = self.shard.evicted_records(self.shard.entities_of(frame));
+        let numbers = self.shard.ranges.evicted_records(self.shard.ranges.entities_of(frame));
         self.reload(&numbers)
     }
 
@@ -216,7 +221,7 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::with_entities`].
     pub fn with_range(&mut self, range: RangeId) -> io::Result<&mut Shard> {
-        let numbers = self.shard.evicted_records_in(range);
+        let numbers = self.shard.ranges.evicted_records_in(range);
         self.reload(&numbers)
     }
 
@@ -233,7 +238,7 @@ impl BoundedShard {
     /// # Errors
     /// The store failed. The shard must be rebuilt.
     pub fn enforce_limit(&mut self) -> io::Result<usize> {
-        let mut bytes = self.shard.bytes();
+        let mut bytes = self.shard.statistics().bytes();
         let Some(limit) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
 
         while bytes > limit {
@@ -241,16 +246,16 @@ impl BoundedShard {
             if !has_freed {
                 break;
             }
-            bytes = self.shard.bytes();
+            bytes = self.shard.statistics().bytes();
         }
 
         let was_above = bytes > limit;
-        while bytes > limit && self.shard.index_bytes() < bytes {
+        while bytes > limit && self.shard.statistics().index_bytes() < bytes {
             let had_room = self.evict((bytes - limit).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX))?;
             if !had_room {
                 break;
             }
-            let before = std::mem::replace(&mut bytes, self.shard.bytes());
+            let before = std::mem::replace(&mut bytes, self.shard.statistics().bytes());
             if bytes >= before {
                 // Only index and event ids are left.
                 break;
@@ -259,7 +264,7 @@ impl BoundedShard {
 
         if bytes > limit {
             self.shard.set_caching(false);
-            return Ok(self.shard.bytes());
+            return Ok(self.shard.statistics().bytes());
         }
         // Without a margin, the caches would be built and dropped in turns.
         if was_above || bytes < limit - limit / 16 {
@@ -278,10 +283,10 @@ impl BoundedShard {
             return Ok(false);
         }
 
-        self.shard.compact_next();
-        let records = self.shard.evict(bytes);
+        self.shard.evictor().compact_next();
+        let records = self.shard.evictor().evict(bytes);
         let sealed: Vec<_> = records.iter().map(|record| (record.number, seal_pages(&record.pages))).collect();
-        store.write(&sealed, &self.shard.take_obsolete_records())?;
+        store.write(&sealed, &self.shard.evictor().take_obsolete_records())?;
         Ok(true)
     }
 
@@ -290,12 +295,12 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::enforce_limit`].
     pub fn sweep(&mut self, budget: SweepBudget) -> io::Result<Option<SweepBudget>> {
-        let progress = self.shard.sweep_slice();
+        let progress = self.shard.sweeper().sweep_slice();
         if let Some(MemoryBound { store, .. }) = &mut self.bound
-            && self.shard.has_obsolete_records()
+            && self.shard.evictor().has_obsolete_records()
             && store.can_delete()
         {
-            store.write(&[], &self.shard.take_obsolete_records())?;
+            store.write(&[], &self.shard.evictor().take_obsolete_records())?;
         }
 
         Ok(match progress {
@@ -326,8 +331,8 @@ impl BoundedShard {
 
         for range in ranges {
             let changing = match self.shard.keeps_pages(range, plan) {
-                true => self.shard.prepared_records_in(range),
-                false => self.shard.evicted_records_in(range),
+                true => self.shard.records.prepared_records_in(&self.shard.ranges, range),
+                false => self.shard.ranges.evicted_records_in(range),
             };
             self.reload(&changing)?;
             run(&mut || self.shard.switch_range(range, Arc::clone(plan)));
@@ -336,27 +341,27 @@ impl BoundedShard {
         Ok(past)
     }
 
-    /// As [`Shard::scan`].
+    /// As [`super::RangeScanner::scan`].
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].
     pub fn scan(&mut self, range: RangeId, words: usize) -> io::Result<Option<ScanProgress>> {
         // This many records take about as long as a slice of resident pages.
-        let numbers = self.shard.next_scan_records(range, RELOAD_BATCH_MAX);
+        let numbers = self.shard.scanner().next_scan_records(range, RELOAD_BATCH_MAX);
         if numbers.is_empty() {
-            return Ok(self.shard.scan(range, words));
+            return Ok(self.shard.scanner().scan(range, words));
         }
 
         let records = self.read(&numbers)?;
         self.scanned_evicted += numbers.len() as u64;
-        self.shard.add_scan_pages(range, records);
+        self.shard.scanner().add_scan_pages(range, records);
         Ok(Some(ScanProgress::More))
     }
 
     fn reload(&mut self, numbers: &[u64]) -> io::Result<&mut Shard> {
         for numbers in numbers.chunks(RELOAD_BATCH_MAX) {
             let records = self.read(numbers)?;
-            self.shard.reload(records).map_err(io::Error::other)?;
+            self.shard.evictor().reload(records).map_err(io::Error::other)?;
             self.reloaded += numbers.len() as u64;
         }
         Ok(&mut self.shard)

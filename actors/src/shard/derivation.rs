@@ -4,7 +4,7 @@
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::value::FeatureReading;
 
-use super::Shard;
+use super::ShardReader;
 use super::layout::{FeatureLayout, ViewLayout};
 use crate::expression::EvaluationTally;
 
@@ -26,7 +26,7 @@ impl DerivationState {
     }
 }
 
-impl Shard {
+impl ShardReader<'_> {
     /// The steps that the expressions of all reads have taken.
     #[must_use]
     pub fn derivation_steps(&self) -> u64 {

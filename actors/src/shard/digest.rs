@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::varint::{put, put_signed};
 use sha2::{Digest as _, Sha256};
 
 use super::Shard;
-use featuregrid_protocol::varint::{put, put_signed};
+use super::range::RangeState;
 
 /// The reserved ladder number of the event id pseudo-page.
 pub const IDS: u16 = u16::MAX;
@@ -87,9 +89,10 @@ impl Shard {
 
     /// Visits the canonical pages of one view of one range, in order of (key hash, key, ladder).
     pub fn visit(&mut self, view: ViewId, range: RangeId, visitor: &mut dyn FnMut(&PageBytes<'_>)) {
-        let Some(at) = self.find_range(range) else { return };
-        let Some(index) = self.ranges[at].layout.view(view) else { return };
-        let mut ids = self.ids_by_key(at, self.ranges[at].layout.views[index].ids);
+        let Some(at) = self.ranges.find_range(range) else { return };
+        let state = &self.ranges[at];
+        let Some(index) = state.layout.view(view) else { return };
+        let mut ids = state.ids_by_key(state.layout.views[index].ids, self.frontiers.positions(state.frontier));
         let visit_ids = |hash: KeyHash, bytes: &[u8], visitor: &mut dyn FnMut(&PageBytes<'_>)| {
             visitor(&PageBytes { view, hash, key: &[], ladder: IDS, bytes });
         };
@@ -106,13 +109,14 @@ impl Shard {
             visit_ids(hash, &bytes, visitor);
         }
     }
+}
 
+impl RangeState {
     /// Encodes a view's retained ids by key hash: partition, offset, event time (signed) and hash of each, in order of
     /// (partition, offset).
-    fn ids_by_key(&self, at: usize, view: ViewId) -> BTreeMap<KeyHash, Vec<u8>> {
-        let state = &self.ranges[at];
+    fn ids_by_key(&self, view: ViewId, positions: &PartitionPositions) -> BTreeMap<KeyHash, Vec<u8>> {
         let mut ids: BTreeMap<KeyHash, Vec<u8>> = BTreeMap::new();
-        let known = state.known_ids(self.frontiers.positions(state.frontier));
+        let known = self.known_ids(positions);
         for (partition, _, known) in known.filter(|(_, id_view, _)| *id_view == view) {
             let bytes = ids.entry(known.key).or_default();
             put(bytes, partition.0.into());

@@ -10,17 +10,51 @@ use featuregrid_protocol::snapshot::KnownId;
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 
-use super::Shard;
 use super::range::{find, id_rules, spread};
+use super::ranges::ShardRanges;
+use super::slab::PageSlab;
 use super::snapshot::canonical;
+use super::{Shard, ShardReader};
 use crate::dedup::DedupHorizon;
 use crate::entity::{EntityPage, key_in};
 
+/// Looks up the keys and event ids of a shard without changing any page.
+#[derive(Debug)]
+pub struct EntityDirectory<'s> {
+    ranges: &'s ShardRanges,
+    slab: &'s PageSlab,
+}
+
 impl Shard {
+    #[must_use]
+    pub fn directory(&self) -> EntityDirectory<'_> {
+        EntityDirectory { ranges: &self.ranges, slab: &self.slab }
+    }
+
+    /// The canonical pages in memory with this hash.
+    pub(super) fn resident_pages(&mut self, hash: KeyHash) -> Vec<SnapshotPage> {
+        let mut pages = Vec::new();
+        let Some(state) = self.ranges.find(hash).map(|at| &mut self.ranges[at]) else { return pages };
+        let Self { slab, scratch, frontiers, .. } = self;
+        state.layout.bounds(frontiers.clocks(state.frontier), &mut scratch.bounds);
+
+        for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {
+            for entry in table.iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
+                if let Some(scan) = &mut state.scan {
+                    scan.before_change(ladder, &state.layout, entry, slab);
+                }
+                pages.extend(canonical(&state.layout, ladder, bounds, &mut entry.slot, slab, &mut scratch.leaving));
+            }
+        }
+        pages
+    }
+}
+
+impl EntityDirectory<'_> {
     /// The `count` smallest key hashes from `from` on, ascending, among the resident entities of `views` and all
     /// evicted entities.
     pub(crate) fn hashes_from(&self, range: RangeId, views: &[usize], from: KeyHash, count: usize) -> Vec<KeyHash> {
-        let Some(state) = self.find_range(range).map(|at| &self.ranges[at]) else { return Vec::new() };
+        let Some(state) = self.ranges.find_range(range).map(|at| &self.ranges[at]) else { return Vec::new() };
         let ladders =
             views.iter().filter_map(|view| state.layout.views.get(*view)).flat_map(|view| view.ladders.clone());
         let resident = ladders.clone().flat_map(|ladder| &state.tables[ladder]).map(|entry| entry.hash);
@@ -49,27 +83,9 @@ impl Shard {
         all.map(KeyHash).collect()
     }
 
-    /// The canonical pages in memory with this hash.
-    pub(super) fn resident_pages(&mut self, hash: KeyHash) -> Vec<SnapshotPage> {
-        let mut pages = Vec::new();
-        let Some(state) = self.find(hash).map(|at| &mut self.ranges[at]) else { return pages };
-        let Self { slab, scratch, frontiers, .. } = self;
-        state.layout.bounds(frontiers.clocks(state.frontier), &mut scratch.bounds);
-
-        for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {
-            for entry in table.iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
-                if let Some(scan) = &mut state.scan {
-                    scan.before_change(ladder, &state.layout, entry, slab);
-                }
-                pages.extend(canonical(&state.layout, ladder, bounds, &mut entry.slot, slab, &mut scratch.leaving));
-            }
-        }
-        pages
-    }
-
     /// The keys with this hash that have a page in memory, possibly repeated.
     pub(crate) fn keys_of(&self, view: usize, hash: KeyHash) -> Vec<Vec<u8>> {
-        let Some(state) = self.find(hash).map(|at| &self.ranges[at]) else { return Vec::new() };
+        let Some(state) = self.ranges.find(hash).map(|at| &self.ranges[at]) else { return Vec::new() };
         let of_ladder = |ladder: usize| {
             let entries = state.tables[ladder].iter_hash(spread(hash.0)).filter(|entry| entry.hash == hash.0);
             entries.map(move |entry| key_in(&state.layout.shapes[ladder], self.slab.words(entry.slot)))
@@ -77,25 +93,27 @@ impl Shard {
         state.layout.views[view].ladders.clone().flat_map(of_ladder).collect()
     }
 
-    pub(crate) fn has_event_in(&mut self, view: usize, key: &[u8], times: &Range<Timestamp>) -> bool {
-        let hash = KeyHash::of(key);
-        let Some(state) = self.find(hash).map(|at| &mut self.ranges[at]) else { return false };
-        state.layout.views[view].ladders.clone().any(|ladder| {
-            let shape = &state.layout.shapes[ladder];
-            let table = &mut state.tables[ladder];
-            let entry = find(table, shape, &self.slab, hash, key).and_then(|bucket| table.get_bucket_mut(bucket));
-            entry.is_some_and(|entry| EntityPage::open(shape, &mut self.slab.lend(&mut entry.slot)).has_event_in(times))
-        })
-    }
-
     /// Whether a row that the range has passed was a duplicate. For a row from before its snapshot, that is known only
     /// while the id is retained (trace S12).
     pub(crate) fn was_duplicate(&self, partition: PartitionId, view: ViewId, head: &RowHead, id: EventId) -> bool {
-        let Some(state) = self.find(head.hash).map(|at| &self.ranges[at]) else { return false };
+        let Some(state) = self.ranges.find(head.hash).map(|at| &self.ranges[at]) else { return false };
         let horizon = DedupHorizon::of(id.max_before, head.place.offset(), id_rules(&state.layout.plan, partition));
         let ids = state.layout.view(view).map_or(view, |at| state.layout.views[at].ids);
         let known = KnownId { key: head.hash, ts: head.ts, place: head.place, hash: id.hash };
         state.duplicates.contains((partition, view, head.place))
             || state.ids.has_earlier(partition, ids, &known, horizon)
+    }
+}
+
+impl ShardReader<'_> {
+    pub(crate) fn has_event_in(&mut self, view: usize, key: &[u8], times: &Range<Timestamp>) -> bool {
+        let hash = KeyHash::of(key);
+        let Some(state) = self.ranges.find(hash).map(|at| &mut self.ranges[at]) else { return false };
+        state.layout.views[view].ladders.clone().any(|ladder| {
+            let shape = &state.layout.shapes[ladder];
+            let table = &mut state.tables[ladder];
+            let entry = find(table, shape, self.slab, hash, key).and_then(|bucket| table.get_bucket_mut(bucket));
+            entry.is_some_and(|entry| EntityPage::open(shape, &mut self.slab.lend(&mut entry.slot)).has_event_in(times))
+        })
     }
 }

@@ -23,9 +23,12 @@ use featuregrid_protocol::time::Timestamp;
 use hashbrown::HashTable;
 
 use self::origins::{OriginsId, OriginsTable, PageOrigins};
+use super::frontier::FrontierTable;
 use super::install::insert_page;
 use super::mark::PageMark;
 use super::range::{RangeState, spread};
+use super::ranges::ShardRanges;
+use super::slab::PageSlab;
 use super::snapshot::canonical;
 use super::{InstallError, Shard};
 use crate::entity::EntityPage;
@@ -169,10 +172,136 @@ impl EvictedIndex {
     }
 }
 
+impl EvictionState {
+    /// Like [`ShardRanges::evicted_records_in`], but only the records that contain a page of a view that a backfill is
+    /// building.
+    pub(super) fn prepared_records_in(&self, ranges: &ShardRanges, range: RangeId) -> Vec<u64> {
+        let is_prepared = |evicted: &EvictedEntity| self.origins.get(evicted.origins).is_prepared;
+        let prepared = |at: usize| ranges[at].evicted.records_where(is_prepared);
+        ranges.find_range(range).map(prepared).unwrap_or_default()
+    }
+
+    /// The hashes of the evicted entities of a range that have a page of `source`.
+    pub(super) fn evicted_hashes_of(&self, state: &RangeState, source: SourceId) -> impl Iterator<Item = u64> {
+        let has_page = move |evicted: &&EvictedEntity| self.origins.get(evicted.origins).contains(source);
+        state.evicted.entities.iter().filter(has_page).map(|evicted| evicted.hash)
+    }
+
+    pub(super) fn has_ever_evicted(&self) -> bool {
+        self.next > 0
+    }
+
+    /// Marks the records of a removed range for deletion.
+    pub(super) fn discard_evicted(&mut self, evicted: &EvictedIndex) {
+        self.obsolete.extend(evicted.entities.iter().map(|evicted| evicted.number));
+    }
+
+    /// Drops the expired entities in some buckets of a range's eviction index, and returns their number.
+    pub(super) fn discard_expired(
+        &mut self,
+        state: &mut RangeState,
+        clocks: &[Timestamp],
+        buckets: Range<usize>,
+    ) -> usize {
+        let mut discarded = 0;
+        for bucket in buckets {
+            let Ok(entry) = state.evicted.entities.get_bucket_entry(bucket) else { continue };
+            let evicted = *entry.get();
+            if evicted.expires_at <= self.origins.get(evicted.origins).slowest_clock(clocks) {
+                entry.remove();
+                state.evicted.keys -= usize::from(evicted.keys);
+                self.obsolete.push(evicted.number);
+                discarded += 1;
+            }
+        }
+        discarded
+    }
+}
+
+impl ShardRanges {
+    /// The record numbers of the evicted entities among `hashes`, ascending. Pass the records to
+    /// [`EntityEvictor::reload`] before accessing these keys.
+    pub(super) fn evicted_records(&self, hashes: impl Iterator<Item = KeyHash>) -> Vec<u64> {
+        let mut numbers = Vec::new();
+        if !self.has_evicted() {
+            return numbers;
+        }
+
+        for hash in hashes {
+            let Some(at) = self.find(hash) else { continue };
+            let with_hash = self[at].evicted.entities.iter_hash(spread(hash.0));
+            numbers.extend(with_hash.filter(|evicted| evicted.hash == hash.0).map(|evicted| evicted.number));
+        }
+        numbers.sort_unstable();
+        numbers.dedup();
+        numbers
+    }
+
+    /// The record numbers of all evicted entities of a range, ascending.
+    pub(super) fn evicted_records_in(&self, range: RangeId) -> Vec<u64> {
+        self.find_range(range).map(|at| self[at].evicted.changed_since(0)).unwrap_or_default()
+    }
+
+    /// The entities of a range or its children that were evicted before an erasure, in their order on disk.
+    pub(super) fn evicted_before(&self, range: RangeId, erasure: ControlIndex) -> Vec<KeyHash> {
+        let mut older: Vec<&EvictedEntity> = Vec::new();
+        for RangeState { evicted, .. } in self.iter().filter(|state| range.includes(state.range)) {
+            older.extend(evicted.entities.iter().filter(|entity| evicted.erasure_at(entity.number) < erasure));
+        }
+        older.sort_unstable_by_key(|evicted| evicted.number);
+        older.into_iter().map(|evicted| KeyHash(evicted.hash)).collect()
+    }
+
+    fn range_of_record(&self, record: &EvictedRecord) -> Option<&RangeState> {
+        self.find(KeyHash::of(&record.pages.first()?.key)).map(|at| &self[at])
+    }
+
+    pub(super) fn has_erased_page(&self, record: &EvictedRecord) -> bool {
+        let Some(RangeState { evicted, layout, .. }) = self.range_of_record(record) else { return false };
+        record.pages.iter().any(|page| evicted.is_erased(&layout.plan, record.number, page))
+    }
+
+    /// The pages of a record that its range has not erased.
+    pub(super) fn live_pages(&self, record: EvictedRecord) -> Vec<SnapshotPage> {
+        self.range_of_record(&record)
+            .map_or_else(Vec::new, |state| state.evicted.live_pages(&state.layout.plan, record))
+    }
+
+    fn has_evicted(&self) -> bool {
+        self.iter().any(|state| !state.evicted.is_empty())
+    }
+
+    pub(super) fn is_scanning_records(&self) -> bool {
+        self.iter().any(|state| state.scan.as_ref().is_some_and(|scan| scan.wants_records()))
+    }
+}
+
+/// Moves entities between memory and eviction records.
+#[derive(Debug)]
+pub(super) struct EntityEvictor<'s> {
+    ranges: &'s mut ShardRanges,
+    frontiers: &'s FrontierTable,
+    slab: &'s mut PageSlab,
+    records: &'s mut EvictionState,
+    leaving: &'s mut Vec<u64>,
+}
+
 impl Shard {
+    pub(super) fn evictor(&mut self) -> EntityEvictor<'_> {
+        EntityEvictor {
+            ranges: &mut self.ranges,
+            frontiers: &self.frontiers,
+            slab: &mut self.slab,
+            records: &mut self.records,
+            leaving: &mut self.scratch.leaving,
+        }
+    }
+}
+
+impl EntityEvictor<'_> {
     /// Evicts idle entities until `bytes` of pages are freed or all were examined. The caller must store the returned
-    /// records until [`Shard::take_obsolete_records`] lists them.
-    pub fn evict(&mut self, bytes: usize) -> Vec<EvictedRecord> {
+    /// records until [`Self::take_obsolete_records`] lists them.
+    pub(super) fn evict(&mut self, bytes: usize) -> Vec<EvictedRecord> {
         let mut records = Vec::new();
         let goal = self.slab.used_bytes().saturating_sub(bytes);
         let buckets = self.ranges.iter().flat_map(|state| &state.tables).map(HashTable::num_buckets).sum::<usize>();
@@ -213,7 +342,7 @@ impl Shard {
             records.extend(self.take_entity(range, hash, &bounds));
         }
 
-        for state in &mut self.ranges {
+        for state in self.ranges.iter_mut() {
             state.shrink();
         }
         records
@@ -250,21 +379,18 @@ impl Shard {
             while let Ok(found) = state.tables[ladder].find_entry(spread(hash), |entry| entry.hash == hash) {
                 let (mut entry, _) = found.remove();
                 if let Some(scan) = &mut state.scan {
-                    scan.before_change(ladder, &layout, &mut entry, &mut self.slab);
+                    scan.before_change(ladder, &layout, &mut entry, self.slab);
                 }
 
-                let slab = &mut self.slab;
-                let leaving = &mut self.scratch.leaving;
-                if let Some(page) = canonical(&layout, ladder, &bounds[ladder], &mut entry.slot, slab, leaving) {
+                let slab = &mut *self.slab;
+                if let Some(page) = canonical(&layout, ladder, &bounds[ladder], &mut entry.slot, slab, self.leaving) {
                     let expires_at = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).expires_at();
                     evicted.expires_at = evicted.expires_at.max(expires_at);
                     evicted.mark = evicted.mark.later(entry.mark);
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
                     evicted.keys += u16::from(!pages.iter().any(is_known));
                     origins.is_prepared |= layout.plan.backfill().is_some_and(|backfill| backfill.prepares(page.view));
-                    if let Some(view) = layout.views.iter().find(|view| view.ladders.contains(&ladder)) {
-                        origins.add(view.source);
-                    }
+                    origins.add(layout.view_of_ladder(ladder).source);
                     pages.push(page);
                 }
                 self.slab.free(entry.slot);
@@ -283,97 +409,14 @@ impl Shard {
         Some(EvictedRecord { number: evicted.number, pages })
     }
 
-    /// The record numbers of the evicted entities among `hashes`, ascending. Pass the records to [`Shard::reload`]
-    /// before accessing these keys.
-    #[must_use]
-    pub fn evicted_records(&self, hashes: impl Iterator<Item = KeyHash>) -> Vec<u64> {
-        let mut numbers = Vec::new();
-        if !self.has_evicted() {
-            return numbers;
-        }
-
-        for hash in hashes {
-            let Some(at) = self.find(hash) else { continue };
-            let with_hash = self.ranges[at].evicted.entities.iter_hash(spread(hash.0));
-            numbers.extend(with_hash.filter(|evicted| evicted.hash == hash.0).map(|evicted| evicted.number));
-        }
-        numbers.sort_unstable();
-        numbers.dedup();
-        numbers
-    }
-
-    /// The record numbers of all evicted entities of a range, ascending.
-    #[must_use]
-    pub fn evicted_records_in(&self, range: RangeId) -> Vec<u64> {
-        self.find_range(range).map(|at| self.ranges[at].evicted.changed_since(0)).unwrap_or_default()
-    }
-
-    /// Like [`Self::evicted_records_in`], but only the records that contain a page of a view that a backfill is
-    /// building.
-    pub(super) fn prepared_records_in(&self, range: RangeId) -> Vec<u64> {
-        let is_prepared = |evicted: &EvictedEntity| self.records.origins.get(evicted.origins).is_prepared;
-        let prepared = |at: usize| self.ranges[at].evicted.records_where(is_prepared);
-        self.find_range(range).map(prepared).unwrap_or_default()
-    }
-
-    /// The hashes of the evicted entities of the range at `at` that have a page of `source`.
-    pub(super) fn evicted_hashes_of(&self, at: usize, source: SourceId) -> impl Iterator<Item = u64> {
-        let has_page = move |evicted: &&EvictedEntity| self.records.origins.get(evicted.origins).contains(source);
-        self.ranges[at].evicted.entities.iter().filter(has_page).map(|evicted| evicted.hash)
-    }
-
-    /// The entities of a range or its children that were evicted before an erasure, in their order on disk.
-    pub(super) fn evicted_before(&self, range: RangeId, erasure: ControlIndex) -> Vec<KeyHash> {
-        let mut older: Vec<&EvictedEntity> = Vec::new();
-        for RangeState { evicted, .. } in self.ranges.iter().filter(|state| range.includes(state.range)) {
-            older.extend(evicted.entities.iter().filter(|entity| evicted.erasure_at(entity.number) < erasure));
-        }
-        older.sort_unstable_by_key(|evicted| evicted.number);
-        older.into_iter().map(|evicted| KeyHash(evicted.hash)).collect()
-    }
-
-    pub(super) fn has_switched_to(&self, erasure: ControlIndex) -> bool {
-        self.ranges.iter().all(|state| state.layout.plan.index >= erasure)
-    }
-
-    fn range_of_record(&self, record: &EvictedRecord) -> Option<&RangeState> {
-        self.find(KeyHash::of(&record.pages.first()?.key)).map(|at| &self.ranges[at])
-    }
-
-    pub(super) fn has_erased_page(&self, record: &EvictedRecord) -> bool {
-        let Some(RangeState { evicted, layout, .. }) = self.range_of_record(record) else { return false };
-        record.pages.iter().any(|page| evicted.is_erased(&layout.plan, record.number, page))
-    }
-
-    /// The pages of a record that its range has not erased.
-    pub(super) fn live_pages(&self, record: EvictedRecord) -> Vec<SnapshotPage> {
-        self.range_of_record(&record)
-            .map_or_else(Vec::new, |state| state.evicted.live_pages(&state.layout.plan, record))
-    }
-
-    pub(super) fn has_ever_evicted(&self) -> bool {
-        self.records.next > 0
-    }
-
-    #[must_use]
-    pub fn has_evicted(&self) -> bool {
-        self.ranges.iter().any(|state| !state.evicted.is_empty())
-    }
-
-    /// The number of evicted keys, counted once per view.
-    #[must_use]
-    pub fn evicted(&self) -> usize {
-        self.ranges.iter().map(|state| state.evicted.keys()).sum()
-    }
-
     /// Loads evicted entities back into memory.
     ///
     /// # Errors
     /// A record is damaged. The shard must not be used afterwards.
-    pub fn reload(&mut self, records: impl IntoIterator<Item = EvictedRecord>) -> Result<(), InstallError> {
+    pub(super) fn reload(&mut self, records: impl IntoIterator<Item = EvictedRecord>) -> Result<(), InstallError> {
         for EvictedRecord { number, pages } in records {
             let Some(hash) = pages.first().map(|page| KeyHash::of(&page.key)) else { continue };
-            let Some(at) = self.find(hash) else { continue };
+            let Some(at) = self.ranges.find(hash) else { continue };
             let state = &mut self.ranges[at];
             let Some(evicted) = state.evicted.remove(hash, number) else { continue };
             self.records.obsolete.push(number);
@@ -382,46 +425,19 @@ impl Shard {
             let mark = evicted.mark.visited(state.generation).used();
             let pages = state.evicted.live_pages(&state.layout.plan, EvictedRecord { number, pages });
             for page in &pages {
-                insert_page(state, &mut self.slab, page, mark)?;
+                insert_page(state, self.slab, page, mark)?;
             }
         }
         Ok(())
     }
 
     /// Returns the records that can be deleted, each only once.
-    pub fn take_obsolete_records(&mut self) -> Vec<u64> {
+    pub(super) fn take_obsolete_records(&mut self) -> Vec<u64> {
         // A scan may still need the record of an entity that was reloaded after it started.
-        if self.is_scanning_records() { Vec::new() } else { std::mem::take(&mut self.records.obsolete) }
+        if self.ranges.is_scanning_records() { Vec::new() } else { std::mem::take(&mut self.records.obsolete) }
     }
 
     pub(super) fn has_obsolete_records(&self) -> bool {
-        !self.records.obsolete.is_empty() && !self.is_scanning_records()
-    }
-
-    pub(super) fn is_scanning_records(&self) -> bool {
-        self.ranges.iter().any(|state| state.scan.as_ref().is_some_and(|scan| scan.wants_records()))
-    }
-
-    /// Marks the records of a removed range for deletion.
-    pub(super) fn discard_evicted(&mut self, evicted: &EvictedIndex) {
-        self.records.obsolete.extend(evicted.entities.iter().map(|evicted| evicted.number));
-    }
-
-    /// Drops the expired entities in some buckets of a range's eviction index, and returns their number.
-    pub(super) fn discard_expired(&mut self, at: usize, buckets: Range<usize>) -> usize {
-        let state = &mut self.ranges[at];
-        let clocks = self.frontiers.clocks(state.frontier);
-        let mut discarded = 0;
-        for bucket in buckets {
-            let Ok(entry) = state.evicted.entities.get_bucket_entry(bucket) else { continue };
-            let evicted = *entry.get();
-            if evicted.expires_at <= self.records.origins.get(evicted.origins).slowest_clock(clocks) {
-                entry.remove();
-                state.evicted.keys -= usize::from(evicted.keys);
-                self.records.obsolete.push(evicted.number);
-                discarded += 1;
-            }
-        }
-        discarded
+        !self.records.obsolete.is_empty() && !self.ranges.is_scanning_records()
     }
 }

@@ -5,9 +5,11 @@
 
 use std::ops::Range;
 
-use featuregrid_protocol::time::Timestamp;
-
 use super::Shard;
+use super::eviction::EvictionState;
+use super::frontier::FrontierTable;
+use super::ranges::ShardRanges;
+use super::slab::PageSlab;
 use crate::entity::EntityPage;
 use crate::window::LadderBounds;
 
@@ -50,15 +52,39 @@ enum SweptIndex {
     Ladder(usize),
 }
 
+/// Runs the expiry sweep over the ranges of a shard.
+#[derive(Debug)]
+pub(super) struct ExpirySweeper<'s> {
+    cursor: &'s mut SweepCursor,
+    ranges: &'s mut ShardRanges,
+    frontiers: &'s FrontierTable,
+    slab: &'s mut PageSlab,
+    records: &'s mut EvictionState,
+    leaving: &'s mut Vec<u64>,
+}
+
 impl Shard {
+    pub(super) fn sweeper(&mut self) -> ExpirySweeper<'_> {
+        ExpirySweeper {
+            cursor: &mut self.sweep,
+            ranges: &mut self.ranges,
+            frontiers: &self.frontiers,
+            slab: &mut self.slab,
+            records: &mut self.records,
+            leaving: &mut self.scratch.leaving,
+        }
+    }
+}
+
+impl ExpirySweeper<'_> {
     /// Frees the expired entities in the next index buckets.
     pub(super) fn sweep_slice(&mut self) -> SweepProgress {
         let mut buckets_left = SLICE_BUCKETS;
         let mut freed = 0;
         while buckets_left > 0 {
-            let SweepCursor { range, index, bucket } = self.sweep;
+            let SweepCursor { range, index, bucket } = *self.cursor;
             let Some(state) = self.ranges.get_mut(range) else {
-                self.sweep = SweepCursor::default();
+                *self.cursor = SweepCursor::default();
                 return SweepProgress::PassEnded;
             };
             let clocks = self.frontiers.clocks(state.frontier);
@@ -85,17 +111,17 @@ impl Shard {
                 },
             };
             if bucket >= end {
-                self.sweep = next;
+                *self.cursor = next;
                 buckets_left -= 1;
                 continue;
             }
 
             let buckets = bucket..end.min(bucket + buckets_left);
             buckets_left -= buckets.len();
-            self.sweep.bucket = buckets.end;
+            self.cursor.bucket = buckets.end;
             let freed_here = match index {
                 SweptIndex::Ladder(ladder) => self.free_expired_pages(range, ladder, buckets),
-                SweptIndex::NotBegun | SweptIndex::Evicted => self.discard_expired(range, buckets),
+                SweptIndex::NotBegun | SweptIndex::Evicted => self.records.discard_expired(state, clocks, buckets),
             };
             if freed_here > 0 {
                 // Make the next pass visit this range again, in case a resized index has moved expired entities behind
@@ -111,8 +137,7 @@ impl Shard {
     fn free_expired_pages(&mut self, at: usize, ladder: usize, buckets: Range<usize>) -> usize {
         let state = &mut self.ranges[at];
         let shape = &state.layout.shapes[ladder];
-        let view = state.layout.views.iter().find(|view| view.ladders.contains(&ladder));
-        let clock = view.map_or(Timestamp::MIN, |view| view.t_max(self.frontiers.clocks(state.frontier)));
+        let clock = state.layout.view_of_ladder(ladder).t_max(self.frontiers.clocks(state.frontier));
         let bounds = LadderBounds::at(shape, clock);
 
         let mut freed = 0;
@@ -124,13 +149,13 @@ impl Shard {
             }
             // A running snapshot is at earlier offsets, at which the page may have been alive.
             if let Some(scan) = &mut state.scan {
-                scan.before_change(ladder, &state.layout, entry, &mut self.slab);
+                scan.before_change(ladder, &state.layout, entry, self.slab);
             }
 
             let is_empty = {
                 let mut memory = self.slab.lend(&mut entry.slot);
                 let mut page = EntityPage::open(shape, &mut memory);
-                page.fold(&bounds, &mut self.scratch.leaving);
+                page.fold(&bounds, self.leaving);
                 page.is_empty()
             };
             debug_assert!(is_empty, "evicted entities are dropped by their expiry time alone");

@@ -16,7 +16,7 @@ use featuregrid_protocol::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::layout::{FeatureLayout, WindowAccess};
-use super::{Shard, ViewReading};
+use super::{ShardReader, ViewReading};
 use crate::aggregate::answer;
 use crate::entity::{EntityPage, PagePart, PartKind, PartView};
 use crate::window::{AsOf, LadderBounds, requested_time, resolve};
@@ -87,12 +87,12 @@ pub struct VersionFacts {
     pub has_expired: bool,
 }
 
-impl Shard {
+impl ShardReader<'_> {
     /// Reads an entity and explains the result. Returns `None` if the range or the view is absent.
     pub fn explain(&mut self, query: &ExplainQuery) -> Option<EntityExplanation> {
         let reading = self.read_with(query.view, &query.key, query.as_of, query.sent.row(0))?;
         let hash = KeyHash::of(&query.key);
-        let at = self.find(hash)?;
+        let at = self.ranges.find(hash)?;
         let layout = Arc::clone(&self.ranges[at].layout);
         let view = &layout.views[query.view];
         let plan = layout.plan.views.get(query.view)?;
@@ -126,7 +126,8 @@ impl Shard {
         let windows: Vec<_> = dependencies.into_iter().flatten().filter_map(windows_of).collect();
 
         let positions = self
-            .positions(reading.range)?
+            .frontiers
+            .positions(self.ranges[at].frontier)
             .iter()
             .filter(|(partition, _)| partition.source() == view.source && !partition.is_import());
         let mut explanation = EntityExplanation {

@@ -6,7 +6,7 @@ use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 use serde::{Deserialize, Serialize};
 
-use super::Shard;
+use super::ShardReader;
 use crate::entity::{EntityPage, PageFacts};
 
 /// One view of one entity.
@@ -23,12 +23,12 @@ pub struct ActorFacts {
     pub ladders: Vec<Option<PageFacts>>,
 }
 
-impl Shard {
+impl ShardReader<'_> {
     /// Describes the entity with canonical key `key` in `view`, an index into its range's plan. `None` if the range or
     /// view is absent.
     pub fn inspect(&mut self, view: usize, key: &[u8]) -> Option<ActorFacts> {
         let hash = KeyHash::of(key);
-        let at = self.find(hash)?;
+        let at = self.ranges.find(hash)?;
         let layout = std::sync::Arc::clone(&self.ranges[at].layout);
         let view_layout = layout.views.get(view)?;
         let t_max = view_layout.t_max(self.frontiers.clocks(self.ranges[at].frontier));
@@ -47,7 +47,7 @@ impl Shard {
         }
 
         let range = self.ranges[at].range;
-        let v = self.positions(range).map(offsets).unwrap_or_default();
+        let v = offsets(self.frontiers.positions(self.ranges[at].frontier));
         Some(ActorFacts { range, index: layout.plan.index, v, is_evicted: false, ladders })
     }
 }

@@ -87,7 +87,7 @@ impl Shard {
 
     /// Advances a range to later positions. The skipped interval must contain no row of the range.
     pub fn advance_to(&mut self, range: RangeId, positions: &PartitionPositions) {
-        let Some(at) = self.find_range(range) else { return };
+        let Some(at) = self.ranges.find_range(range) else { return };
         let state = &mut self.ranges[at];
         let mut positions = positions.clone();
         pass_ended_backfills(&state.layout.plan, &mut positions);
@@ -128,14 +128,14 @@ impl Shard {
 
         if number == 0 {
             self.add_range(range, head.positions.clone());
-            let Some(at) = self.find_range(range) else { return Ok(()) };
+            let Some(at) = self.ranges.find_range(range) else { return Ok(()) };
             let frontier = self.ranges[at].frontier;
             self.ranges[at] = RangeState::new(range, layout, frontier, GenerationStarts::at(&head.positions));
         } else {
             self.switch_range(range, plan);
         }
 
-        let Some(at) = self.find_range(range) else { return Ok(()) };
+        let Some(at) = self.ranges.find_range(range) else { return Ok(()) };
         let state = &mut self.ranges[at];
         let mark = PageMark::restored(FIRST_GENERATION);
         for page in &part.pages {

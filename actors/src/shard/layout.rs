@@ -170,6 +170,11 @@ impl PlanLayout {
         view.keys.iter().any(|(name, _)| erasures.join_keys().contains(name)).then_some(view)
     }
 
+    /// The view that owns a ladder, which is an index into [`Self::shapes`].
+    pub(crate) fn view_of_ladder(&self, ladder: usize) -> &ViewLayout {
+        &self.views[self.views.partition_point(|view| view.ladders.end <= ladder)]
+    }
+
     /// The index of a view.
     pub(crate) fn view(&self, id: ViewId) -> Option<usize> {
         self.views.iter().position(|view| view.id == id)

@@ -126,7 +126,7 @@ impl RangeAssembler {
     /// the range was switched.
     #[must_use]
     pub fn new(mut shard: Shard, plans: Vec<Arc<Plan>>) -> Option<Self> {
-        let clocks = shard.frontiers.clocks(shard.ranges.last()?.frontier);
+        let clocks = shard.frontiers.clocks(shard.ranges.first()?.frontier);
         let mut stages: Vec<RestoreStage> = Vec::new();
         for plan in plans {
             let (layout, moves) = match stages.last().map(|stage| &stage.layout) {
@@ -142,7 +142,7 @@ impl RangeAssembler {
             stages.push(RestoreStage { layout, moves, bounds });
         }
 
-        let state = shard.ranges.pop()?;
+        let state = shard.ranges.remove(0);
         let range = state.range;
         let positions = shard.frontiers.positions(state.frontier).clone();
         let start = Some(Box::new(RangeStart { state, positions, plans: shard.plans }));
@@ -207,7 +207,7 @@ impl Shard {
             self.plans.merge(plans);
             let layout = self.layout_of(Arc::clone(&state.layout.plan));
             let state = RangeState { layout, frontier: self.frontiers.join(positions), is_loading: true, ..state };
-            self.insert_range(state);
+            self.ranges.insert(state);
         }
 
         if let Some(reached) = reached {
@@ -227,8 +227,7 @@ impl Shard {
         }
 
         if is_last {
-            state.is_loading = false;
-            self.router = None;
+            self.ranges.finish_loading(at);
         }
         Ok(())
     }
@@ -243,11 +242,10 @@ impl Shard {
     /// Like [`Shard::remove_range`], but leaves its pages to [`Shard::free_dropped`].
     pub fn drop_range(&mut self, range: RangeId) -> bool {
         self.split_for(range);
-        let removed: Vec<RangeState> = self.ranges.extract_if(.., |state| state.range.overlaps(range)).collect();
+        let removed = self.ranges.remove_overlapping(range);
         let was_present = !removed.is_empty();
         for state in removed {
-            self.router = None;
-            self.discard_evicted(&state.evicted);
+            self.records.discard_evicted(&state.evicted);
             self.frontiers.leave(state.frontier);
             self.dropped.extend(state.tables.into_iter().map(PageTable::into_iter));
         }

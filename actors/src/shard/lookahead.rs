@@ -7,8 +7,9 @@
 use branches::prefetch_read_data;
 use featuregrid_protocol::key::KeyHash;
 
-use super::Shard;
 use super::range::{PageEntry, bucket_hint};
+use super::ranges::ShardRanges;
+use super::slab::PageSlab;
 use crate::entity::tail_words;
 use crate::window::LadderShape;
 
@@ -68,18 +69,19 @@ impl PageLookahead {
     #[inline]
     pub(super) fn locate(
         &mut self,
-        shard: &Shard,
+        ranges: &ShardRanges,
+        slab: &PageSlab,
         item: usize,
         key_of: impl Fn(usize) -> (usize, KeyHash),
     ) -> Option<PageLocation> {
         while self.steps <= item / BLOCK + STAGES {
-            self.step(shard, &key_of);
+            self.step(ranges, slab, &key_of);
         }
         self.ring[item % RING]
     }
 
     #[inline]
-    fn step(&mut self, shard: &Shard, key_of: impl Fn(usize) -> (usize, KeyHash)) {
+    fn step(&mut self, ranges: &ShardRanges, slab: &PageSlab, key_of: impl Fn(usize) -> (usize, KeyHash)) {
         // The blocks whose index entries, page headers and raw rows this step prefetches.
         let [entry_block, header_block, row_block] = [0, 1, 2].map(|stage| match self.steps.checked_sub(stage) {
             Some(block) => block * BLOCK..self.items.min((block + 1) * BLOCK),
@@ -87,10 +89,10 @@ impl PageLookahead {
         });
         for at in entry_block {
             let (view, hash) = key_of(at);
-            self.ring[at % RING] = shard.locate(view, hash);
+            self.ring[at % RING] = ranges.locate(view, hash);
         }
 
-        let page = |at: usize| shard.page_at(self.ring[at % RING]?);
+        let page = |at: usize| ranges.page_at(slab, self.ring[at % RING]?);
         for (shape, words) in row_block.filter_map(page) {
             let next_row = (words.len() - tail_words(shape, words)).saturating_sub(shape.row_words());
             prefetch(&words[next_row..], self.access.back);
@@ -109,11 +111,11 @@ fn prefetch(words: &[u64], lines: usize) {
     }
 }
 
-impl Shard {
+impl ShardRanges {
     #[inline(always)]
     pub(super) fn locate(&self, view: usize, hash: KeyHash) -> Option<PageLocation> {
         let range = self.find(hash)?;
-        let state = &self.ranges[range];
+        let state = &self[range];
         let Some(view) = state.layout.views.get(view) else {
             return Some(PageLocation { range, ladder: 0, hint: None });
         };
@@ -131,12 +133,12 @@ impl Shard {
     #[inline(always)]
     fn entry_at(&self, PageLocation { range, ladder, hint }: PageLocation) -> Option<&PageEntry> {
         let bucket = hint?;
-        self.ranges[range].tables[ladder].get_bucket(bucket)
+        self[range].tables[ladder].get_bucket(bucket)
     }
 
     #[inline(always)]
-    fn page_at(&self, location: PageLocation) -> Option<(&LadderShape, &[u64])> {
-        let words = self.slab.words(self.entry_at(location)?.slot);
-        Some((&self.ranges[location.range].layout.shapes[location.ladder], words))
+    fn page_at<'s>(&'s self, slab: &'s PageSlab, location: PageLocation) -> Option<(&'s LadderShape, &'s [u64])> {
+        let words = slab.words(self.entry_at(location)?.slot);
+        Some((&self[location.range].layout.shapes[location.ladder], words))
     }
 }

@@ -6,12 +6,15 @@
 //! The column fails if the value determines the entity, because the correct entity may then lack the row. Such an
 //! event is a *doubt*. Doubts are counted in the partition positions, which all ranges have, and flag all entities.
 
+use std::cell::Cell;
+
+use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::{DoubtCounters, FeaturePlan, Plan, ViewPlan};
 use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::time::Timestamp;
 
-use super::Shard;
-use super::layout::{FeatureLayout, PlanLayout, ViewLayout};
+use super::buffers::ReadBuffers;
+use super::layout::FeatureLayout;
 use crate::window::LadderShape;
 
 #[derive(Debug)]
@@ -55,6 +58,9 @@ impl FeatureMarks {
 }
 
 /// Moves positions past the backfills that have ended. Only the doubts about ladders that are served are retained.
+///
+/// An appending import shares the counter ids of the served ladders. If that import is cancelled, each replica retains
+/// the doubts that it had read, so some replicas may flag values that are exact.
 pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositions) {
     for (partition, last) in &plan.backfills.ended.0 {
         let position = positions.entry(*partition).or_insert_with(|| PartitionPosition::start(0));
@@ -65,43 +71,56 @@ pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositio
         let served =
             || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)));
         let mut counters = std::mem::take(&mut position.counters);
-        counters.views.retain(|id, _| served().any(|doubts| doubts.all().contains(id)));
+        counters.views.retain(|id, _| served().any(|doubts| doubts.contains(*id)));
         *position = PartitionPosition { counters, ..PartitionPosition::start(*last) };
     }
 }
 
-impl Shard {
+impl ReadBuffers {
     /// Whether a window of the entity that was evaluated last has a row with a marked value.
     pub(super) fn has_marked_row(&self, shape: &LadderShape, marks: &FeatureMarks) -> bool {
         marks
             .windows
             .iter()
-            .any(|marked| self.scratch.window_results[marked.group].cell(shape, marked.window, marks.column).n > 0)
+            .any(|marked| self.window_results[marked.group].cell(shape, marked.window, marks.column).n > 0)
+    }
+}
+
+/// The doubts of one source in one range, during the read of an entity.
+pub(super) struct RangeDoubts<'r> {
+    plan: &'r Plan,
+    source: SourceId,
+    positions: &'r PartitionPositions,
+    /// The last ladder's counters and the result of [`Self::newest_event`], which all features of the ladder share.
+    cached: Cell<Option<(DoubtCounters, Option<Timestamp>)>>,
+}
+
+impl<'r> RangeDoubts<'r> {
+    #[inline]
+    pub(super) fn new(plan: &'r Plan, source: SourceId, positions: &'r PartitionPositions) -> Self {
+        Self { plan, source, positions, cached: Cell::new(None) }
     }
 
-    /// Whether any entity of a range may lack an event of the feature, or have one of another entity.
+    /// Whether any entity of the range may lack an event of the feature, or have one of another entity.
     #[inline]
-    pub(super) fn is_in_doubt(
-        &self,
-        range: usize,
-        layout: &PlanLayout,
-        view: &ViewLayout,
-        feature: &FeatureLayout,
-        time: Timestamp,
-    ) -> bool {
+    pub(super) fn affect(&self, feature: &FeatureLayout, time: Timestamp) -> bool {
         let Some(marks) = &feature.marks else { return false };
         let Some(counters) = marks.doubt_counters else { return false };
-        let positions = self.frontiers.positions(self.ranges[range].frontier).iter();
+        self.newest_event(counters).is_some_and(|newest| time < marks.feature.whole_after(newest))
+    }
 
-        // The id of a doubt counter encodes the day of its events, so the greatest id is the newest doubt.
-        let source_positions = positions.filter(|(partition, _)| partition.live().source() == view.source);
-        let from_positions = source_positions
-            .filter_map(|(_, position)| Some(position.counters.views.range(counters.all()).next_back()?.0));
-        let from_training = layout
-            .plan
-            .source(view.source)
-            .and_then(|source| source.past.derived.doubts.range(counters.all()).next_back());
-        let newest_doubt = from_positions.chain(from_training).max();
-        newest_doubt.is_some_and(|id| time < marks.feature.whole_after(DoubtCounters::newest_event(*id)))
+    /// An upper bound on the event times of a ladder's doubts.
+    fn newest_event(&self, counters: DoubtCounters) -> Option<Timestamp> {
+        if let Some((_, newest)) = self.cached.get().filter(|(cached, _)| *cached == counters) {
+            return newest;
+        }
+
+        let of_source = self.positions.iter().filter(|(partition, _)| partition.live().source() == self.source);
+        let from_positions = of_source.filter_map(|(_, position)| counters.newest_event_in(&position.counters));
+        let from_training =
+            self.plan.source(self.source).and_then(|source| counters.newest_event_among(&source.past.derived.doubts));
+        let newest = from_positions.chain(from_training).max();
+        self.cached.set(Some((counters, newest)));
+        newest
     }
 }

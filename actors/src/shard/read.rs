@@ -18,11 +18,16 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, PackedReading, PackedReadings, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 
+use super::Shard;
+use super::buffers::ReadBuffers;
+use super::frontier::FrontierTable;
 use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
 use super::lookahead::{PageAccess, PageLookahead};
+use super::lookup_marks::RangeDoubts;
 use super::range::find;
+use super::ranges::ShardRanges;
+use super::slab::PageSlab;
 use super::table::VersionRead;
-use super::{ScratchBuffers, Shard};
 use crate::aggregate::{
     CellForm, MeasureAccumulator, ValueCollection, answer, basic_answer, compare_with_baseline, last_n,
 };
@@ -138,13 +143,52 @@ pub(crate) struct HashedKey<'k> {
     pub(crate) key: &'k [u8],
 }
 
+/// Reads the resident entities of a shard. Access is exclusive, because a read folds pages.
+#[derive(Debug)]
+pub struct ShardReader<'s> {
+    pub(super) ranges: &'s mut ShardRanges,
+    pub(super) frontiers: &'s FrontierTable,
+    pub(super) slab: &'s mut PageSlab,
+    pub(super) scratch: &'s mut ReadBuffers,
+    is_caching: bool,
+}
+
 impl Shard {
+    #[inline]
+    #[must_use]
+    pub fn reader(&mut self) -> ShardReader<'_> {
+        ShardReader {
+            ranges: &mut self.ranges,
+            frontiers: &self.frontiers,
+            slab: &mut self.slab,
+            scratch: &mut self.read_buffers,
+            is_caching: self.is_caching,
+        }
+    }
+
     /// Reads all results of `view`, an index into the plan of the key's range, without request values. `key` is
     /// canonical. `None` if the range or view is absent.
     pub fn read(&mut self, view: usize, key: &[u8], as_of: AsOf) -> Option<ViewReading> {
-        self.read_with(view, key, as_of, TypedRequestRow::default())
+        self.reader().read_with(view, key, as_of, TypedRequestRow::default())
     }
 
+    /// Calls `read` with each item, while the pages of the next ones are prefetched. `key_of` gives the view and the
+    /// key hash of an item.
+    pub(crate) fn for_each_read<T>(
+        &mut self,
+        items: &[T],
+        key_of: impl Fn(&T) -> (usize, KeyHash),
+        mut read: impl FnMut(&mut Self, &T),
+    ) {
+        let mut lookahead = PageLookahead::new(PageAccess::READ, items.len());
+        for (at, item) in items.iter().enumerate() {
+            lookahead.locate(&self.ranges, &self.slab, at, |at| key_of(&items[at]));
+            read(self, item);
+        }
+    }
+}
+
+impl ShardReader<'_> {
     /// Like [`Shard::read`], with request values.
     pub fn read_with(
         &mut self,
@@ -153,12 +197,12 @@ impl Shard {
         as_of: AsOf,
         sent: TypedRequestRow<'_>,
     ) -> Option<ViewReading> {
-        let at = self.find(KeyHash::of(key))?;
+        let at = self.ranges.find(KeyHash::of(key))?;
         let all = Arc::clone(&self.ranges[at].layout.views.get(view)?.all);
         self.read_results(view, &all, key, as_of, sent)
     }
 
-    /// Like [`Shard::read_with`], but computes only `results` and their dependencies.
+    /// Like [`Self::read_with`], but computes only `results` and their dependencies.
     pub fn read_results(
         &mut self,
         view: usize,
@@ -173,7 +217,7 @@ impl Shard {
         Some(context.with_readings(readings))
     }
 
-    /// Like [`Shard::read_results`], but appends to `readings`. If it fails, it may have appended some.
+    /// Like [`Self::read_results`], but appends to `readings`. If it fails, it may have appended some.
     #[inline]
     pub(crate) fn read_into(
         &mut self,
@@ -185,7 +229,7 @@ impl Shard {
         readings: &mut impl ReadingList,
     ) -> Option<ReadingContext> {
         let is_repeat = std::mem::take(&mut self.scratch.is_repeat);
-        let at = self.find(hash)?;
+        let at = self.ranges.find(hash)?;
         let layout = Arc::clone(&self.ranges[at].layout);
         let view_layout = layout.views.get(view)?;
         let t_max = match as_of {
@@ -210,7 +254,7 @@ impl Shard {
         let before = resolve(requested - Span::TICK);
 
         if !is_repeat {
-            self.mark_needed_groups(&layout, view_layout, results);
+            self.scratch.mark_needed_groups(&layout, view_layout, results);
             self.scratch.has_rows = match evaluation_time {
                 Some(time) => self.evaluate(at, &layout, view_layout, time.at, before),
                 None => false,
@@ -224,12 +268,14 @@ impl Shard {
         let too_old =
             found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, view_layout, evaluation_time));
         let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
-        let of_feature = |shard: &Self, feature: &FeatureLayout| {
+        let positions = self.frontiers.positions(self.ranges[at].frontier);
+        let doubts = RangeDoubts::new(&layout.plan, view_layout.source, positions);
+        let of_feature = |reader: &Self, feature: &FeatureLayout| {
             let mut reading = match found {
                 None => feature.null_with_status(absent, time),
-                Some(_) => shard.reading(&layout, view_layout, feature, time, before),
+                Some(_) => reader.scratch.reading(&layout, view_layout, feature, time, before),
             };
-            reading.inexact_input |= shard.is_in_doubt(at, &layout, view_layout, feature, time);
+            reading.inexact_input |= doubts.affect(feature, time);
             reading
         };
 
@@ -239,7 +285,7 @@ impl Shard {
                 Some(feature)
                     if found.is_some()
                         && !is_too_old
-                        && let Some(reading) = self.basic_reading(feature, time) =>
+                        && let Some(reading) = self.scratch.basic_reading(feature, time) =>
                 {
                     readings.append_small(reading);
                     continue;
@@ -291,21 +337,6 @@ impl Shard {
         }
     }
 
-    /// Calls `read` with each item, while the pages of the next ones are prefetched. `key_of` gives the view and the
-    /// key hash of an item.
-    pub(crate) fn for_each_read<T>(
-        &mut self,
-        items: &[T],
-        key_of: impl Fn(&T) -> (usize, KeyHash),
-        mut read: impl FnMut(&mut Self, &T),
-    ) {
-        let mut lookahead = PageLookahead::new(PageAccess::READ, items.len());
-        for (at, item) in items.iter().enumerate() {
-            lookahead.locate(self, at, |at| key_of(&items[at]));
-            read(self, item);
-        }
-    }
-
     /// Folds the entity's pages to T, stores their buckets in the scratch buffer and returns their newest event times.
     pub(super) fn fold_entity(
         &mut self,
@@ -322,13 +353,13 @@ impl Shard {
             let shape = &layout.shapes[ladder];
             let state = &mut self.ranges[at];
             let table = &mut state.tables[ladder];
-            let bucket = find(table, shape, &self.slab, hash, key);
+            let bucket = find(table, shape, self.slab, hash, key);
             self.scratch.buckets.push(bucket);
             let Some(entry) = bucket.and_then(|bucket| table.get_bucket_mut(bucket)) else { continue };
 
             // A running snapshot scan needs the page at its own T, so it must encode the page before this fold.
             if let Some(scan) = &mut state.scan {
-                scan.before_change(ladder, layout, entry, &mut self.slab);
+                scan.before_change(ladder, layout, entry, self.slab);
             }
             entry.mark = entry.mark.used();
             let mut memory = self.slab.lend(&mut entry.slot);
@@ -339,30 +370,6 @@ impl Shard {
             seen.newest_tiled = seen.newest_tiled.max(event(page.newest_tiled()));
         }
         seen
-    }
-
-    /// Marks the window groups that these results need.
-    fn mark_needed_groups(&mut self, layout: &PlanLayout, view: &ViewLayout, results: &[usize]) {
-        let groups = layout.shapes[view.ladders.clone()].iter().map(|shape| shape.groups.len()).sum::<usize>();
-        let ScratchBuffers { wanted, window_results, .. } = &mut self.scratch;
-        wanted.clear();
-        wanted.resize(groups, false);
-        window_results.resize_with(window_results.len().max(groups), WindowResults::default);
-        if let [only] = wanted.as_mut_slice() {
-            *only = true;
-            return;
-        }
-
-        let needed = results.iter().filter_map(|result| view.dependencies.get(*result)).flatten();
-        for feature in needed.filter_map(|needed| view.features.get(*needed)) {
-            wanted[feature.own.group] = true;
-            for window in feature.marks.iter().flat_map(|marks| &marks.windows) {
-                wanted[window.group] = true;
-            }
-            if let Some(baseline) = &feature.baseline {
-                wanted[baseline.group] = true;
-            }
-        }
     }
 
     /// Evaluates the marked groups of the entity folded last. Groups that exclude the current event use `before`.
@@ -432,11 +439,37 @@ impl Shard {
         });
         newest.max().filter(|newest| evaluation_time.at - *newest > max_age)
     }
+}
+
+impl ReadBuffers {
+    /// Marks the window groups that these results need.
+    fn mark_needed_groups(&mut self, layout: &PlanLayout, view: &ViewLayout, results: &[usize]) {
+        let groups = layout.shapes[view.ladders.clone()].iter().map(|shape| shape.groups.len()).sum::<usize>();
+        let Self { wanted, window_results, .. } = self;
+        wanted.clear();
+        wanted.resize(groups, false);
+        window_results.resize_with(window_results.len().max(groups), WindowResults::default);
+        if let [only] = wanted.as_mut_slice() {
+            *only = true;
+            return;
+        }
+
+        let needed = results.iter().filter_map(|result| view.dependencies.get(*result)).flatten();
+        for feature in needed.filter_map(|needed| view.features.get(*needed)) {
+            wanted[feature.own.group] = true;
+            for window in feature.marks.iter().flat_map(|marks| &marks.windows) {
+                wanted[window.group] = true;
+            }
+            if let Some(baseline) = &feature.baseline {
+                wanted[baseline.group] = true;
+            }
+        }
+    }
 
     /// Equal to [`Self::reading`] for a basic feature, in a fraction of the time.
     #[inline(always)]
     fn basic_reading(&self, feature: &FeatureLayout, evaluation_time: Timestamp) -> Option<PackedReading> {
-        let results = &self.scratch.window_results[feature.own.group];
+        let results = &self.window_results[feature.own.group];
         let window = feature.own.target.window;
         let rows = results.basic(feature.basic.as_ref()?);
         let partial_coverage = results.is_truncated() | (evaluation_time < feature.whole_from);
@@ -461,7 +494,7 @@ impl Shard {
         }
 
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
-        let results_of = |access: &WindowAccess| &self.scratch.window_results[access.group];
+        let results_of = |access: &WindowAccess| &self.window_results[access.group];
         let main_window = &feature.own;
         let window = feature.own.target.window;
         let mut is_cut = results_of(main_window).is_truncated();

@@ -19,9 +19,12 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
 use featuregrid_protocol::time::Timestamp;
 
+use super::eviction::EvictionState;
+use super::frontier::FrontierTable;
 use super::layout::PlanLayout;
 use super::range::first_id_after;
 use super::range::{PageEntry, PageTable, RangeState};
+use super::ranges::ShardRanges;
 use super::slab::PageSlab;
 use super::snapshot::{RangeSnapshot, canonical};
 use super::{EvictedRecord, Shard};
@@ -147,51 +150,83 @@ impl ScannedRange {
     }
 }
 
+/// Starts, continues and ends the snapshot scans of a shard.
+#[derive(Debug)]
+pub struct RangeScanner<'s> {
+    ranges: &'s mut ShardRanges,
+    frontiers: &'s FrontierTable,
+    slab: &'s mut PageSlab,
+    records: &'s mut EvictionState,
+}
+
 impl Shard {
+    #[must_use]
+    pub fn scanner(&mut self) -> RangeScanner<'_> {
+        RangeScanner {
+            ranges: &mut self.ranges,
+            frontiers: &self.frontiers,
+            slab: &mut self.slab,
+            records: &mut self.records,
+        }
+    }
+
+    /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
+    #[must_use]
+    pub fn has_changed_since(&self, range: RangeId, v: &OffsetVector) -> Option<bool> {
+        let state = &self.ranges[self.ranges.find_range(range)?];
+        let newest = state.marks.0.iter().rev().find(|(_, at)| v.covers(at))?;
+        Some(state.changed >= newest.0)
+    }
+}
+
+impl<'s> RangeScanner<'s> {
     /// Starts a scan of a range at its current offsets. With `since`, the committed manifest's offsets, it is
     /// incremental, unless the changes since then are no longer known. `None` if the range is absent or already being
     /// scanned.
-    pub fn begin_scan(&mut self, range: RangeId, since: Option<&OffsetVector>) -> Option<&RangeHead> {
+    pub fn begin_scan(self, range: RangeId, since: Option<&OffsetVector>) -> Option<&'s RangeHead> {
         self.begin_scan_of(range, &since.cloned().into())
     }
 
     /// Like [`Self::begin_scan`], for any scope.
-    pub fn begin_scan_of(&mut self, range: RangeId, scope: &SnapshotScope) -> Option<&RangeHead> {
-        let at = self.find_range(range)?;
+    pub fn begin_scan_of(self, range: RangeId, scope: &SnapshotScope) -> Option<&'s RangeHead> {
+        let at = self.ranges.find_range(range)?;
         if self.ranges[at].scan.is_some() {
             return None;
         }
 
-        self.discard_expired(at, 0..self.ranges[at].evicted.buckets());
         let state = &mut self.ranges[at];
+        let clocks = self.frontiers.clocks(state.frontier);
+        let all_buckets = 0..state.evicted.buckets();
+        self.records.discard_expired(state, clocks, all_buckets);
+
         let positions = self.frontiers.positions(state.frontier).clone();
         let mut bounds = Vec::new();
-        state.layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
+        state.layout.bounds(clocks, &mut bounds);
         let scan = SnapshotScan::begin(state, positions, bounds, scope);
         Some(&state.scan.insert(Box::new(scan)).head)
     }
 
     /// Continues a range's scan for about `words` words of pages.
     pub fn scan(&mut self, range: RangeId, words: usize) -> Option<ScanProgress> {
-        let at = self.find_range(range)?;
+        let at = self.ranges.find_range(range)?;
         let state = &mut self.ranges[at];
         let mut scan = state.scan.take()?;
-        let progress = scan.slice(&state.layout, &mut state.tables, &mut self.slab, words);
+        let progress = scan.slice(&state.layout, &mut state.tables, self.slab, words);
         state.scan = Some(scan);
         Some(progress)
     }
 
     /// Takes up to `most` numbers of evicted records that the scan needs. Pass their pages to
-    /// [`Shard::add_scan_pages`].
+    /// [`Self::add_scan_pages`].
     pub(super) fn next_scan_records(&mut self, range: RangeId, most: usize) -> Vec<u64> {
-        let scan = self.find_range(range).and_then(|at| self.ranges[at].scan.as_mut());
+        let scan = self.ranges.find_range(range).and_then(|at| self.ranges[at].scan.as_mut());
         scan.map(|scan| scan.records.split_off(scan.records.len().saturating_sub(most))).unwrap_or_default()
     }
 
     /// Adds the pages of evicted records to the scan. They are folded only to the time of eviction, which a part allows
     /// for unchanged pages.
     pub(super) fn add_scan_pages(&mut self, range: RangeId, records: Vec<EvictedRecord>) {
-        let Some(at) = self.find_range(range) else { return };
+        let Some(at) = self.ranges.find_range(range) else { return };
         let RangeState { scan: Some(scan), evicted, .. } = &mut self.ranges[at] else { return };
         for page in records.into_iter().flat_map(|record| evicted.live_pages(&scan.plan, record)) {
             scan.bytes += page.key.len() + page.bytes.len();
@@ -201,7 +236,7 @@ impl Shard {
 
     /// Takes the result of a finished scan.
     pub fn take_scan(&mut self, range: RangeId) -> Option<ScannedRange> {
-        let at = self.find_range(range)?;
+        let at = self.ranges.find_range(range)?;
         let scan = self.ranges[at].scan.take_if(|scan| scan.is_done())?;
         Some(ScannedRange {
             head: scan.head,
@@ -210,26 +245,13 @@ impl Shard {
             pages: scan.pages,
         })
     }
+}
 
-    /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
-    #[must_use]
-    pub fn has_changed_since(&self, range: RangeId, v: &OffsetVector) -> Option<bool> {
-        let state = &self.ranges[self.find_range(range)?];
-        let newest = state.marks.0.iter().rev().find(|(_, at)| v.covers(at))?;
-        Some(state.changed >= newest.0)
-    }
-
-    /// Bytes of encoded pages held by running scans.
-    #[must_use]
-    pub fn scan_bytes(&self) -> usize {
-        self.ranges.iter().filter_map(|state| state.scan.as_ref()).map(|scan| scan.bytes).sum()
-    }
-
-    /// Visits all remaining pages of the scan of the range at `at`. Required before pages change other than by a row.
-    pub(super) fn complete_scan(&mut self, at: usize) {
-        let state = &mut self.ranges[at];
-        if let Some(scan) = &mut state.scan {
-            scan.slice(&state.layout, &mut state.tables, &mut self.slab, usize::MAX);
+impl RangeState {
+    /// Visits all remaining pages of the running scan. Required before pages change other than by a row.
+    pub(super) fn complete_scan(&mut self, slab: &mut PageSlab) {
+        if let Some(scan) = &mut self.scan {
+            scan.slice(&self.layout, &mut self.tables, slab, usize::MAX);
         }
     }
 }

@@ -72,15 +72,15 @@ pub(super) fn canonical(
 impl Shard {
     /// Takes a full snapshot of a range in one step; `None` if the range is absent.
     pub fn snapshot(&mut self, range: RangeId) -> Option<RangeSnapshot> {
-        let at = self.find_range(range)?;
+        let at = self.ranges.find_range(range)?;
         debug_assert!(self.ranges[at].evicted.is_empty(), "everything is in memory");
 
         // Complete any running scan and set it aside, to preserve its result.
-        self.complete_scan(at);
+        self.ranges[at].complete_scan(&mut self.slab);
         let running = self.ranges[at].scan.take();
-        self.begin_scan(range, None)?;
-        self.complete_scan(at);
-        let scanned = self.take_scan(range);
+        self.scanner().begin_scan(range, None)?;
+        self.ranges[at].complete_scan(&mut self.slab);
+        let scanned = self.scanner().take_scan(range);
         self.ranges[at].scan = running;
         scanned.map(super::ScannedRange::into_snapshot)
     }
@@ -88,7 +88,7 @@ impl Shard {
     /// Folds the pages of one view of the range at `at` and visits them in order of (key hash, key, ladder).
     pub(super) fn visit_at(&mut self, at: usize, view: usize, visitor: &mut dyn FnMut(&PageBytes<'_>)) {
         debug_assert!(self.ranges[at].evicted.is_empty(), "everything is in memory");
-        self.complete_scan(at);
+        self.ranges[at].complete_scan(&mut self.slab);
         let layout = Arc::clone(&self.ranges[at].layout);
         let view = &layout.views[view];
         layout.bounds(self.frontiers.clocks(self.ranges[at].frontier), &mut self.scratch.bounds);

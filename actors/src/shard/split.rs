@@ -24,7 +24,7 @@ impl Shard {
     /// Splits the range of which `child` is a part, if the shard has one. A running snapshot scan of that range is
     /// discarded.
     pub fn split_for(&mut self, child: RangeId) {
-        let parent = self.search(KeyHash(child.prefix)).filter(|at| self.ranges[*at].range.bits < child.bits);
+        let parent = self.ranges.search(KeyHash(child.prefix)).filter(|at| self.ranges[*at].range.bits < child.bits);
         let Some(at) = parent else { return };
         let parent = self.ranges.remove(at);
         let positions = self.frontiers.positions(parent.frontier).clone();
@@ -60,7 +60,6 @@ impl Shard {
         }
         parent.evicted.distribute(&mut children, child_of, mark);
 
-        self.ranges.splice(at..at, children);
-        self.router = None;
+        self.ranges.insert_children(at, children);
     }
 }

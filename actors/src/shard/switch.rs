@@ -60,7 +60,7 @@ impl Shard {
 
     /// Whether `plan` leaves the pages of a range's served views unchanged, apart from absorbing prepared pages.
     pub(super) fn keeps_pages(&self, range: RangeId, plan: &Arc<Plan>) -> bool {
-        let Some(at) = self.find_range(range) else { return true };
+        let Some(at) = self.ranges.find_range(range) else { return true };
         let old = &self.ranges[at].layout;
         let new = self.layout_of(Arc::clone(plan));
 
@@ -101,8 +101,8 @@ impl Shard {
     }
 
     fn switch_range_to(&mut self, range: RangeId, layout: Arc<PlanLayout>) {
-        let Some(at) = self.find_range(range) else { return };
-        self.complete_scan(at);
+        let Some(at) = self.ranges.find_range(range) else { return };
+        self.ranges[at].complete_scan(&mut self.slab);
         let state = &mut self.ranges[at];
         if state.layout.plan.index < layout.plan.index {
             let has_backfills = !layout.plan.backfills.ended.0.is_empty();

@@ -11,10 +11,14 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 
+use super::eviction::EvictionState;
+use super::frontier::FrontierTable;
 use super::install::decode_page;
 use super::range::{RangeState, spread};
+use super::ranges::ShardRanges;
 use super::read::{ReadingContext, ReadingList};
-use super::{InstallError, Shard};
+use super::slab::PageSlab;
+use super::{InstallError, Shard, ShardReader};
 use crate::entity::{EntityPage, PageMemory};
 use crate::window::{AsOf, TableShape};
 
@@ -77,7 +81,7 @@ pub(super) struct VersionRead<'a> {
     pub(super) t_max: Timestamp,
 }
 
-impl Shard {
+impl ShardReader<'_> {
     /// Reads the version of a row that is valid at `as_of` (PROTOCOLS T R7, R8). The caller must have located the row's
     /// page with `fold_entity`.
     pub(super) fn read_version(
@@ -129,10 +133,33 @@ impl Shard {
             range: state.range,
         }
     }
+}
 
+/// Lists the current rows of the tables in a shard.
+#[derive(Debug)]
+pub struct TableRowReader<'s> {
+    ranges: &'s mut ShardRanges,
+    frontiers: &'s FrontierTable,
+    slab: &'s mut PageSlab,
+    records: &'s EvictionState,
+}
+
+impl Shard {
+    #[must_use]
+    pub fn table_rows(&mut self) -> TableRowReader<'_> {
+        TableRowReader {
+            ranges: &mut self.ranges,
+            frontiers: &self.frontiers,
+            slab: &mut self.slab,
+            records: &self.records,
+        }
+    }
+}
+
+impl TableRowReader<'_> {
     /// Locates the pages of a table in a range. Returns `None` unless the range has applied the table log up to `end`.
     fn table_place(&self, TableSection { view, range, end }: TableSection) -> Option<TablePlace> {
-        let at = self.find_range(range)?;
+        let at = self.ranges.find_range(range)?;
         let state = &self.ranges[at];
         let view = &state.layout.views[state.layout.view(view)?];
         let partition = PartitionId::of_table(view.source);
@@ -148,7 +175,7 @@ impl Shard {
     pub fn row_hashes(&self, section: TableSection) -> Option<Vec<KeyHash>> {
         let TablePlace { at, ladder, source } = self.table_place(section)?;
         let state = &self.ranges[at];
-        let evicted = self.evicted_hashes_of(at, source);
+        let evicted = self.records.evicted_hashes_of(state, source);
         Some(state.tables[ladder].iter().map(|entry| entry.hash).chain(evicted).map(KeyHash).collect())
     }
 
@@ -183,7 +210,7 @@ impl Shard {
     pub fn stored_records(&mut self, RecordQuery { view, end, hashes }: &RecordQuery) -> Option<Vec<StoredRow>> {
         let mut rows = Vec::with_capacity(hashes.len());
         for hash in hashes {
-            let range = self.ranges[self.find(*hash)?].range;
+            let range = self.ranges[self.ranges.find(*hash)?].range;
             let TablePlace { at, ladder, .. } = self.table_place(TableSection { view: *view, range, end: *end })?;
             let RangeState { tables, layout, .. } = &mut self.ranges[at];
             for entry in tables[ladder].iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
@@ -204,7 +231,7 @@ impl Shard {
     }
 }
 
-/// Prepares the result of [`Shard::row_hashes`] for reading it in slices.
+/// Prepares the result of [`TableRowReader::row_hashes`] for reading it in slices.
 pub(crate) fn ascending(mut hashes: Vec<KeyHash>) -> Vec<KeyHash> {
     hashes.sort_unstable();
     hashes.dedup();

@@ -6,6 +6,7 @@ mod activation;
 mod canonical;
 mod erasure;
 mod examples;
+mod half_lives;
 mod ids;
 mod inspect;
 mod loading;

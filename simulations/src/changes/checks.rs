@@ -127,7 +127,8 @@ impl OrderWorld {
     }
 
     fn check_retractions(&self) -> CheckResult {
-        let Some(replica) = self.replicas.iter().position(|it| it.shard().unmatched_retractions() > 0) else {
+        let Some(replica) = self.replicas.iter().position(|it| it.shard().statistics().unmatched_retractions() > 0)
+        else {
             return Ok(());
         };
         Err(self.run.violation("retractions_match", format!("replica {replica} lacks a row that was retracted")))

@@ -68,7 +68,7 @@ impl TableReplica {
     }
 
     pub(super) fn stored_keys(&mut self, section: TableSection) -> Option<Vec<StoredKey>> {
-        let mut hashes = self.shard().row_hashes(section)?;
+        let mut hashes = self.shard.shard_mut().table_rows().row_hashes(section)?;
         hashes.sort_unstable();
         hashes.dedup();
         intact(self.shard.stored_keys(section, &hashes))
@@ -153,9 +153,11 @@ impl TableReplica {
         for range in RangeId::split_evenly(RANGES) {
             let parts = self.parts.entry(range).or_default();
             let since = parts.last().map(|last| position::all_offsets(&last.head.positions));
-            self.shard.shard_mut().begin_scan(range, since.as_ref());
+            self.shard.shard_mut().scanner().begin_scan(range, since.as_ref());
             while let Some(ScanProgress::More) = intact(self.shard.scan(range, usize::MAX)) {}
-            let Some(part) = self.shard.shard_mut().take_scan(range) else { unreachable!("the scan has ended") };
+            let Some(part) = self.shard.shard_mut().scanner().take_scan(range) else {
+                unreachable!("the scan has ended")
+            };
             match part.head().since {
                 Some(_) => deltas += 1,
                 None => parts.clear(),

@@ -214,13 +214,13 @@ impl ProductPipeline {
     /// The (applied, duplicate) row counts of a view.
     #[must_use]
     pub fn rows(&self, view: ViewId) -> (u64, u64) {
-        let rows = self.shard.shard().rows(view);
+        let rows = self.shard.shard().statistics().rows(view);
         (rows.applied, rows.duplicate)
     }
 
     /// Tells that the next read differs from the last one only in its request values.
     pub(super) fn repeat_read(&mut self) {
-        self.shard.shard_mut().repeat_read();
+        self.shard.shard_mut().reader().repeat_read();
     }
 
     pub fn read(
@@ -235,7 +235,9 @@ impl ProductPipeline {
             ReferenceAsOf::Now(clock) => window::AsOf::Now { clock },
         };
         let shard = self.with(vec![KeyHash::of(key)]);
-        let Some(reading) = shard.read_with(view, key, as_of, sent) else { unreachable!("every range is here") };
+        let Some(reading) = shard.reader().read_with(view, key, as_of, sent) else {
+            unreachable!("every range is here")
+        };
         ReferenceAnswer { evaluation_time: reading.evaluation_time, edge: reading.edge, readings: reading.readings }
     }
 }

@@ -52,23 +52,24 @@ impl BoundedShard {
 
         match &mut cleanup.stage {
             CleanupStage::Idle if cleanup.erasure >= erasure => return Ok(CleanupProgress::Done),
-            CleanupStage::Idle if !shard.has_switched_to(erasure) => return Ok(CleanupProgress::Waiting),
-            CleanupStage::Idle if !shard.has_ever_evicted() => cleanup.erasure = erasure,
+            CleanupStage::Idle if !shard.ranges.has_switched_to(erasure) => return Ok(CleanupProgress::Waiting),
+            CleanupStage::Idle if !shard.records.has_ever_evicted() => cleanup.erasure = erasure,
             CleanupStage::Idle => {
                 let stage = CleanupStage::Reading { ranges: shard.ranges().collect(), hashes: Vec::new() };
                 *cleanup = EvictionCleanup { erasure, stage };
             }
             CleanupStage::Reading { hashes, .. } if !hashes.is_empty() => {
-                let numbers = shard.evicted_records(hashes.drain(hashes.len().saturating_sub(RELOAD_BATCH_MAX)..));
+                let numbers =
+                    shard.ranges.evicted_records(hashes.drain(hashes.len().saturating_sub(RELOAD_BATCH_MAX)..));
                 let mut records = self.read(&numbers)?;
-                records.retain(|record| self.shard.has_erased_page(record));
-                self.shard.reload(records).map_err(io::Error::other)?;
+                records.retain(|record| self.shard.ranges.has_erased_page(record));
+                self.shard.evictor().reload(records).map_err(io::Error::other)?;
             }
             CleanupStage::Reading { ranges, hashes } => match ranges.pop() {
-                Some(range) => *hashes = shard.evicted_before(range, cleanup.erasure),
-                None if shard.is_scanning_records() => return Ok(CleanupProgress::Waiting),
+                Some(range) => *hashes = shard.ranges.evicted_before(range, cleanup.erasure),
+                None if shard.ranges.is_scanning_records() => return Ok(CleanupProgress::Waiting),
                 None => {
-                    store.write(&[], &shard.take_obsolete_records())?;
+                    store.write(&[], &shard.evictor().take_obsolete_records())?;
                     cleanup.stage = CleanupStage::Copying;
                 }
             },

@@ -128,22 +128,22 @@ fn changed_row_filter_discards_all_pages() {
     let log = ShardTestLog::new(&super::support::six_events());
     let (mut shard, set) = shard(&old, 4);
     shard.apply(&log.frame(&old, 0, 0, 100), &set);
-    assert!(shard.entities() > 0);
-    let rows = shard.rows(super::support::VIEW);
+    assert!(shard.statistics().entities() > 0);
+    let rows = shard.statistics().rows(super::support::VIEW);
     let mut other = new.as_ref().clone();
     other.views[0].measures[0] =
         Measure { id: ColumnId(900), filter: None, value: None, rank: None, exact_up_to: None, marks: None };
     other.views[0].measures[2].value =
         Some((Expression::input(0, ValueType::Decimal(2)), MeasureType::Numbers(NumericDomain::Decimal(2))));
     assert!(shard.switch(Arc::new(other), &far()).is_empty());
-    assert_eq!((shard.entities(), shard.digest().pages), (0, 0));
-    assert_eq!(shard.rows(super::support::VIEW), rows);
+    assert_eq!((shard.statistics().entities(), shard.digest().pages), (0, 0));
+    assert_eq!(shard.statistics().rows(super::support::VIEW), rows);
     let mut none = new.as_ref().clone();
     none.index = ControlIndex(2);
     none.views.clear();
     assert!(shard.switch(Arc::new(none), &far()).is_empty());
-    assert_eq!(shard.bytes(), 0);
-    assert_eq!(shard.rows(super::support::VIEW), rows, "the accounting outlives the view");
+    assert_eq!(shard.statistics().bytes(), 0);
+    assert_eq!(shard.statistics().rows(super::support::VIEW), rows, "the accounting outlives the view");
 }
 
 /// State that advanced past an activation without a lease is invalid under the new plan.
@@ -156,7 +156,7 @@ fn range_past_the_activation_is_removed() {
     let ranges: Vec<RangeId> = shard.ranges().collect();
     let at = |next| OffsetVector([(PartitionId(0), next)].into());
     assert_eq!(shard.switch(Arc::clone(&new), &at(2)), ranges);
-    assert_eq!((shard.ranges().count(), shard.entities()), (0, 0));
+    assert_eq!((shard.ranges().count(), shard.statistics().entities()), (0, 0));
     // A range added at the new index is unaffected.
     shard.add_range(ranges[0], PartitionPositions::from([(PartitionId(0), PartitionPosition::start(9))]));
     assert!(shard.switch(new, &at(2)).is_empty());

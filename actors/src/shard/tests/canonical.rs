@@ -59,9 +59,9 @@ proptest! {
         play(&mut finer, &finer_ranges, &plan, &log, &FrameSchedule(vec![]), false);
         prop_assert_eq!(left.digest(), right.digest());
         prop_assert_eq!(left.digest(), finer.digest());
-        prop_assert_eq!(left.rows(VIEW), log.rows());
+        prop_assert_eq!(left.statistics().rows(VIEW), log.rows());
         prop_assert_eq!(snapshots(&mut left), snapshots(&mut right));
-        prop_assert_eq!(left.bytes() > 0, list.iter().any(|event| event.key.is_some()));
+        prop_assert_eq!(left.statistics().bytes() > 0, list.iter().any(|event| event.key.is_some()));
     }
 
     #[test]
@@ -91,9 +91,9 @@ proptest! {
             }
         }
         prop_assert_eq!(snapshots(&mut reference), snapshots(&mut restored));
-        prop_assert_eq!(reference.entities(), restored.entities());
-        prop_assert_eq!(reference.rows(VIEW), restored.rows(VIEW));
-        prop_assert_eq!(reference.id_bytes() > 0, restored.id_bytes() > 0);
+        prop_assert_eq!(reference.statistics().entities(), restored.statistics().entities());
+        prop_assert_eq!(reference.statistics().rows(VIEW), restored.statistics().rows(VIEW));
+        prop_assert_eq!(reference.statistics().id_bytes() > 0, restored.statistics().id_bytes() > 0);
     }
 
     /// Ranges that lag, catch up, or are removed and restored reach the same state.
@@ -125,7 +125,7 @@ proptest! {
         for range in set.iter() {
             parts.remove_range(range);
         }
-        prop_assert_eq!((parts.bytes(), parts.entities()), (0, 0));
+        prop_assert_eq!((parts.statistics().bytes(), parts.statistics().entities()), (0, 0));
     }
 
     /// Every page has exactly one encoding.

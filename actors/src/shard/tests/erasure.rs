@@ -46,7 +46,7 @@ impl ErasureRig {
 
     fn evicted(mut self) -> Self {
         self.bounded.evict(usize::MAX).unwrap();
-        assert_eq!(self.bounded.shard().page_bytes(), 0);
+        assert_eq!(self.bounded.shard().statistics().page_bytes(), 0);
         self
     }
 
@@ -63,9 +63,9 @@ impl ErasureRig {
 
     /// Those of the running scan, or else of a new one.
     fn pages(&mut self) -> Vec<SnapshotPage> {
-        self.bounded.shard_mut().begin_scan(RANGE, None);
+        self.bounded.shard_mut().scanner().begin_scan(RANGE, None);
         while self.bounded.scan(RANGE, 100).unwrap() == Some(ScanProgress::More) {}
-        self.bounded.shard_mut().take_scan(RANGE).unwrap().into_snapshot().pages
+        self.bounded.shard_mut().scanner().take_scan(RANGE).unwrap().into_snapshot().pages
     }
 
     fn clean(&mut self) -> CleanupProgress {
@@ -141,13 +141,13 @@ fn cleanup_removes_the_record_also_after_a_split() {
     assert!(rig.bounded.shard_mut().split_next(2) && rig.holds_erased());
     assert_eq!(rig.clean(), CleanupProgress::Done);
     assert!(!rig.holds_erased() && rig.bounded.evicted_bytes() < bytes);
-    assert_eq!(rig.bounded.shard().evicted() as u64, USERS - 1);
+    assert_eq!(rig.bounded.shard().statistics().evicted() as u64, USERS - 1);
 }
 
 #[test]
 fn scan_from_before_the_switch_keeps_its_state_and_delays_the_cleanup() {
     let mut rig = ErasureRig::at(USERS).evicted();
-    rig.bounded.shard_mut().begin_scan(RANGE, None).unwrap();
+    rig.bounded.shard_mut().scanner().begin_scan(RANGE, None).unwrap();
     rig = rig.switched();
     assert_eq!(rig.clean(), CleanupProgress::Waiting);
     assert_eq!(rig.pages(), ErasureRig::at(USERS).pages());

@@ -98,7 +98,7 @@ impl ShardPair {
             }
             TestStep::Begin { base } => {
                 let since = self.since().filter(|_| !base);
-                if self.bounded.shard_mut().begin_scan(range, since.as_ref()).is_some() {
+                if self.bounded.shard_mut().scanner().begin_scan(range, since.as_ref()).is_some() {
                     self.expected = self.reference.snapshot(range);
                 }
             }
@@ -125,7 +125,7 @@ impl ShardPair {
     fn end(&mut self) -> Result<(), TestCaseError> {
         let Some(expected) = self.expected.take() else { return Ok(()) };
         while self.bounded.scan(self.range, 100).unwrap() == Some(ScanProgress::More) {}
-        let snapshot = self.bounded.shard_mut().take_scan(self.range).unwrap().into_snapshot();
+        let snapshot = self.bounded.shard_mut().scanner().take_scan(self.range).unwrap().into_snapshot();
         if snapshot.head.since.is_none() {
             self.parts.clear();
         }
@@ -143,7 +143,7 @@ impl ShardPair {
             prop_assert_eq!(snapshot, self.reference.snapshot(range));
         }
         prop_assert_eq!(self.bounded.shard_mut().digest(), self.reference.digest());
-        prop_assert_eq!(self.bounded.shard().evicted(), 0);
+        prop_assert_eq!(self.bounded.shard().statistics().evicted(), 0);
         Ok(())
     }
 
@@ -190,10 +190,10 @@ proptest! {
         for (number, (partition, from, to)) in cuts.into_iter().enumerate() {
             if number == when {
                 pair.bounded.evict(bytes).unwrap();
-                let before = pair.bounded.shard().evicted();
+                let before = pair.bounded.shard().statistics().evicted();
                 prop_assert!(pair.bounded.switch(&new, &v).unwrap().is_empty());
                 prop_assert!(pair.reference.switch(Arc::clone(&new), &v).is_empty());
-                prop_assert!(!same || pair.bounded.shard().evicted() >= before);
+                prop_assert!(!same || pair.bounded.shard().statistics().evicted() >= before);
             }
             pair.bounded.evict(bytes).unwrap();
             let plan = if number < when { &old } else { &new };
@@ -215,17 +215,17 @@ fn eviction_frees_memory_and_expired_records_are_dropped() {
     let mut pair = ShardPair::new(&plan, 1, 0);
     pair.apply(&log.frame(&plan, 0, 0, 5));
     pair.apply(&log.frame(&plan, 1, 0, 2));
-    let keys = pair.reference.entities();
-    let bytes = pair.reference.bytes();
+    let keys = pair.reference.statistics().entities();
+    let bytes = pair.reference.statistics().bytes();
     pair.bounded.enforce_limit().unwrap();
     let shard = pair.bounded.shard();
-    assert_eq!((shard.entities(), shard.evicted()), (keys, 2));
-    assert!(shard.bytes() < bytes);
+    assert_eq!((shard.statistics().entities(), shard.statistics().evicted()), (keys, 2));
+    assert!(shard.statistics().bytes() < bytes);
 
     pair.apply(&log.frame(&plan, 0, 5, 10));
-    assert_eq!(pair.bounded.shard().evicted(), 2);
+    assert_eq!(pair.bounded.shard().statistics().evicted(), 2);
     pair.act(TestStep::Begin { base: true }).unwrap();
-    assert_eq!((pair.bounded.shard().evicted(), pair.bounded.shard().entities()), (0, 1));
+    assert_eq!((pair.bounded.shard().statistics().evicted(), pair.bounded.shard().statistics().entities()), (0, 1));
     pair.end().unwrap();
     pair.compare().unwrap();
 }
@@ -242,12 +242,12 @@ fn sweep_frees_expired_entities_but_a_running_snapshot_keeps_them() {
         pair.apply(&log.frame(&plan, 1, 0, 2));
         pair.bounded.evict(evicted_bytes).unwrap();
         pair.act(TestStep::Sweep).unwrap();
-        assert_eq!(pair.bounded.shard().entities(), 2);
+        assert_eq!(pair.bounded.shard().statistics().entities(), 2);
 
         pair.act(TestStep::Begin { base: true }).unwrap();
         pair.apply(&log.frame(&plan, 0, 5, 10));
         pair.act(TestStep::Sweep).unwrap();
-        assert_eq!(pair.bounded.shard().entities(), 1);
+        assert_eq!(pair.bounded.shard().statistics().entities(), 1);
 
         pair.end().unwrap();
         pair.act(TestStep::Sweep).unwrap();

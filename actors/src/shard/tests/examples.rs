@@ -157,7 +157,7 @@ fn sums_outgrow_narrow_cells_exactly() {
         let largest = list[..to as usize].iter().map(|event| event.numbers[2]).max().unwrap();
         assert_eq!(read.readings[of(Operator::Max)].value, Value::Decimal { unscaled: largest.into(), scale: 2 });
     }
-    assert_eq!(shard.rows(VIEW).applied, 500);
+    assert_eq!(shard.statistics().rows(VIEW).applied, 500);
 }
 
 /// The weight grows with every row ever applied, so it must be recounted before the page is widened.
@@ -180,7 +180,7 @@ fn old_rows_do_not_widen_a_page() {
         let frames = (from..to).step_by(20);
         let sizes = frames.map(|from| {
             shard.apply(&log.frame(&plan, 0, from, from + 20), &set);
-            shard.bytes()
+            shard.statistics().bytes()
         });
         sizes.max().unwrap()
     };

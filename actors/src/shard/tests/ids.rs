@@ -53,11 +53,11 @@ fn ids_outlive_their_view() {
         }
         shard.apply(&log.frame(&first, 0, 1, 2), &set);
         assert!(shard.switch(Arc::clone(&without), &far()).is_empty());
-        assert_eq!(shard.rows(VIEW), count(1, 1));
+        assert_eq!(shard.statistics().rows(VIEW), count(1, 1));
         shard.apply(&log.frame(&without, 0, 2, 3), &set);
         assert!(shard.switch(Arc::clone(&again), &far()).is_empty());
         shard.apply(&log.frame(&again, 0, 3, 5), &set);
-        assert_eq!(shard.rows(VIEW), count(2, 2), "offset 2 is of no view, 3 is new, 4 repeats 0");
+        assert_eq!(shard.statistics().rows(VIEW), count(2, 2), "offset 2 is of no view, 3 is new, 4 repeats 0");
         ends.push(shard.snapshot(RangeId::WHOLE).unwrap());
     }
     // In both cases the pages restarted empty at entry 2.
@@ -88,7 +88,7 @@ sinks: { out: { trigger: event, features: [spend], kafka: { topic: out } } }";
         assert!(shard.switch(Arc::clone(&next), &far()).is_empty());
         let rows = frame.chunk.rows.iter();
         let known: Vec<_> =
-            rows.map(|row| shard.was_duplicate(PartitionId(0), VIEW, row.head, *row.id.unwrap())).collect();
+            rows.map(|row| shard.directory().was_duplicate(PartitionId(0), VIEW, row.head, *row.id.unwrap())).collect();
         assert_eq!(known, [false, true, false], "{} views, early: {switches_early}", next.views.len());
     }
 }
@@ -108,9 +108,9 @@ fn ids_of_idle_keys_expire() {
     shard.apply(&log.frame(&plan, 0, 1, 2), &set);
     // An id exactly the allowed lateness behind is still retained.
     assert_eq!(shard.digest(), digest);
-    assert!(shard.id_bytes() > 0);
+    assert!(shard.statistics().id_bytes() > 0);
     shard.apply(&log.frame(&plan, 0, 2, 3), &set);
-    assert_eq!((shard.digest().pages, shard.id_bytes()), (1, 0));
+    assert_eq!((shard.digest().pages, shard.statistics().id_bytes()), (1, 0));
 }
 
 /// Expiry is evaluated per record, independently of frames, ranges and restarts.
@@ -136,7 +136,11 @@ fn ids_expire_by_offset_if_event_time_is_frozen() {
             let snapshot = RangeSnapshot::decode(&shard.snapshot(range).unwrap().encode().unwrap()).unwrap();
             shard.install(std::slice::from_ref(&snapshot), |_| Some(Arc::clone(&plan))).unwrap();
         }
-        assert_eq!(shard.rows(VIEW), count(3, 2), "the first copy of 7 is one, the first of 8 is none, the next is");
+        assert_eq!(
+            shard.statistics().rows(VIEW),
+            count(3, 2),
+            "the first copy of 7 is one, the first of 8 is none, the next is"
+        );
         digests.push(shard.digest());
     }
     assert!(digests.windows(2).all(|pair| pair[0] == pair[1]));
@@ -153,7 +157,7 @@ fn restored_range_detects_duplicates() {
     let mut shard = Shard::new(Arc::clone(&plan));
     shard.install(std::slice::from_ref(&snapshot), |_| Some(Arc::clone(&plan))).unwrap();
     shard.apply(&log.frame(&plan, 0, 2, 4), &set);
-    assert_eq!(shard.rows(VIEW), count(3, 1));
+    assert_eq!(shard.statistics().rows(VIEW), count(3, 1));
     let reading = shard.read(0, &key_bytes(1), AsOf::At(Timestamp(SECOND))).unwrap();
     assert_eq!(reading.readings[0].value.to_string(), "3");
 

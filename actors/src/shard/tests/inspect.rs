@@ -27,7 +27,7 @@ fn an_entity_shows_its_tiles_and_the_last_records_applied() {
         (0..30).map(|offset| event(offset, if offset < 10 { Some(1) } else { Some(2) })).collect();
     shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, 0, 30), &set);
 
-    let facts = shard.inspect(0, &key_bytes(1)).unwrap();
+    let facts = shard.reader().inspect(0, &key_bytes(1)).unwrap();
     assert!(facts.range.contains(KeyHash::of(&key_bytes(1))));
     assert_eq!((facts.v.get(PartitionId(0)), facts.index), (30, plan.index));
     let [Some(page)] = &facts.ladders[..] else { panic!("{facts:?}") };
@@ -38,11 +38,11 @@ fn an_entity_shows_its_tiles_and_the_last_records_applied() {
     let spans: Vec<i64> = page.levels.iter().map(|level| level.span.0 / SECOND).collect();
     assert_eq!(spans, [300, 3600, 86_400]);
     assert_eq!(page.levels.iter().map(|level| level.tiles).sum::<usize>(), 10);
-    assert!(page.bytes > 0 && page.bytes <= shard.bytes());
+    assert!(page.bytes > 0 && page.bytes <= shard.statistics().bytes());
 
     // Inspecting an absent entity or view does not create it.
-    let entities = shard.entities();
-    assert_eq!(shard.inspect(0, &key_bytes(9)).unwrap().ladders, [None]);
-    assert_eq!(shard.inspect(7, &key_bytes(1)), None);
-    assert_eq!(shard.entities(), entities);
+    let entities = shard.statistics().entities();
+    assert_eq!(shard.reader().inspect(0, &key_bytes(9)).unwrap().ladders, [None]);
+    assert_eq!(shard.reader().inspect(7, &key_bytes(1)), None);
+    assert_eq!(shard.statistics().entities(), entities);
 }

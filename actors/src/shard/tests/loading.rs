@@ -98,10 +98,10 @@ fn a_loading_range_is_absent_until_its_last_slice() {
 fn a_dropped_range_is_absent_before_its_pages_are_freed() {
     let (mut shard, _) = large_range();
     assert!(shard.drop_range(RangeId::WHOLE));
-    assert!(shard.read(0, &key_bytes(7), NOW).is_none() && shard.page_bytes() > 0);
+    assert!(shard.read(0, &key_bytes(7), NOW).is_none() && shard.statistics().page_bytes() > 0);
     let slices = std::iter::from_fn(|| shard.free_dropped(SLICE_WORDS).then_some(())).count();
     assert!(slices > 2, "{slices} slices");
-    assert_eq!(shard.page_bytes(), 0);
+    assert_eq!(shard.statistics().page_bytes(), 0);
 }
 
 #[cfg(feature = "host")]
@@ -181,7 +181,7 @@ proptest! {
         for children in [&mut split, &mut restored] {
             prop_assert!(children.ranges().eq(RangeId::WHOLE.split(bits)));
             prop_assert_eq!(children.digest(), parent.digest());
-            prop_assert_eq!(children.rows(VIEW), parent.rows(VIEW));
+            prop_assert_eq!(children.statistics().rows(VIEW), parent.statistics().rows(VIEW));
         }
     }
 }

@@ -56,14 +56,14 @@ fn one_hot_key_over_thirty_days() {
             })
             .collect();
         shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, from, from + 500), &set);
-        most = most.max(shard.bytes_per_entity());
+        most = most.max(shard.statistics().bytes_per_entity());
     }
     assert!(most <= 24_576, "{most} bytes");
     // The planned size is an upper bound, and a reasonably tight one.
     let bound = plan.largest_entity(&plan.views[0]).bytes() as usize;
     assert!(most <= bound && bound <= most * 3 / 2, "{most} of {bound} bytes");
     shard.digest();
-    assert!(shard.bytes_per_entity() <= most);
+    assert!(shard.statistics().bytes_per_entity() <= most);
 }
 
 /// One key with an event every 20 minutes for 70 days. The previous-month window needs one tile per hour.
@@ -99,7 +99,7 @@ fn calendar_month_uses_hourly_tiles() {
     for from in (0..count).step_by(240) {
         let list: Vec<ShardTestEvent> = (from..from + 240).map(event).collect();
         shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, from, from + 240), &set);
-        most = most.max(shard.bytes_per_entity());
+        most = most.max(shard.statistics().bytes_per_entity());
     }
     let tiles: i64 = plan.views[0].ladders[0].tiles_max(Span::seconds(300)).sum();
     assert_eq!(tiles, 2 * (31 * 24 + 3) - 1 + 2 + 63, "hours of two months, one at each end, and the slack");
@@ -139,7 +139,7 @@ fn exact_tiles_stay_within_the_planned_size() {
     for from in (0..120_000).step_by(500) {
         let list: Vec<ShardTestEvent> = (from..from + 500).map(event).collect();
         shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, from, from + 500), &set);
-        most = most.max(shard.bytes_per_entity());
+        most = most.max(shard.statistics().bytes_per_entity());
     }
     let bound = plan.largest_entity(&plan.views[0]).bytes() as usize;
     // Half of the tiles hold a hundred rows, and texts are much shorter than they may be.
@@ -147,7 +147,7 @@ fn exact_tiles_stay_within_the_planned_size() {
     // About five minutes of rows are retained.
     assert!(most > 30_000 * 56, "{most} bytes");
     shard.digest();
-    assert!(shard.bytes_per_entity() <= most);
+    assert!(shard.statistics().bytes_per_entity() <= most);
     let read = shard.read(0, &key_bytes(1), AsOf::At(event(120_000).ts)).unwrap();
     assert!(read.readings.iter().all(|reading| !reading.rounded));
     let counts: Vec<String> = read.readings.iter().take(2).map(|reading| reading.value.to_string()).collect();

@@ -25,25 +25,25 @@ fn caches_are_dropped_above_the_limit_and_return_below_it() {
     let log = ShardTestLog::new(&(0..400).map(event).collect::<Vec<_>>());
     let (mut shard, ranges) = shard(&plan, 1);
     shard.apply(&log.frame(&plan, 0, 0, 400), &ranges);
-    shard.inspect(0, &key_bytes(1));
-    let plain = shard.bytes();
+    shard.reader().inspect(0, &key_bytes(1));
+    let plain = shard.statistics().bytes();
     let mut shard = BoundedShard::new(shard, Some(MemoryBound { bytes: plain + 1, store: Box::new(NoEvictionStore) }));
     // The values, and the tiles that were merged for them.
     let read = |shard: &mut BoundedShard| {
-        let before = shard.shard().merged_tiles();
+        let before = shard.shard().statistics().merged_tiles();
         let reading = shard.shard_mut().read(0, &key_bytes(1), AsOf::At(Timestamp(100 * SECOND))).unwrap();
-        (reading, shard.shard().merged_tiles() - before)
+        (reading, shard.shard().statistics().merged_tiles() - before)
     };
 
     let (values, all) = read(&mut shard);
     let cached = read(&mut shard);
     assert!(cached.0 == values && cached.1 < all / 2, "{} of {all}", cached.1);
-    assert!(shard.shard().bytes() > plain + 1);
+    assert!(shard.shard().statistics().bytes() > plain + 1);
 
     for _ in 0..2 {
         assert_eq!(shard.enforce_limit().unwrap(), plain);
         assert_eq!(read(&mut shard), (values.clone(), all));
-        assert_eq!(shard.shard().bytes(), plain);
+        assert_eq!(shard.shard().statistics().bytes(), plain);
     }
 
     shard.set_limit(4 * plain);
@@ -96,7 +96,7 @@ feature_views: {{ v: {{ entity: e, source: s, features: {{ {features} }} }} }}")
                 (offset % reads_every == 0).then(|| shard.read(0, &key, at).unwrap())
             });
             prop_assert_eq!(with, without, "offset {}", offset);
-            has_cached |= cached.bytes() > plain.bytes();
+            has_cached |= cached.statistics().bytes() > plain.statistics().bytes();
         }
         prop_assert!(has_cached);
     }

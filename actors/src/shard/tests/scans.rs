@@ -62,8 +62,8 @@ impl StoredRange {
 
     fn end(&mut self, shard: &mut Shard, commits: bool, fresh: impl Fn() -> Shard) -> Result<(), TestCaseError> {
         let Some(expected) = self.expected.take() else { return Ok(()) };
-        while shard.scan(self.range, 100) == Some(ScanProgress::More) {}
-        let scanned = shard.take_scan(self.range).unwrap();
+        while shard.scanner().scan(self.range, 100) == Some(ScanProgress::More) {}
+        let scanned = shard.scanner().take_scan(self.range).unwrap();
         let mut parts = self.parts.clone();
         if scanned.replaces_deltas {
             parts.truncate(1);
@@ -103,7 +103,7 @@ proptest! {
                 match act {
                     TestStep::Begin { base } => {
                         let since = stored.since().filter(|_| !base);
-                        if let Some(head) = scanned.begin_scan(stored.range, since.as_ref()) {
+                        if let Some(head) = scanned.scanner().begin_scan(stored.range, since.as_ref()) {
                             prop_assert_eq!(head.since.is_some(), since.is_some());
                             stored.expected = reference.snapshot(stored.range);
                         }
@@ -111,12 +111,12 @@ proptest! {
                     TestStep::BeginSinceBase => {
                         let base = stored.parts.first().map(|base| offsets(&base.head.positions));
                         let scope = base.map_or(SnapshotScope::All, SnapshotScope::SinceBase);
-                        if scanned.begin_scan_of(stored.range, &scope).is_some() {
+                        if scanned.scanner().begin_scan_of(stored.range, &scope).is_some() {
                             stored.expected = reference.snapshot(stored.range);
                         }
                     }
                     TestStep::Slice { words } => {
-                        scanned.scan(stored.range, *words);
+                        scanned.scanner().scan(stored.range, *words);
                     }
                     TestStep::End { commits } => stored.end(&mut scanned, *commits, fresh)?,
                     TestStep::Read { key } => {
@@ -170,15 +170,15 @@ fn scan_respects_the_slice_budget() {
         shard.apply(&log.frame(&plan, partition, from, to), &set);
     }
     let range = RangeId::WHOLE;
-    assert!(shard.begin_scan(range, None).is_some());
-    assert!(shard.begin_scan(range, None).is_none(), "one at a time");
-    assert!(shard.take_scan(range).is_none(), "not done yet");
+    assert!(shard.scanner().begin_scan(range, None).is_some());
+    assert!(shard.scanner().begin_scan(range, None).is_none(), "one at a time");
+    assert!(shard.scanner().take_scan(range).is_none(), "not done yet");
     let mut slices = 0;
-    while shard.scan(range, 1) == Some(ScanProgress::More) {
+    while shard.scanner().scan(range, 1) == Some(ScanProgress::More) {
         slices += 1;
     }
     assert!(slices > 1);
-    assert!(shard.scan_bytes() > 0);
-    assert!(shard.take_scan(range).is_some());
-    assert_eq!((shard.scan_bytes(), shard.scan(range, 1)), (0, None));
+    assert!(shard.statistics().scan_bytes() > 0);
+    assert!(shard.scanner().take_scan(range).is_some());
+    assert_eq!((shard.statistics().scan_bytes(), shard.scanner().scan(range, 1)), (0, None));
 }

@@ -77,7 +77,7 @@ proptest! {
                 // Scratch data from another entity's read must not leak.
                 shard.read(0, &other, AsOf::At(at + Span(1)));
                 let some: Vec<usize> = (0..results).filter(|result| selection >> result & 1 == 1).collect();
-                let got = shard.read_results(0, &some, &own, AsOf::At(at), TypedRequestRow::default()).unwrap();
+                let got = shard.reader().read_results(0, &some, &own, AsOf::At(at), TypedRequestRow::default()).unwrap();
                 let want: Vec<_> = some.iter().map(|result| whole.readings[*result].clone()).collect();
                 prop_assert_eq!(&got.readings, &want, "{:?} at {}", some, at);
                 prop_assert_eq!((got.evaluation_time, got.edge, got.newest_event), (whole.evaluation_time, whole.edge, whole.newest_event));

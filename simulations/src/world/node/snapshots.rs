@@ -16,17 +16,21 @@ impl SimNode {
         let now = context.mono;
         while let Some(range) = scheduler.begin(now, 0) {
             match controller.engine.manifest(range) {
-                Some(it) if is_idle(shard, it) && !must_replace_parts(it, shard.plan()) => {
+                Some(manifest) if is_idle(shard, manifest) && !must_replace_parts(manifest, shard.plan()) => {
                     scheduler.finish_idle(now, range)
                 }
-                Some(it) if shard.begin_scan_of(range, &SnapshotScope::next(it, shard.plan())).is_some() => {
-                    scans.push(range)
+                Some(manifest) => {
+                    let scope = SnapshotScope::next(manifest, shard.plan());
+                    match shard.scanner().begin_scan_of(range, &scope) {
+                        Some(_) => scans.push(range),
+                        None => scheduler.finish(now, range, false),
+                    }
                 }
-                _ => scheduler.finish(now, range, false),
+                None => scheduler.finish(now, range, false),
             }
         }
         for range in std::mem::take(scans) {
-            if shard.scan(range, random.between(1, 1_600) as usize) == Some(ScanProgress::More) {
+            if shard.scanner().scan(range, random.between(1, 1_600) as usize) == Some(ScanProgress::More) {
                 scans.push(range);
                 continue;
             }
@@ -52,8 +56,8 @@ impl SimNode {
 
     pub(super) fn final_snapshot(&mut self, range: RangeId, since: Option<&OffsetVector>) -> Option<EncodedSnapshot> {
         let shard = self.shard.as_mut()?;
-        shard.begin_scan(range, since)?;
-        while shard.scan(range, usize::MAX) == Some(ScanProgress::More) {}
+        shard.scanner().begin_scan(range, since)?;
+        while shard.scanner().scan(range, usize::MAX) == Some(ScanProgress::More) {}
         encode(shard, range)
     }
 }
@@ -63,5 +67,5 @@ fn is_idle(shard: &Shard, manifest: &Manifest) -> bool {
 }
 
 fn encode(shard: &mut Shard, range: RangeId) -> Option<EncodedSnapshot> {
-    EncodedSnapshot::of_scan(shard.take_scan(range)?).ok()
+    EncodedSnapshot::of_scan(shard.scanner().take_scan(range)?).ok()
 }

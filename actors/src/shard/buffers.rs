@@ -1,0 +1,45 @@
+//! The buffers that a shard reuses between calls, so that neither updates nor reads allocate.
+
+use featuregrid_protocol::ids::ControlIndex;
+use smallvec::SmallVec;
+
+use super::derivation::DerivationState;
+use super::layout::ViewBoundsCache;
+use super::translate::{RowTranslation, TranslatedValues};
+use crate::window::{LadderBounds, WindowResults};
+
+/// The working state for applying rows and folding pages.
+#[derive(Debug, Default)]
+pub(super) struct WriteBuffers {
+    pub(super) unmatched_retractions: u64,
+    /// Working space for folding a page.
+    pub(super) leaving: Vec<u64>,
+    /// The bounds of all ladders, for the current frame or snapshot.
+    pub(super) bounds: Vec<LadderBounds>,
+    /// Per range: whether the frame advances it.
+    pub(super) moving: Vec<bool>,
+    /// Cached row translations for the pair of plans in `translated`.
+    pub(super) translations: Vec<Option<(usize, Vec<Option<RowTranslation>>)>>,
+    pub(super) translated: Option<(ControlIndex, ControlIndex)>,
+    pub(super) values: TranslatedValues,
+    /// Rows since the last hot-key sample.
+    pub(super) rows_since_sample: u32,
+}
+
+/// The data that the steps of a read pass to each other.
+#[derive(Debug, Default)]
+pub(super) struct ReadBuffers {
+    /// Working space for folding a page.
+    pub(super) leaving: Vec<u64>,
+    /// One result per window group of the view being read. Only the groups marked in `wanted` are valid.
+    pub(super) window_results: Vec<WindowResults>,
+    pub(super) wanted: Vec<bool>,
+    /// The index bucket of each ladder's page, for the entity being read.
+    pub(super) buckets: SmallVec<[Option<usize>; 4]>,
+    pub(super) derivation: DerivationState,
+    /// Whether the entity that was read last has a row in a window.
+    pub(super) has_rows: bool,
+    /// Whether the current read differs from the last one only in its request values.
+    pub(super) is_repeat: bool,
+    pub(super) view_bounds: ViewBoundsCache,
+}

@@ -96,7 +96,7 @@ impl PartitionLoader {
             self.next_switch = history.next_switch(partition, record.offset).map_or(Offset::MAX, |(at, _)| at);
 
             let decoder_of = |definitions: &Plan, partition| {
-                let decoding_plan = Plan { sources: definitions.sources_as_under(plan), ..definitions.clone() };
+                let decoding_plan = definitions.as_under(plan);
                 RecordDecoder::without_views(Arc::new(decoding_plan), partition, PartitionPosition::start(0))
             };
             let erasing =

@@ -1,5 +1,6 @@
 //! The definitions and the node that the tests of derived sources share.
 
+mod cancelled_import;
 mod evaluator;
 mod fills;
 mod flags;

@@ -6,21 +6,21 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use featuregrid_kafka::KafkaSettings;
+use featuregrid_kafka::{HIDDEN, KafkaSettings};
 use featuregrid_protocol::diagnostics::location::{LocatedText, TextLocation};
 
 use super::ConfigError;
 use super::catalogue::sinks::CONNECTION_KEYS;
 use super::catalogue::{SettingSpec, VARIABLE_PREFIX, advice, settings};
 use super::file::{self, ConfigEntry};
-use super::values::SettingKind;
+use super::values::{SettingKind, has_credentials};
 
 /// The setting that groups all librdkafka settings.
 const KAFKA: &str = "kafka.settings";
 const CONNECTIONS: &str = "connections.";
 /// Error messages never quote a line that contains one of these fragments, so that a secret stays hidden even if its
-/// key is misspelled.
-const SECRET_WORDS: [&str; 6] = ["tok", "passw", "secret", "keys", "headers", "fg1_"];
+/// key is misspelled. The punctuation matches URLs, and `NAME=VALUE` lines of headers and Kafka settings.
+const SECRET_FRAGMENTS: &[&str] = &["tok", "passw", "secret", "key", "headers", "auth", "pem", "fg1_", "://", "@", "="];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingOrigin {
@@ -165,8 +165,7 @@ impl SettingsMerger {
     fn file(&mut self, name: &str, text: &str) {
         let origin = |line| SettingOrigin::File { file: name.to_owned(), line };
         let quote = |line: usize| {
-            let shown =
-                text.lines().nth(line - 1).filter(|content| !SECRET_WORDS.iter().any(|word| content.contains(word)));
+            let shown = text.lines().nth(line - 1).filter(|content| !may_contain_secret(content));
             shown.map_or_else(String::new, |content| format!("\n  {line} | {content}"))
         };
 
@@ -274,7 +273,10 @@ impl SettingsMerger {
     }
 
     fn put_at(&mut self, setting: &SettingSpec, value: Option<String>, origin: SettingOrigin, place: &str, line: &str) {
-        if let Some(Err(why)) = value.as_deref().map(|value| setting.kind.check(value)) {
+        if let Some(value) = &value
+            && let Err(why) = setting.kind.check(value)
+        {
+            let why = if has_credentials(value) { why.replace(value.as_str(), HIDDEN) } else { why };
             self.errors.push(format!("{place}{}: {why}{line}", setting.name));
             return;
         }
@@ -294,6 +296,12 @@ impl SettingsMerger {
         }
         self.values.insert(setting.name, SettingValue { value, origin, kind: setting.kind });
     }
+}
+
+/// A line without a key may continue a secret of several lines.
+fn may_contain_secret(line: &str) -> bool {
+    let line = line.to_lowercase();
+    !line.contains(':') || SECRET_FRAGMENTS.iter().any(|fragment| line.contains(fragment))
 }
 
 fn is_section(name: &str) -> bool {

@@ -108,9 +108,15 @@ impl SettingKind {
     pub(super) fn display(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
+            _ if has_credentials(text) => HIDDEN.to_owned(),
             _ => text.to_owned(),
         }
     }
+}
+
+/// Whether `text` looks like `SCHEME://USER:PASSWORD@HOST`. The password may contain unescaped slashes.
+pub(super) fn has_credentials(text: &str) -> bool {
+    text.split_once("://").is_some_and(|(scheme, rest)| scheme != "file" && rest.contains('@'))
 }
 
 fn address(text: &str) -> Result<(), String> {

@@ -11,8 +11,10 @@
 //! | [`schemas`] | schemas of Avro and Protobuf records, from the registry or the object store |
 //! | [`stored`] | the control log and the manifests of a cluster; damaged objects |
 //! | [`definition_file`], [`arrow`] | files of definitions; values as Arrow arrays |
+//! | `chunk_file` | the temporary file of an import or a push |
 
 pub mod arrow;
+mod chunk_file;
 pub mod definition_file;
 pub mod event_files;
 pub mod import;

@@ -1,9 +1,6 @@
 //! Turns files of events into the batches of a push. All are read before the first is sent, so that a mistake in a file
 //! leaves nothing half done.
 
-use std::fs::File;
-use std::io::Write;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
@@ -14,6 +11,7 @@ use featuregrid_protocol::limits::{PUSHED_EVENTS_MAX, RECORD_BYTES_MAX};
 use featuregrid_protocol::plan::{Plan, RecordFormat, RecordPart};
 use serde::{Deserialize, Serialize};
 
+use crate::chunk_file::ChunkFile;
 use crate::event_files::{BlockRows, FileRecord, RecordVisitor, RowOfBlock, SharedSchemas, SourceFiles, USE_RECORDS};
 use crate::import::NO_SPACE;
 use crate::input::TableNotation;
@@ -38,10 +36,8 @@ pub struct FileEvent {
 pub struct PreparedPush {
     pub events: u64,
     pub warnings: Vec<String>,
-    /// A temporary file with all encoded batches, one after the other.
-    content: File,
-    /// The offset in `content` at which each batch begins, followed by the end of the last one.
-    bounds: Vec<u64>,
+    /// The encoded batches.
+    content: ChunkFile,
     /// The events of the batch that is being filled.
     open: Vec<FileEvent>,
     open_bytes: usize,
@@ -77,9 +73,8 @@ impl PreparedPush {
         notation: &TableNotation,
         mut progress: impl FnMut(u64),
     ) -> anyhow::Result<Self> {
-        let content = tempfile::tempfile().context(NO_SPACE)?;
-        let mut push =
-            Self { events: 0, warnings: Vec::new(), content, bounds: vec![0], open: Vec::new(), open_bytes: 0 };
+        let content = ChunkFile::new().context(NO_SPACE)?;
+        let mut push = Self { events: 0, warnings: Vec::new(), content, open: Vec::new(), open_bytes: 0 };
 
         let schemas = SharedSchemas::offline(OfflineSchemas::new(None, None));
         let mut unusual = UnusualRecords::default();
@@ -96,9 +91,8 @@ impl PreparedPush {
     }
 
     pub fn batches(&self) -> impl Iterator<Item = anyhow::Result<Vec<FileEvent>>> {
-        self.bounds.windows(2).map(|bounds| {
-            let mut bytes = vec![0; (bounds[1] - bounds[0]) as usize];
-            self.content.read_exact_at(&mut bytes, bounds[0])?;
+        (0..self.content.count()).map(|number| {
+            let bytes = self.content.read(number)?;
             Ok(codec::decode_unbounded(&bytes, BATCH_NAME)?)
         })
     }
@@ -120,8 +114,7 @@ impl PreparedPush {
 
     fn end_batch(&mut self) -> anyhow::Result<()> {
         let bytes = codec::encode_unbounded(&std::mem::take(&mut self.open), BATCH_NAME)?;
-        self.content.write_all(&bytes).context(NO_SPACE)?;
-        self.bounds.push(self.bounds[self.bounds.len() - 1] + bytes.len() as u64);
+        self.content.append(&bytes).context(NO_SPACE)?;
         self.open_bytes = 0;
         Ok(())
     }

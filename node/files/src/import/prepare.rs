@@ -1,9 +1,7 @@
 //! Prepares an import on the local disk: checks the user's event files, sorts their rows by time, and packs them into
 //! compressed files for upload.
 
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -19,6 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::holes::HoleFinder;
 use super::rows::{ImportCounts, ImportOptions, NO_SPACE, RowChecker};
+use crate::chunk_file::ChunkFile;
 use crate::event_files::{SharedSchemas, SourceFiles, write_frame};
 use crate::schemas::OfflineSchemas;
 
@@ -28,10 +27,8 @@ pub struct PreparedImport {
     pub counts: ImportCounts,
     /// The reasons why rows were skipped, and other signs of a mistake in the files.
     pub warnings: Vec<String>,
-    /// A temporary file with all packed files, one after the other.
-    content: File,
-    /// The offset in `content` at which each packed file begins, followed by the end of the last one.
-    bounds: Vec<u64>,
+    /// The packed files.
+    content: ChunkFile,
 }
 
 impl PreparedImport {
@@ -65,8 +62,8 @@ impl PreparedImport {
         }
 
         let index = ImportIndex { until: options.until, files: Vec::new(), tables: checker.tables };
-        let content = tempfile::tempfile().context(NO_SPACE)?;
-        let mut import = Self { index, counts: checker.counts, warnings, content, bounds: vec![0] };
+        let content = ChunkFile::new().context(NO_SPACE)?;
+        let mut import = Self { index, counts: checker.counts, warnings, content };
         let mut frames = Vec::new();
         let mut rows = 0;
         let is_interval = options.from > Timestamp::MIN;
@@ -96,8 +93,7 @@ impl PreparedImport {
 
     fn add_file(&mut self, frames: &[u8], end: u64, newest: Timestamp) -> io::Result<()> {
         let file = zstd::bulk::compress(frames, zstd::DEFAULT_COMPRESSION_LEVEL)?;
-        self.content.write_all(&file)?;
-        self.bounds.push(self.bounds[self.index.files.len()] + file.len() as u64);
+        self.content.append(&file)?;
         let first_row = self.index.rows();
         self.index.files.push(ImportFile { first_row, rows: end - first_row, newest, checksum: xxh3_64(&file) });
         Ok(())
@@ -105,9 +101,7 @@ impl PreparedImport {
 
     /// The bytes of the file with this number in the index.
     pub fn file(&self, number: usize) -> io::Result<Vec<u8>> {
-        let mut file = vec![0; (self.bounds[number + 1] - self.bounds[number]) as usize];
-        self.content.read_exact_at(&mut file, self.bounds[number])?;
-        Ok(file)
+        self.content.read(number)
     }
 }
 

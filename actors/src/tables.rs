@@ -55,7 +55,7 @@ pub use self::rejected_rows::NewlyRejectedRows;
 pub use self::staging::TableStaging;
 pub use self::topic_compactor::TopicCompactor;
 pub use self::topic_eraser::{TopicEraser, TopicSurvey};
-pub use self::verdict::UNCLEAR_BACKSLASHES;
+pub use self::verdict::{SPILLED_CELL, UNCLEAR_BACKSLASHES};
 
 /// Why a load runs, which determines how thorough it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -115,6 +115,9 @@ impl TableLoader {
         if previous_rules != rules || !staging::continues(&cursor.ledger, &plan, staging) {
             // Resetting the position makes the next load compare the whole source with the table.
             followed = std::mem::take(&mut cursor.position);
+        }
+        // Under the same rules, skipped rows stay skipped. Their files may be gone, so a comparison would not find them.
+        if previous_rules != rules {
             cursor.expired_until = None;
         }
         if table.is_row_view() && staging.is_some() && !staging::continues(&cursor.ledger, &plan, staging) {

@@ -67,6 +67,7 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         let found = search.ties.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
         let tied = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser)));
         let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
+        warnings.extend(verdict::spill_warnings("", &files, &[]));
         warnings.extend(tied);
         Ok(CheckedSource { warnings, earlier_winners: search.earlier_winners })
     }

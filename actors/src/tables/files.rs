@@ -237,7 +237,8 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
         let file = path_below(origin, name);
         format!("{rejected} of {rows} rows are rejected, the last in {file}; `featuregrid dlq ls` shows why")
     });
-    let csv_warnings = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
+    let mut csv_warnings = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
+    csv_warnings.extend(verdict::spill_warnings(origin, files, &ledger.warnings));
     let tied =
         loaded.filter_map(|(name, entry)| Some(ties::warning(source, origin, name, names.get(&entry.ties_with?)?)));
     ledger.warnings =

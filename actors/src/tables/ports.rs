@@ -64,8 +64,10 @@ pub struct FileShape {
     pub has_schema: bool,
     /// Whether the last line has a line terminator; `None` if the file has no lines.
     pub has_line_end: Option<bool>,
-    /// Whether the file is CSV written by Spark, with backslashes that may or may not be escapes.
+    /// Whether the file is CSV with backslashes that may or may not be escapes.
     pub has_unclear_backslashes: bool,
+    /// Whether a CSV row has a value directly after the last named column, as an unquoted separator would cause.
+    pub has_spilled_cell: bool,
 }
 
 /// A stable sort by a numeric key, for items that need not fit into memory.

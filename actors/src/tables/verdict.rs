@@ -10,8 +10,11 @@ use super::survey::SurveyedFile;
 use super::table_of;
 use crate::listing::path_below;
 
-/// The warning for a CSV file from Spark that is valid both with and without backslash escapes.
+/// The warning for a CSV file that is valid both with and without backslash escapes.
 pub const UNCLEAR_BACKSLASHES: &str = r#"`\\` inside quotes is read as two backslashes, but Spark writes one like that by default; export it with the option escape=", or as Parquet"#;
+
+/// The warning for a CSV row whose last value may have been split by an unquoted separator.
+pub const SPILLED_CELL: &str = "a cell directly after the last named column is ignored; if it is the rest of a value, quote that value, and otherwise name its column";
 
 /// Whether the user can override the refusal of a suspicious file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,6 +167,18 @@ pub(super) fn warnings<'f>(
     });
     let unclear = first(|facts| facts.has_unclear_backslashes).map(|file| format!("{file}: {UNCLEAR_BACKSLASHES}"));
     open.into_iter().chain(unclear).collect()
+}
+
+/// The warnings for the last files that have a spilled cell. The ledger does not record this fact, so a file that was
+/// not read retains its warning from `earlier`.
+pub(super) fn spill_warnings(origin: &str, files: &[SurveyedFile], earlier: &[String]) -> Vec<String> {
+    const WARNINGS_MAX: usize = 3;
+    let warnings = files.iter().rev().filter_map(|file| {
+        let warning = format!("{}: {SPILLED_CELL}", path_below(origin, &file.name));
+        let applies = file.shape.as_ref().map_or_else(|| earlier.contains(&warning), |shape| shape.has_spilled_cell);
+        applies.then_some(warning)
+    });
+    warnings.take(WARNINGS_MAX).collect()
 }
 
 /// The first refusal, or else the first reason to wait.

@@ -3,7 +3,7 @@
 //! A row is a log record if it has `payload` and `offset`, and otherwise an event. `json`, `tabular` and `imported`
 //! split a file into blocks, and pass them to a `feed`. Any thread can interpret a `block`, with `log_record`,
 //! `tabular_layout`, `columns`, `nested` and `added_members`. `source_files` does both on one thread, and `row_payload`
-//! turns a row into a payload.
+//! turns a row into a payload. `staged_records` warns about changes in a table's history that may have been cancelled.
 
 mod added_members;
 mod block;
@@ -15,6 +15,7 @@ mod log_record;
 mod nested;
 mod row_payload;
 mod source_files;
+mod staged_records;
 mod tabular;
 mod tabular_layout;
 mod visitor;

@@ -88,6 +88,7 @@ impl<'a> RowConverter<'a> {
         Ok(FileShape {
             has_line_end: signs.has_line_end.get(),
             has_unclear_backslashes: signs.has_unclear_backslashes.get(),
+            has_spilled_cell: signs.has_spilled_cell.get(),
             ..shape?
         })
     }

@@ -14,14 +14,14 @@ use crate::input::{members, names};
 #[derive(Default)]
 pub(super) struct AddedMembers<'a> {
     declared: Vec<DeclaredMember<'a>>,
-    /// Whether the first row needs added members. If not, rows whose text contains all declared names are not parsed
-    /// here.
+    /// Whether the first row needs added members. If not, rows that have all declared names are not parsed here.
     is_usual: bool,
 }
 
 struct DeclaredMember<'a> {
     name: &'a str,
-    quoted: String,
+    /// The name as a JSON key: `"name":`.
+    key: String,
     /// The name of the field that reads the member. A tabular file may use this name instead.
     field: Option<&'a str>,
     /// The value from a folder name, if any.
@@ -44,7 +44,7 @@ impl<'a> AddedMembers<'a> {
                 FieldUse::of(file.plan, file.id, file.source, slot).typed(TableCell::Text(value.into()), field)
             });
             let field = (is_table && rest.is_empty()).then_some(name);
-            Some(DeclaredMember { name: step, quoted: format!("\"{step}\""), field, constant })
+            Some(DeclaredMember { name: step, key: format!("\"{step}\":"), field, constant })
         });
         let added = Self { declared: declared.collect(), is_usual: false };
 
@@ -76,10 +76,22 @@ impl<'a> AddedMembers<'a> {
         missing.filter_map(|member| Some((member.name, value(member)?))).collect()
     }
 
+    /// Whether the top level of `payload` has all declared members. Unusual spacing or escapes give a false negative,
+    /// which only costs time.
+    fn has_all_members(&self, payload: &str) -> bool {
+        if self.declared.is_empty() {
+            return true;
+        }
+
+        // Keys before the first nested object are at the top level, so most rows need only a substring search.
+        let flat_part = payload.split('{').nth(1).unwrap_or_default();
+        self.declared.iter().all(|member| flat_part.contains(&member.key) || has_top_level_key(payload, &member.key))
+    }
+
     /// The payload with the added members, or `None` if none are added. Every row is checked, because writers such as
     /// Spark omit null members, so the first row need not show all names.
     pub(super) fn extend(&self, payload: &str) -> Option<String> {
-        if !self.is_usual && self.declared.iter().all(|member| payload.contains(&member.quoted)) {
+        if !self.is_usual && self.has_all_members(payload) {
             return None;
         }
 
@@ -87,5 +99,35 @@ impl<'a> AddedMembers<'a> {
         let added = Some(self.missing_in(&row)).filter(|added| !added.is_empty())?;
         let existing = row.iter().map(|(name, value)| (name.as_str(), TableCell::Nested(value.get().into())));
         Some(json_object(added.into_iter().chain(existing)))
+    }
+}
+
+/// Whether a JSON object has `key`, which includes its quotes and its colon, outside of nested objects.
+fn has_top_level_key(object: &str, key: &str) -> bool {
+    let mut depth = 0;
+    let mut in_string = false;
+    let mut bytes = object.bytes().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' if !in_string && depth == 1 && object[at..].starts_with(key) => return true,
+            b'"' => in_string = !in_string,
+            b'{' if !in_string => depth += 1,
+            b'}' if !in_string => depth -= 1,
+            _ => {}
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nested_keys_and_values_are_not_top_level_keys() {
+        let has_key = |object| has_top_level_key(object, r#""a":"#);
+        assert!(has_key(r#"{"b":{"c":"\"{"},"a":1}"#));
+        assert!(!has_key(r#"{"b":[{"c":"}","a":1}],"d":"a"}"#));
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Component, Path};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
-use featuregrid_actors::listing::{FileTree, ListingError, SourceFile, path_below, split_ascent};
+use featuregrid_actors::listing::{FileTree, FolderListing, ListingError, SourceFile, path_below, split_ascent};
 use featuregrid_base::background;
 use featuregrid_object_store::settings::S3Options;
 use featuregrid_object_store::{BucketFile, DownloadError, UserBucket};
@@ -27,11 +27,11 @@ impl BucketTree {
     }
 
     /// Saves the data files and any success marker below `folder`, under their keys and with their modification times.
-    /// `progress` receives the size of each downloaded piece.
+    /// `progress` receives the size of each downloaded piece. Returns the warning of [`Self::ambiguity`].
     ///
     /// # Errors
     /// The files are missing or refused, the server does not answer, or the disk is full.
-    pub fn download(&self, folder: &Path, mut progress: impl FnMut(u64)) -> anyhow::Result<()> {
+    pub fn download(&self, folder: &Path, mut progress: impl FnMut(u64)) -> anyhow::Result<Option<String>> {
         let listing = list_tree(self, &self.bucket.url(&self.key))?;
         for file in listing.files.iter().chain(&listing.success) {
             let key = self.key_of(&file.name);
@@ -43,7 +43,22 @@ impl BucketTree {
             let modified = SystemTime::UNIX_EPOCH + Duration::from_micros(file.modified.0.unsigned_abs());
             File::open(&path).and_then(|saved| saved.set_modified(modified)).context("a temporary file")?;
         }
-        Ok(())
+        Ok(self.ambiguity(&listing))
+    }
+
+    /// A warning if `listing` is of a folder, and the bucket also has an object with the same key. Empty objects are only
+    /// folder markers.
+    #[must_use]
+    pub fn ambiguity(&self, listing: &FolderListing) -> Option<String> {
+        if self.key.is_empty() || listing.files.iter().all(|file| file.name.is_empty()) {
+            return None;
+        }
+
+        // A key sorts before all longer keys that begin with it.
+        let first_page = self.find("", 1).ok()?;
+        let has_object = first_page.iter().any(|file| file.name.is_empty() && file.bytes > 0);
+        let url = self.bucket.url(&self.key);
+        has_object.then(|| format!("{url} is both an object and a folder, and only the folder is read; rename one"))
     }
 
     pub fn save(&self, file: &SourceFile, path: &Path, progress: impl FnMut(u64)) -> Result<(), DownloadError> {

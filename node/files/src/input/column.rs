@@ -61,7 +61,7 @@ impl TableColumn {
             ColumnValues::Int32(ints) => take(TableCell::Int(ints.values()[row].into())),
             ColumnValues::Int64(ints) => take(TableCell::Int(ints.values()[row])),
             ColumnValues::Float(floats) => take(TableCell::Float(floats.values()[row])),
-            ColumnValues::Time(times) => take(TableCell::Time(Timestamp(times.values()[row]))),
+            ColumnValues::Time(times) => take(TableCell::Time(Timestamp(times.values()[row]).within_last_year())),
             ColumnValues::Text(texts) => take(TableCell::Text(texts.value(row).into())),
             ColumnValues::TextView(texts) => take(TableCell::Text(texts.value(row).into())),
             ColumnValues::Bytes(bytes) => take(TableCell::Bytes(bytes.value(row))),

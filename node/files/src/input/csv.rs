@@ -17,7 +17,7 @@ use anyhow::{Context, bail, ensure};
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, StringArray};
 use csv::{ByteRecord, Reader, ReaderBuilder, Terminator};
-use featuregrid_actors::tables::UNCLEAR_BACKSLASHES;
+use featuregrid_actors::tables::{SPILLED_CELL, UNCLEAR_BACKSLASHES};
 use featuregrid_protocol::limits::FILE_LINE_BYTES_MAX;
 
 use self::backslashes::StandardQuotes;
@@ -186,7 +186,13 @@ impl CsvTable {
         let encoding =
             (self.encoding == CsvEncoding::Windows1252).then_some("it is not UTF-8, and is read as Windows-1252");
         let backslashes = self.signs.has_unclear_backslashes.get().then_some(UNCLEAR_BACKSLASHES);
-        encoding.into_iter().chain(backslashes).map(str::to_owned).reduce(|one, other| format!("{one}; {other}"))
+        let spilled = self.signs.has_spilled_cell.get().then_some(SPILLED_CELL);
+        encoding
+            .into_iter()
+            .chain(backslashes)
+            .chain(spilled)
+            .map(str::to_owned)
+            .reduce(|one, other| format!("{one}; {other}"))
     }
 
     /// Reads the next row. Returns false at the end of the file.
@@ -261,6 +267,10 @@ impl CsvTable {
                 );
             }
 
+            if cells.get(columns.len()).is_some_and(|cell| !cell.trim().is_empty()) {
+                self.signs.has_spilled_cell.set(true);
+            }
+
             for (column, cell) in columns.iter_mut().zip(cells) {
                 column.append_option(Some(&cell).filter(|cell| !cell.is_empty()));
                 bytes += cell.len() + size_of::<i32>();
@@ -275,8 +285,7 @@ impl CsvTable {
             self.next_rows().with_context(|| RowLocation::Line(&self.path, self.line).to_string())?;
 
         let (text, _) = self.parser.get_ref().input.get_ref().get_ref();
-        let is_of_spark = self.path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"part-"));
-        self.signs.has_unclear_backslashes.set(text.is_unclear && is_of_spark);
+        self.signs.has_unclear_backslashes.set(text.is_unclear);
 
         self.rewriter.rewrite(&mut columns, |row| RowLocation::Line(&self.path, numbers[row]))?;
         let columns = columns.into_iter().map(|column| Arc::new(column) as ArrayRef).collect();

@@ -10,8 +10,10 @@ pub struct TextSigns {
     /// Whether the text ends with a line break; `None` for an empty text.
     pub has_line_end: Cell<Option<bool>>,
     pub has_nul: Cell<bool>,
-    /// Whether the file is a CSV part written by Spark, in which backslashes could be either escapes or literal.
+    /// Whether the file is CSV in which backslashes could be either Spark's escapes or literal.
     pub has_unclear_backslashes: Cell<bool>,
+    /// Whether a CSV row has a value directly after the last named column, as an unquoted separator would cause.
+    pub has_spilled_cell: Cell<bool>,
 }
 
 pub(super) struct WatchedText<R> {

@@ -260,7 +260,14 @@ impl LoaderPorts for NodePorts<'_> {
     }
 
     fn files(&self) -> Result<FolderListing, LoadError> {
-        self.with_files(|files| files.list(self.source_plan()))
+        let is_first_listing = self.files.borrow().is_none();
+        self.with_files(|files| {
+            let listing = files.list(self.source_plan())?;
+            if is_first_listing && let Some(warning) = files.ambiguity(&listing) {
+                tracing::warn!(table = %self.source_plan().name, %warning, "the path of a table is ambiguous");
+            }
+            Ok(listing)
+        })
     }
 
     fn read_file(

@@ -87,6 +87,15 @@ impl FileSource {
         }
     }
 
+    /// See [`BucketTree::ambiguity`].
+    #[must_use]
+    pub fn ambiguity(&self, listing: &FolderListing) -> Option<String> {
+        match &self.place {
+            FilePlace::Disk(_) => None,
+            FilePlace::Bucket(tree) => tree.ambiguity(listing),
+        }
+    }
+
     /// Passes each row of `file` to `take`. A file in a bucket is first downloaded to a temporary folder.
     pub fn read(
         &self,

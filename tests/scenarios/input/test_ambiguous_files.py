@@ -1,0 +1,76 @@
+"""A file that could be misread gives the right values, or a warning."""
+
+import os
+from urllib.parse import parse_qsl, urlsplit
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+import mock_http
+from file_tables import BY_DAY, FileTable
+from one_view import FIELDS, NOON, definitions, evaluate_files
+from shop_tables import day
+
+EVENT = {"user": "u1", "at": NOON}
+
+
+def evaluate(servers, events, **source):
+    file = servers.write("definitions.yaml", definitions(event_timestamp="at", **source))
+    spine = servers.write_lines("spine.jsonl", [{"user": "u1", "as_of": "2026-01-15T12:30:00Z"}])
+    return evaluate_files(file, "--events", events, "--spine", spine)
+
+
+@pytest.mark.parametrize("other", [{"fee": {"amount": 300}}, {"sorted_by": "amount"}], ids=["nested", "value"])
+def test_name_in_another_case_is_matched_although_the_row_contains_the_declared_name(servers, other):
+    events = servers.write_lines("events.jsonl", [EVENT | {"amount": 1}, EVENT | {"Amount": 20} | other])
+    assert evaluate(servers, events).column("spend") == [21]
+
+
+@pytest.mark.parametrize("unit", ["ms", "us"])
+def test_end_of_9999_west_of_greenwich_is_a_value_in_each_unit(servers, unit):
+    expiry = pa.array([253_402_318_799], pa.timestamp("s", "UTC")).cast(pa.timestamp(unit, "UTC"))
+    events = servers.path("events.parquet")
+    pq.write_table(pa.table({"user": ["u1"], "at": [NOON], "amount": [1], "expiry": expiry}), events)
+    fields = FIELDS | {"expiry": {"path": "expiry", "type": "timestamp"}}
+    where = 'expiry == timestamp("9999-12-31T23:59:59.999999Z")'
+    assert evaluate(servers, events, fields=fields, where=where).column("spend") == [1]
+
+
+def test_event_that_spills_into_an_unnamed_column_gives_a_warning(servers):
+    for cells, is_warned in [("1,250,", True), ("1,,a note", False)]:
+        result = evaluate(servers, servers.write("events.csv", f"user,at,amount,,\nu1,{NOON},{cells}\n"))
+        assert result.column("spend") == [1]
+        assert ("after the last named column" in result.messages) == is_warned
+
+
+def test_table_warns_of_a_spilled_cell_until_its_file_is_corrected(servers):
+    old, new = (f"t/day={day(ago)}/a.csv" for ago in (1, 0))
+    t = FileTable(servers, {old: "k,v,\nu1,5\nu2,1,250\n"}, BY_DAY)
+    for message in (t.sync(), t.sync(files={new: "k,v\nu1,6\n"}), t.train(["u2"]).stderr):
+        assert f"{old}: a cell directly after the last named column" in str(message)
+    assert "named column" not in str(t.sync(files={old: "k,v,\nu1,5\nu2,1250\n"}))
+
+
+@pytest.mark.parametrize("name", ["part-0", "renamed.csv"])
+def test_doubled_backslash_gives_one_warning_under_any_file_name(servers, name):
+    t = FileTable(servers, {name: 'k,v\nu1,"x,C:\\\\dir"\n'}, path=name, fields="v: { path: v, type: text }")
+    for message in (str(t.sync()["warnings"]), t.train(["u1"]).stderr):
+        assert message.count("is read as two backslashes") == 1
+
+
+def test_object_with_the_key_of_a_folder_gives_a_warning(servers):
+    content = f"user,at,amount\nu1,{NOON},1\n".encode()
+
+    def answer(request, _):
+        query = dict(parse_qsl(urlsplit(request.path).query))
+        if "list-type" not in query:
+            return 200, {"ETag": '"1"'}, content
+        keys = [key for key in ("t", "t/a") if key.startswith(query.get("prefix", ""))]
+        listed = "".join(f"<Contents><Key>{key}</Key><Size>{len(content)}</Size></Contents>" for key in keys)
+        return 200, {}, f"<ListBucketResult>{listed}</ListBucketResult>".encode()
+
+    account = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_REGION": "us-east-1"}
+    os.environ.update(account, AWS_ENDPOINT_URL=mock_http.serve(servers, answer), AWS_EC2_METADATA_DISABLED="true")
+    result = evaluate(servers, "s3://lake/t")
+    assert result.column("spend") == [1] and "both an object and a folder" in result.messages

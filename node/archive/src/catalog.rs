@@ -29,7 +29,7 @@ use featuregrid_base::error::StoreTimeoutError;
 use featuregrid_files::stored::DamagedObject;
 use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::list;
-use featuregrid_protocol::history::{HistoryCoverage, HistoryFileStart, HistoryLink, HistoryStarts};
+use featuregrid_protocol::history::{HistoryCoverage, HistoryFileName, HistoryFileStart, HistoryLink, HistoryStarts};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 use futures_util::future::try_join_all;
@@ -95,12 +95,21 @@ impl SourceHistory {
         numbers.extend(starts.sources.get(name).into_iter().flat_map(BTreeMap::keys));
         for number in numbers {
             let MarkedEnd { bookmark, end } = marked.get(&number).copied().unwrap_or_default();
+            let start = starts.get(name, number);
+            let replayed = match (start, bookmark, served) {
+                (None, Some(bookmark), Some(plan)) => {
+                    let HistoryFileStart { from, day } = bookmark.start();
+                    let next = HistoryFileName { source: name.to_owned(), day, partition: number, from };
+                    starts::unrecorded_replays(&**store, plan, &next).await?
+                }
+                _ => starts.replayed(name, number),
+            };
             let extent = HistoryExtent {
-                start: starts.get(name, number),
+                start,
                 bookmark,
                 end: coverage.map_or(0, |coverage| coverage.end(number)),
                 is_table: served.zip(id).is_some_and(|(plan, id)| plan.sources.has_table_log(id)),
-                replayed: starts.replayed(name, number),
+                replayed,
             };
             // A partition without events must not cause a search through all days. A lost bookmark alone must not hide
             // files, so a second record has to agree.

@@ -8,7 +8,12 @@ use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::read::try_get;
 use featuregrid_object_store::record::{RecordError, amend};
 use featuregrid_protocol::codec;
+use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::history::{HistoryFileName, HistoryStarts};
+use featuregrid_protocol::ids::Offset;
+use featuregrid_protocol::import::ReplayedEvents;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
 
 use super::folders::list_folders;
 use super::{LISTINGS_MAX, days_of};
@@ -18,8 +23,13 @@ use crate::ListedHistoryFile;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Ensures that the start of a partition is recorded before the file `next` is appended. For a history that was begun
-/// below format level 4, the oldest existing file becomes the start.
-pub async fn record(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<(), ClassifiedError> {
+/// below format level 4, the oldest existing file becomes the start. `imported_until` is the end of the source's
+/// imports, or `Timestamp::MIN`.
+pub async fn record(
+    store: &dyn ObjectStore,
+    next: &HistoryFileName,
+    imported_until: Timestamp,
+) -> Result<(), ClassifiedError> {
     let stored = try_get(store, &ObjectKey::HistoryStarts, None).await?;
     let stored: Option<HistoryStarts> = stored.and_then(|object| codec::decode(&object.bytes).ok());
     if stored.is_some_and(|starts| starts.get(&next.source, next.partition).is_some()) {
@@ -27,7 +37,34 @@ pub async fn record(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<(
     }
 
     let oldest = oldest_file(store, next).await?;
-    Ok(update(store, |starts| _ = starts.begin_with(&oldest)).await?)
+    let begin = |starts: &mut HistoryStarts| {
+        starts.begin_with(&oldest);
+        if let Some(replays) = possible_replays(oldest.from, imported_until) {
+            starts.add_replayed(&oldest, replays);
+        }
+    };
+    Ok(update(store, begin).await?)
+}
+
+/// The widest bounds for replayed events before the offset `end`. Used if the true bounds are lost, so that values are
+/// flagged rather than silently incomplete.
+pub(crate) fn possible_replays(end: Offset, imported_until: Timestamp) -> Option<ReplayedEvents> {
+    let last = end.checked_sub(1)?;
+    (imported_until > Timestamp::MIN).then_some(ReplayedEvents { last, oldest: Timestamp::MIN, newest: imported_until })
+}
+
+/// The [`possible_replays`] before the oldest file of a partition whose start is not recorded.
+pub(super) async fn unrecorded_replays(
+    store: &dyn ObjectStore,
+    plan: &Plan,
+    next: &HistoryFileName,
+) -> Result<Option<ReplayedEvents>, StoreTimeoutError> {
+    let Some(source) = plan.sources.id_of(&next.source) else { return Ok(None) };
+    let imported_until = plan.imports().imported_until(source);
+    if imported_until == Timestamp::MIN || plan.sources[source].level < FormatLevel::HISTORY_STARTS {
+        return Ok(None);
+    }
+    Ok(possible_replays(oldest_file(store, next).await?.from, imported_until))
 }
 
 pub(crate) async fn update(store: &dyn ObjectStore, change: impl Fn(&mut HistoryStarts)) -> Result<(), RecordError> {

@@ -37,19 +37,24 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
         return Ok(());
     }
 
-    let new_starts = new_starts(&SourceHistory::open(sweep.store, source, Some(plan)).await?, first_day).await?;
+    let history = SourceHistory::open(sweep.store, source, Some(plan)).await?;
+    let new_starts = new_starts(&history, first_day).await?;
+    let imported_until = plan.imports().imported_until(id);
     for day in expired_days {
         let mut files = list_day(store, source, day).await?;
         files.retain(|file| new_starts.get(&file.name.partition).is_some_and(|start| file.name.start() < *start));
 
         // Record the new starts first, or readers would report the deleted files as lost.
         if sweep.level >= FormatLevel::HISTORY_STARTS && !files.is_empty() {
-            let has_import = plan.imports().imported_until(id) > Timestamp::MIN;
-            let replays = if has_import { replayed_events(store, &files).await? } else { Vec::new() };
+            let replays = replayed_events(store, &files, &new_starts, imported_until).await?;
             let raise = |starts: &mut HistoryStarts| {
                 for file in &files {
                     let HistoryFileStart { from, day } = new_starts[&file.name.partition];
                     starts.raise_to(&HistoryFileName { from, day, ..file.name.clone() });
+                    // If the stored starts were lost, the bounds that the catalog has assumed must outlast this update.
+                    if let Some(earlier) = history.partition(file.name.partition).extent.trimmed_replays() {
+                        starts.add_replayed(&file.name, earlier);
+                    }
                 }
                 for (file, replayed) in &replays {
                     starts.add_replayed(file, *replayed);
@@ -85,16 +90,25 @@ async fn new_starts(
 async fn replayed_events(
     store: &dyn ObjectStore,
     files: &[ListedHistoryFile],
+    new_starts: &BTreeMap<u32, HistoryFileStart>,
+    imported_until: Timestamp,
 ) -> Result<Vec<(HistoryFileName, ReplayedEvents)>, PastError> {
+    if imported_until == Timestamp::MIN {
+        return Ok(Vec::new());
+    }
+
     let mut replays = Vec::new();
     for batch in files.chunks(REQUESTS_MAX) {
         let footers = join_all(batch.iter().map(|file| file.footer(store))).await;
         for (file, footer) in batch.iter().zip(footers) {
-            match footer {
-                Ok(footer) => replays.extend(footer.replayed.map(|replayed| (file.name.clone(), replayed))),
-                Err(PastError::Damaged(_)) => {}
+            let replayed = match footer {
+                Ok(footer) => footer.replayed,
+                Err(PastError::Damaged(_)) => {
+                    starts::possible_replays(new_starts[&file.name.partition].from, imported_until)
+                }
                 Err(error) => return Err(error),
-            }
+            };
+            replays.extend(replayed.map(|replayed| (file.name.clone(), replayed)));
         }
     }
     Ok(replays)

@@ -413,7 +413,8 @@ impl WriterThread<'_> {
 
     fn record_start(&mut self, chain: &HistoryChain, partition: PartitionId) -> Result<(), EventHistoryError> {
         if self.records_starts() && !self.started.contains(&partition) && self.may_write(partition) {
-            self.runtime.block_on(starts::record(&*self.context.store, &chain.next_file()))?;
+            let imported_until = self.context.plans.latest().imports().imported_until(partition.source());
+            self.runtime.block_on(starts::record(&*self.context.store, &chain.next_file(), imported_until))?;
             self.started.insert(partition);
         }
         Ok(())

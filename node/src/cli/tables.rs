@@ -103,6 +103,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
 
     let deadline = Instant::now() + wait;
     let mut sync = v1::SyncTableRequest { table: name, compare, accept, prune };
+    let mut is_first_call = true;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let mut request = tonic::Request::new(sync.clone());
@@ -111,14 +112,17 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
             Ok(reply) if prune && reply.get_ref().last_load.is_none() => {
                 bail!("the node runs a release that cannot prune a table; restart it with this one");
             }
+            // A loader that waits for its source drops the request of a call that has timed out.
+            Ok(reply) if prune && !sync.prune && reply.get_ref().stale_rows > 0 => sync.prune = true,
             Ok(reply) => {
-                show(std::slice::from_ref(reply.get_ref()), output);
+                let summary = reply.into_inner();
+                show(std::slice::from_ref(&summary), output);
                 if prune && output != OutputFormat::Json {
-                    say!(
-                        "{}: {} rows were withdrawn",
-                        sync.table,
-                        reply.get_ref().last_load.map_or(0, |load| load.deleted)
-                    );
+                    match summary.last_load.filter(|_| is_first_call) {
+                        Some(load) => say!("{}: {} rows were withdrawn", sync.table, load.deleted),
+                        // The last load may not be the one that has withdrawn the rows.
+                        None => say!("{}: {} stale rows remain", sync.table, summary.stale_rows),
+                    }
                 }
                 return Ok(ExitCode::SUCCESS);
             }
@@ -130,13 +134,15 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
                 remark!("the wait has ended: {}", status.message());
                 return Ok(ExitCode::from(WAIT_ENDED));
             }
-            // Only this call has timed out. The comparison continues, so keep waiting without requesting another.
+            // Only this call has timed out. A running comparison continues, so keep waiting without requesting another.
             Err(_) => {
-                sync = v1::SyncTableRequest {
-                    table: sync.table,
-                    prune: sync.prune && sync.accept,
-                    ..v1::SyncTableRequest::default()
+                if sync.compare || sync.accept {
+                    remark!(
+                        "warning: the comparison has not ended yet; if `featuregrid tables` shows `waiting`, it is dropped, so repeat this command afterwards"
+                    );
                 }
+                is_first_call = false;
+                sync = v1::SyncTableRequest { table: sync.table, ..v1::SyncTableRequest::default() };
             }
         }
     }

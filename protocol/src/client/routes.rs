@@ -44,12 +44,8 @@ impl RoutingTable {
     /// is the owner.
     pub(super) fn order(&self, request: &GetFeaturesRequest) -> Vec<String> {
         let mut scores = vec![0; self.addresses.len()];
-        let mut bytes = Vec::new();
         let mut spread = 0;
-        for entity in &request.entities {
-            bytes.clear();
-            key::encode(entity.parts.iter().map(String::as_str), &mut bytes);
-            let hash = KeyHash::of(&bytes);
+        for hash in key_hashes(request) {
             spread = hash.0 as usize;
             let bits = RangeId::bits_of(self.holders.len());
             let holders = self.holders.get(RangeId::of(hash, bits).index()).map_or(&[][..], Vec::as_slice);
@@ -66,10 +62,23 @@ impl RoutingTable {
     }
 }
 
+/// The hashes of the requested entities. The client does not know which key columns form a composite key, so each value
+/// is taken for a whole key. A wrong guess only makes a node forward the read.
+fn key_hashes(request: &GetFeaturesRequest) -> impl Iterator<Item = KeyHash> {
+    let entities = request.entities.iter().map(|entity| entity.parts.as_slice());
+    let column_values = request.keys.iter().flat_map(|column| column.values.chunks(1));
+    let mut bytes = Vec::new();
+    entities.chain(column_values).map(move |parts| {
+        bytes.clear();
+        key::encode(parts.iter().map(String::as_str), &mut bytes);
+        KeyHash::of(&bytes)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::v1::EntityKey;
+    use crate::wire::v1::{EntityKey, KeyColumn};
 
     fn request(keys: &[&str]) -> GetFeaturesRequest {
         let entity = |key: &&str| EntityKey { parts: vec![(*key).to_owned()], as_of_micros: None };
@@ -107,6 +116,10 @@ mod tests {
         assert_eq!(routes.order(&request(&[&low])), ["b:1", "c:1", "a:1"]);
         assert_eq!(routes.order(&request(&[&high])), ["c:1", "a:1", "b:1"]);
         assert_eq!(routes.order(&request(&[&low, &high]))[0], "c:1");
+
+        let column = KeyColumn { values: vec![high], ..KeyColumn::default() };
+        let by_column = GetFeaturesRequest { keys: vec![column], ..GetFeaturesRequest::default() };
+        assert_eq!(routes.order(&by_column), ["c:1", "a:1", "b:1"]);
 
         let leaving = [member("a", "alive"), member("b", "leaving"), member("c", "alive")];
         let routes = RoutingTable::of(&routes, &leaving, &ranges);

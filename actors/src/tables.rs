@@ -116,7 +116,7 @@ impl TableLoader {
             // Resetting the position makes the next load compare the whole source with the table.
             followed = std::mem::take(&mut cursor.position);
         }
-        // Under the same rules, skipped rows stay skipped. Their files may be gone, so a comparison would not find them.
+        // Under the same rules, skipped rows stay skipped. Their files may be gone, so no comparison finds them.
         if previous_rules != rules {
             cursor.expired_until = None;
         }

@@ -46,8 +46,8 @@ impl BucketTree {
         Ok(self.ambiguity(&listing))
     }
 
-    /// A warning if `listing` is of a folder, and the bucket also has an object with the same key. Empty objects are only
-    /// folder markers.
+    /// A warning if `listing` is of a folder, and the bucket also has an object with the same key. Empty objects are
+    /// only folder markers.
     #[must_use]
     pub fn ambiguity(&self, listing: &FolderListing) -> Option<String> {
         if self.key.is_empty() || listing.files.iter().all(|file| file.name.is_empty()) {

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from html import escape
 from pathlib import Path
+from typing import IO
 
 from . import _program
 from ._backend import ClusterBackend
@@ -31,6 +32,8 @@ _FREE_PORT = "127.0.0.1:0"
 _RANGES = 8
 # The node ends when its stdin closes. The shell then removes the folder, also if Python was killed.
 _SUPERVISOR = '"$@"; rm -rf -- "$0"'
+# The standard input of each node. A forked child would keep these pipes open after the end of this process.
+_NODE_PIPES: weakref.WeakSet[IO[bytes]] = weakref.WeakSet()
 
 
 class LocalNode(Client):
@@ -130,13 +133,12 @@ class _NodeProcess:
         )
         assert self._shell.stdin and self._shell.stdout
         self._output = self._shell.stdout
-        # A forked child would keep the pipe open after the end of this process.
-        os.register_at_fork(after_in_child=self._shell.stdin.close)
+        _NODE_PIPES.add(self._shell.stdin)
 
     def await_addresses(self) -> dict[str, str]:
         if line := self._output.readline():
             return dict(json.loads(line))
-        lines = [line for line in self.log().splitlines() if '"level":"INFO"' not in line]
+        lines = [line for line in self.log().splitlines() if not _is_info(line)]
         raise ProgramFailed("`featuregrid serve` failed: " + "\n".join(lines).removeprefix("error: "))
 
     def log(self) -> str:
@@ -151,3 +153,20 @@ class _NodeProcess:
         self._shell.communicate()
         self.log()
         self._log.close()
+
+
+def _is_info(log_line: str) -> bool:
+    try:
+        entry = json.loads(log_line)
+    except ValueError:
+        return False
+    return isinstance(entry, dict) and entry.get("level") == "INFO"
+
+
+def _close_node_pipes() -> None:
+    for pipe in _NODE_PIPES:
+        pipe.close()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_node_pipes)

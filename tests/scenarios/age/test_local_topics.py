@@ -114,9 +114,29 @@ def test_rename_warns_if_it_gets_the_records_of_another_table_and_can_be_undone(
     push(node, "b", 777)
     assert apply(servers, node, a=table("x"), b=table("x")).returncode == 0
 
-    assert "pushed to `b`, and not those of `a`" in apply(servers, node, c=table("x"), **others).stderr
+    assert "`c` does not get the records that `a` had" in apply(servers, node, c=table("x"), **others).stderr
     assert apply(servers, node, a=table("x"), **others).returncode == 0
     assert node.json("get", "a", "user=u1")[0]["features"] == {"amount": 3}
+
+
+@pytest.mark.parametrize(
+    "steps, warning",
+    [
+        ([{}, {"a": "y"}], "`a` gets back the records of its former topic `x`"),
+        ([{"a": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records that `a` had"),
+        ([{"a": "x", "b": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records that `a` had"),
+        ([{}, {"a": "x"}, {"a": "y"}, {"b": "y"}], None),
+    ],
+    ids=["added again", "topic reused", "topics swapped", "plain renames"],
+)
+def test_apply_warns_if_records_do_not_stay_with_their_topic(servers, steps, warning):
+    node = start_node(servers, text(a=table("x"))).ready()
+    push(node, "a")
+    applied = [apply(servers, node, **{name: table(topic) for name, topic in step.items()}) for step in steps]
+    assert all(done.returncode == 0 for done in applied)
+    if warning:
+        assert warning in applied.pop().stderr
+    assert not any("without Kafka" in done.stderr for done in applied)
 
 
 def test_table_can_join_the_compacted_topic_of_a_source_with_the_same_key(servers):

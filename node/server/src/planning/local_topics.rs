@@ -93,7 +93,7 @@ impl LocalChange<'_> {
     fn losses(&self, tables: &[&ViewPlan]) -> Vec<String> {
         let mut losses = Vec::from_iter(&self.topics.unshared(&self.target) - &self.topics.unshared(self.served));
         for table in tables {
-            losses.extend(self.unread_records(table));
+            losses.extend(self.unexpected_records(table));
             let Some(former) = self.former_holder(table).filter(|holder| self.topics.has_records(*holder)) else {
                 continue;
             };
@@ -106,24 +106,46 @@ impl LocalChange<'_> {
         losses
     }
 
-    /// Warns if a table joins a topic on which a removed table, such as its former self, has separate records.
-    fn unread_records(&self, table: &ViewPlan) -> Option<String> {
+    /// Warns if a table joins a topic and gets other records than it would from Kafka. That can happen because local
+    /// records stay with their holder when the holder's topic changes.
+    fn unexpected_records(&self, table: &ViewPlan) -> Vec<String> {
         let topic = &self.target.source_of(table).topic;
-        if self.served.table_of(table.source).is_some_and(|before| self.served.source_of(before).topic == *topic) {
-            return None;
+        let has_topic = |plan: &Plan, source| plan.source(source).is_some_and(|source| source.topic == *topic);
+        let reads_topic = |plan: &Plan, source| plan.table_of(source).is_some() && has_topic(plan, source);
+        if reads_topic(self.served, table.source) {
+            return Vec::new();
         }
 
+        let mut warnings = Vec::new();
+        let described = self.describe(table);
         let holder = self.holder(table);
-        let (_, removed) = self.target.sources.with_ids().find(|(id, source)| {
-            let is_removed = self.target.sources.has_table_log(*id) && self.target.table_of(*id).is_none();
-            is_removed && source.topic == *topic && *id != holder && self.topics.has_records(*id)
-        })?;
-        Some(format!(
-            "without Kafka, {} gets the records that were pushed to `{}`, and not those of `{}`, although both have the topic `{topic}`; use the name `{2}` for those, or push them again after this change",
-            self.describe(table),
-            self.target.sources[holder].name,
-            removed.name
-        ))
+        let is_added_again = holder == table.source && self.served.table_of(holder).is_none();
+        if let Some(before) = self.served.source(holder)
+            && is_added_again
+            && before.topic != *topic
+            && self.topics.has_records(holder)
+        {
+            warnings.push(format!(
+                "without Kafka, {described} gets back the records of its former topic `{}`; to start without them, give it a new name too",
+                before.topic
+            ));
+        }
+
+        let history = self.services.plans.history();
+        for (id, other) in self.target.sources.with_ids() {
+            let has_other_records = id != holder && other.has_table_log() && self.topics.has_records(id);
+            // `LocalTopics::unshared` warns of the tables that still read the topic.
+            if has_other_records
+                && !reads_topic(&self.target, id)
+                && history.iter().any(|activation| has_topic(&activation.plan, id))
+            {
+                warnings.push(format!(
+                    "without Kafka, {described} does not get the records that `{}` had on the topic `{topic}`, which stay with that name; use that name, or push them again after this change",
+                    other.name
+                ));
+            }
+        }
+        warnings
     }
 
     fn check_untrimmed(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {

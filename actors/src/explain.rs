@@ -14,7 +14,7 @@ use featuregrid_protocol::derived::RecordLookups;
 use featuregrid_protocol::frame::DecodedChunk;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::plan::{BackfillLog, DoubtCounters, Measure, MissingPolicy, Plan, ViewBackfill, ViewPlan};
+use featuregrid_protocol::plan::{BackfillLog, Measure, MissingPolicy, Plan, ViewBackfill, ViewPlan};
 use featuregrid_protocol::position::{LogCursor, PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{Row, RowBatch, RowPlace};
@@ -190,8 +190,8 @@ impl EntityReplay {
         if let Some(chunk) = decoder.cut() {
             let view = &self.plan.views[0];
             let counters = view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder));
-            let doubts = counters.flat_map(|ids| chunk.deltas.views.range(ids.all())).map(|(id, _)| *id);
-            self.doubtful_until = doubts.map(DoubtCounters::newest_event).fold(self.doubtful_until, Timestamp::max);
+            let doubts = counters.filter_map(|ids| ids.newest_event_in(&chunk.deltas));
+            self.doubtful_until = doubts.fold(self.doubtful_until, Timestamp::max);
 
             let lookups = decoder.take_lookups();
             let row_key = decoder.changed_row().map_or(&[][..], |row| &row.key);
@@ -214,7 +214,7 @@ impl EntityReplay {
         let plan = Arc::clone(&self.plan);
         let view = &plan.views[0];
 
-        let duplicates = self.shard.rows(view.id).duplicate;
+        let duplicates = self.shard.statistics().rows(view.id).duplicate;
         let rules = plan.source_of(view).id_rules(partition);
         let is_imported_again = match of_view(OWN_VIEW) {
             Some(row) if partition.is_import() => !self.imported_ids.admit(partition, view.id, row, rules),
@@ -231,7 +231,9 @@ impl EntityReplay {
             _ if plan.source_of(view).is_replaced(partition, head.place.offset(), head.ts) => EventOutcome::Replaced,
             (None, None) => EventOutcome::Filtered,
             (None, Some(_)) => EventOutcome::Rejected,
-            _ if is_imported_again || self.shard.rows(view.id).duplicate > duplicates => EventOutcome::Duplicate,
+            _ if is_imported_again || self.shard.statistics().rows(view.id).duplicate > duplicates => {
+                EventOutcome::Duplicate
+            }
             (Some(row), _) if has_bit(row.head.present & !row.head.bad) => EventOutcome::Counted,
             (Some(row), Some(filters)) if filters.head.present == 0 && !has_bit(row.head.bad) => EventOutcome::Filtered,
             (Some(_), _) => EventOutcome::NoValue,
@@ -282,7 +284,7 @@ impl EntityReplay {
         for (partition, to) in positions {
             self.advance(*partition, *to, None);
         }
-        let Some(mut explanation) = self.shard.explain(&self.query) else {
+        let Some(mut explanation) = self.shard.reader().explain(&self.query) else {
             unreachable!("the one range has every key")
         };
 

@@ -15,8 +15,7 @@ use crate::erasure::ErasureRequest;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId};
 use crate::import::ImportChange;
-pub use crate::position::ActivationPoint;
-use crate::position::OffsetVector;
+use crate::position::{ActivationPoint, OffsetVector};
 use crate::time::Timestamp;
 
 /// A numbered, immutable entry. State depends only on these entries and the events.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::next_plan;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::ActivationPoint;
 
 /// The optional parts that are present. A comment at the end of a line names the parts that the line needs.
 #[derive(Clone, Debug)]

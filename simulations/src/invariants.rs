@@ -146,7 +146,7 @@ pub enum ObservedFact<'a> {
 }
 
 pub trait SimInvariant {
-    /// Its name in reports.
+    /// The invariant's name in reports.
     fn name(&self) -> &'static str;
     /// Checks a fact.
     ///

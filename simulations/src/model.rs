@@ -52,7 +52,7 @@ pub struct ModelBounds {
     pub processes: usize,
     /// The time step on the node with the slow clock. Shorter durations are not distinguished.
     pub tick: Span,
-    /// It decides how leases are renewed.
+    /// The format level, which determines how leases are renewed.
     pub level: FormatLevel,
 }
 

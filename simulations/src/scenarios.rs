@@ -26,7 +26,7 @@ use crate::random::RandomStream;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
-    /// Its name on the command line.
+    /// The scenario's name on the command line.
     pub name: &'static str,
     /// One line for `sim list`.
     pub about: &'static str,

@@ -47,7 +47,7 @@ pub struct RunCheck {
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct FaultSpan {
     pub fault: &'static str,
-    /// Its node and other parameters.
+    /// The affected node, and the fault's other parameters.
     pub target: String,
     pub at_ms: u64,
     pub ended_ms: u64,
@@ -55,14 +55,14 @@ pub struct FaultSpan {
     pub effect: Option<String>,
     /// From its end until the cluster was whole.
     pub recovery_ms: Option<u64>,
-    /// Those that were sent from its start until the recovery.
+    /// The failed reads that were sent between the start of the fault and the recovery.
     pub failed_reads: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaneState {
     Serving,
-    /// It starts, or waits for something.
+    /// The node is starting or waiting.
     Unready,
     Frozen,
     Down,

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::backfill::{BackfillRequest, PartitionBackfill};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::{compile, next_plan};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::{BackfillPlan, Plan};
-use featuregrid_protocol::position::{LogCursor, OffsetVector, PartitionPosition, PartitionPositions, RangePositions};
+use featuregrid_protocol::position::{
+    ActivationPoint, LogCursor, OffsetVector, PartitionPosition, PartitionPositions, RangePositions,
+};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
 

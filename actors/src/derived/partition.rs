@@ -112,7 +112,7 @@ impl PartitionLoader {
         }
 
         for decoder in self.decoders.iter_mut().flatten().chain(&mut self.eraser).chain([&mut self.parent]) {
-            decoder.load_schemas(record, &mut schemas)?;
+            decoder.schemas().load(record, &mut schemas)?;
         }
         Ok(())
     }
@@ -144,8 +144,11 @@ impl PartitionLoader {
         let copy = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
         // An erased record is copied only as its remains. If the erased key is itself a looked-up value, it is not
         // known yet, so the readers and the later rewrite of the segment handle it.
-        let remains =
-            self.parent.erased().cloned().or_else(|| self.eraser.as_mut()?.remains(&record.with_content(&copy)));
+        let remains = self
+            .parent
+            .erased()
+            .cloned()
+            .or_else(|| self.eraser.as_mut()?.erasure_matcher().remains(&record.with_content(&copy)));
         if remains.is_some() {
             for rows in &mut events {
                 rows.clear();

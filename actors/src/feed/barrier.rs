@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::position::ActivationPoint;
 
 /// Identifies a reader at the barrier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -36,7 +36,7 @@ impl PartitionDecoder {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
         let mut interpreter = RecordDecoder::new(Arc::clone(&plan), partition, start).of_log();
-        interpreter.enable_triggers();
+        interpreter.chunk.enable_triggers();
         if let Some(backfill) = plan.backfill() {
             interpreter.enable_backfill(backfill);
         }
@@ -99,7 +99,7 @@ impl PartitionDecoder {
 
         self.pass_ends(record.offset);
         if let Err(needed) =
-            self.interpreter.load_schemas(record, |needed| schemas(needed).ok_or_else(|| needed.clone()))
+            self.interpreter.schemas().load(record, |needed| schemas(needed).ok_or_else(|| needed.clone()))
         {
             self.interpreter.advance_to(record.offset);
             self.needed_schema = Some(needed);
@@ -111,7 +111,7 @@ impl PartitionDecoder {
             self.cut();
         }
         let outcome = self.interpreter.record(record);
-        self.interpreter.take_ended(&mut self.ready);
+        self.interpreter.chunk.take_ended(&mut self.ready);
         if self.interpreter.is_full() {
             self.cut();
         }
@@ -131,7 +131,7 @@ impl PartitionDecoder {
     /// The late policy at the current offset.
     #[must_use]
     pub fn late_policy(&self) -> LatePolicy {
-        self.interpreter.late_policy()
+        self.interpreter.source_plan().late_policy
     }
 
     /// Skips to `next`; there are no more records before it.
@@ -201,7 +201,7 @@ impl PartitionDecoder {
 
     fn switch(&mut self, plan: Arc<Plan>) {
         self.ready.extend(self.interpreter.switch(Arc::clone(&plan)));
-        self.interpreter.enable_triggers();
+        self.interpreter.chunk.enable_triggers();
         if let Some(backfill) = plan.backfill() {
             self.interpreter.enable_backfill(backfill);
         }

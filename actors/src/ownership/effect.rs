@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::codec::CodecError;
-use featuregrid_protocol::control::{ActivationPoint, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::range::RangeId;
 
 use super::OwnershipMessage;

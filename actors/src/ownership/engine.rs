@@ -17,10 +17,10 @@ mod dispatch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::control::{ActivationPoint, ControlChange};
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
 pub use idle_ranges::IdleAdvanceError;

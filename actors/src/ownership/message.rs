@@ -1,9 +1,8 @@
 //! The messages between nodes for definitions activation and range ownership (PROTOCOLS B and C). Messages may be lost,
 //! duplicated or delayed: each is either repeated or only a hint, and none decides ownership (law 5).
 
-use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::{ControlIndex, Epoch};
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::range::RangeId;
 use serde::{Deserialize, Serialize};
 

@@ -59,7 +59,7 @@ impl PageOwners {
             RecordDecoder::without_views(Arc::clone(plan), partition, PartitionPosition::start(0))
         });
         let record = RawRecord::from(&version.record);
-        decoder.load_schemas(&record, schema)?;
-        Ok(decoder.erasure_of(&record).is_some())
+        decoder.schemas().load(&record, schema)?;
+        Ok(decoder.erasure_matcher().erasure_of(&record).is_some())
     }
 }

@@ -106,7 +106,7 @@ pub(crate) struct SnapshotScan {
     pages: Vec<(KeyHash, SnapshotPage)>,
     /// Records of evicted entities that the scan still needs.
     records: Vec<u64>,
-    bytes: usize,
+    pub(super) bytes: usize,
     leaving: Vec<u64>,
 }
 

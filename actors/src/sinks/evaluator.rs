@@ -123,7 +123,7 @@ impl SinkEvaluator {
             RangeWork::Events(triggers) => triggers.iter().map(|trigger| trigger.row.head.hash).collect(),
             RangeWork::Scan(scan) => {
                 let views: Vec<usize> = self.sink.own_views().map(|view| view.view).collect();
-                shard.hashes_from(task.grant.range, &views, scan.from, scan::SLICE_ENTITIES + 1)
+                shard.directory().hashes_from(task.grant.range, &views, scan.from, scan::SLICE_ENTITIES + 1)
             }
         }
     }
@@ -197,7 +197,7 @@ impl SinkEvaluator {
                 let wanted = if is_previous { &view.previous } else { &view.current };
                 if !wanted.results.is_empty() {
                     let sent = self.request_values(view, &[record]);
-                    let reading = context.shard.read_results(
+                    let reading = context.shard.reader().read_results(
                         view.view,
                         &wanted.results,
                         &record.key,

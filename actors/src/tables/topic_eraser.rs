@@ -69,7 +69,7 @@ impl TopicEraser {
     ) -> Result<(), E> {
         if !self.plan.sources.has_segments(partition.source()) {
             let create = || decoder(Arc::clone(&self.plan), partition).of_log();
-            self.events.entry(partition).or_insert_with(create).load_schemas(record, &mut get)?;
+            self.events.entry(partition).or_insert_with(create).schemas().load(record, &mut get)?;
         }
         self.tables.iter_mut().try_for_each(|table| table.prepare(record, &mut get))
     }
@@ -87,13 +87,15 @@ impl TopicEraser {
         };
 
         if let Some(decoder) = self.events.get_mut(&partition)
-            && let Some(erasure) = decoder.erasure_of(record)
+            && let Some(erasure) = decoder.erasure_matcher().erasure_of(record)
         {
-            note(erasure.index, decoder.remains(record).is_some(), decoder);
+            note(erasure.index, decoder.erasure_matcher().remains(record).is_some(), decoder);
         }
         for TableOfTopic { loader, decoders, format, .. } in &mut self.tables {
             let decoder = &mut decoders[*format];
-            if let Some(erasure) = decoder.erasure_of(&record.with_content(&record.without_loader_headers())) {
+            if let Some(erasure) =
+                decoder.erasure_matcher().erasure_of(&record.with_content(&record.without_loader_headers()))
+            {
                 note(erasure.index, loader.precedes(&erasure, partition.number(), record), decoder);
             }
         }
@@ -125,7 +127,7 @@ impl TopicEraser {
 
         let mut remains = TableRecord::default();
         match self.events.get_mut(&partition).filter(|_| !record.is_erased()) {
-            Some(decoder) => remains = decoder.remains_of_any(record),
+            Some(decoder) => remains = decoder.erasure_matcher().remains_of_any(record),
             None => {
                 remains
                     .add_header(RecordHeaders::ERASED, record.headers.last(RecordHeaders::ERASED).unwrap_or_default());
@@ -183,7 +185,8 @@ impl TableOfTopic {
         let oldest = self.decoders.len() - 1;
         for (format, decoder) in self.decoders.iter_mut().enumerate() {
             self.format = format;
-            decoder.load_schemas(&RawRecord { offset: decoder.position().next, ..*record }, &mut get)?;
+            let next = RawRecord { offset: decoder.position().next, ..*record };
+            decoder.schemas().load(&next, &mut get)?;
             if format == oldest || classify(decoder, record) != Some(RecordOutcome::Dead(DeadReason::Undecodable)) {
                 break;
             }

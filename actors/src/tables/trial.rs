@@ -61,7 +61,7 @@ impl VersionDecoder {
         let outcome = self.decoder.record(&raw);
         let effect = self.take_effect(&raw, outcome);
         if matches!(effect, RowEffect::Nothing | RowEffect::Void) && self.first_problem.is_none() {
-            self.first_problem = outcome.and_then(|outcome| self.decoder.explain(&raw, outcome));
+            self.first_problem = outcome.and_then(|outcome| self.decoder.explainer().explain(&raw, outcome));
         }
 
         let dated =
@@ -72,7 +72,7 @@ impl VersionDecoder {
 
     /// The effect of the record that was decoded last.
     fn take_effect(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>) -> RowEffect {
-        let of_table = self.decoder.take_version(effect);
+        let of_table = self.decoder.chunk.take_version(effect);
         match self.decoder.changed_row() {
             None => of_table.unwrap_or(RowEffect::Nothing),
             Some(row) if row.is_deleted => RowEffect::Delete,
@@ -90,7 +90,8 @@ impl VersionDecoder {
         record: &TableRecord,
         get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
-        self.decoder.load_schemas(&self.next(record), get)
+        let raw = self.next(record);
+        self.decoder.schemas().load(&raw, get)
     }
 
     /// Decodes a record of the embedded log as a loader would.
@@ -104,9 +105,10 @@ impl VersionDecoder {
         Ok(self.decode(content, 0))
     }
 
-    /// See [`RecordDecoder::erasure_of`].
+    /// See [`crate::decode::ErasureMatcher::erasure_of`].
     pub(super) fn erasure_of(&mut self, record: &TableRecord) -> Option<Arc<Erasure>> {
-        self.decoder.erasure_of(&self.next(record))
+        let raw = self.next(record);
+        self.decoder.erasure_matcher().erasure_of(&raw)
     }
 
     /// Runs `decode` on an erased record without updating `first_problem`, because no message may quote such a record.
@@ -129,9 +131,9 @@ impl VersionDecoder {
         // If the payload is unreadable, the record key may still identify the row, so decode it as a tombstone.
         if row.key.is_empty() {
             let tombstone = RawRecord { payload: None, ..self.next(&row.record) };
-            self.decoder.load_schemas(&tombstone, |needed| ports.schema(needed))?;
+            self.decoder.schemas().load(&tombstone, |needed| ports.schema(needed))?;
             self.decoder.record(&tombstone);
-            self.decoder.take_version(effect);
+            self.decoder.chunk.take_version(effect);
             row.key = self.last_key();
         }
 
@@ -145,9 +147,9 @@ impl VersionDecoder {
         Ok(row)
     }
 
-    /// See [`RecordDecoder::plausible_time_field`].
+    /// See [`crate::decode::RecordExplainer::plausible_time_field`].
     pub(super) fn plausible_time_field(&self) -> Option<String> {
-        self.decoder.plausible_time_field()
+        self.decoder.explainer().plausible_time_field()
     }
 
     fn next<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {

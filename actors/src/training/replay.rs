@@ -315,7 +315,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         let key = HashedKey { hash: entity.hash, key: &entity.key };
         let first = results.readings.len();
         // Always succeeds: the single range holds every key, and queries name views of the plan.
-        let context = shard.read_into(
+        let context = shard.reader().read_into(
             view,
             &selections[view].results,
             key,

@@ -14,7 +14,7 @@ const MIB: usize = 1 << 20;
 const HOUR: Duration = Duration::from_secs(3600);
 type ReadResult = Result<(), ReadRefusal>;
 
-/// It has one turn, and 8 MiB for large replies.
+/// Admission control with one turn, and 8 MiB for large replies.
 fn admission() -> Arc<ReadAdmission> {
     ReadAdmission::new(AdmissionLimits::new(1, 1, 32 * MIB))
 }

@@ -73,7 +73,7 @@ impl<'c> ReplayedRecord<'c> {
         record.prepare(decoder);
         let Some(outcome) = decoder.record(&record.raw) else { unreachable!("the record has the next offset") };
         Self {
-            problem: decoder.explain(&record.raw, outcome).map(|quotation| quotation.reveal()),
+            problem: decoder.explainer().explain(&record.raw, outcome).map(|quotation| quotation.reveal()),
             outcome: outcome.refusal().unwrap_or(if decoder.faults().is_empty() { ACCEPTED } else { PARTLY_USED }),
             rows: decoder.cut().map(|chunk| chunk.rows).unwrap_or_default(),
             changed: decoder.changed_row().cloned(),
@@ -83,7 +83,7 @@ impl<'c> ReplayedRecord<'c> {
 
     /// Configures `decoder` for this record. Must be called before `raw` is decoded.
     pub(crate) fn prepare(&self, decoder: &mut RecordDecoder) {
-        decoder.set_json_payloads(self.written.parts.is_json);
+        decoder.schemas().set_json_payloads(self.written.parts.is_json);
         decoder.set_filled_lookups(self.lookups.as_deref());
     }
 }

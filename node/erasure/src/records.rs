@@ -65,7 +65,7 @@ impl<'a> RecordFinder<'a, '_> {
     }
 
     fn raw(&mut self, record: &RawRecord<'_>) -> anyhow::Result<()> {
-        self.decide(record, |decoder| decoder.remains(record))?;
+        self.decide(record, |decoder| decoder.erasure_matcher().remains(record))?;
 
         let may_be_mention = self.inherited_until.is_none() && !self.found.contains_key(&record.offset);
         if may_be_mention && self.search.is_some_and(|search| search.is_in_record(record)) {
@@ -133,7 +133,7 @@ impl RecordVisitor for RecordFinder<'_, '_> {
     ) -> anyhow::Result<()> {
         let (_, event) = row.to_event(self.decoder.plan(), source, fields, |_| 0)?;
         self.decide(&RawRecord { offset: event.offset, ..RawRecord::default() }, |decoder| {
-            decoder.remains_of_event(&event)
+            decoder.erasure_matcher().remains_of_event(&event)
         })
     }
 }

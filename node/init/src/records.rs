@@ -132,7 +132,7 @@ fn decode(
     let mut decoder = probe(topic, "avro", &[])?;
     let mut found: Vec<(RecordPart, Arc<ParsedSchema>)> = Vec::new();
     for record in records.iter().filter(|_| options.schema.is_none()) {
-        decoder.load_schemas(&record.probe(0), |needed| {
+        decoder.schemas().load(&record.probe(0), |needed| {
             ensure!(options.registry.is_some(), "its records have schema ids; add `--schema-registry URL`");
             let part = if needed.subject.is_key { RecordPart::Key } else { RecordPart::Payload };
             let schema = registry.get(needed)?;
@@ -173,7 +173,7 @@ fn decode(
     let mut decoder = probe(topic, &sample.format, &paths)?;
     for (offset, record) in records.iter().enumerate() {
         let raw = record.probe(offset);
-        decoder.load_schemas(&raw, |needed| registry.get(needed))?;
+        decoder.schemas().load(&raw, |needed| registry.get(needed))?;
         decoder.record_and_inspect(&raw, |event| {
             record.begin_row(sample);
             for ((part, path), value) in paths.iter().zip(event.fields) {

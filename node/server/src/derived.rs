@@ -162,7 +162,7 @@ impl DerivedSources {
                 segment.records_from(offset).next().filter(|(place, _)| place.offset == offset)
             {
                 let record = RawRecord::at(place, record);
-                decoder.load_schemas(&record, |needed| schemas.get(needed)).ok()?;
+                decoder.schemas().load(&record, |needed| schemas.get(needed)).ok()?;
                 decoder.record(&record);
             }
             Some(decoder.cut().map(|chunk| chunk.rows).unwrap_or_default())

@@ -11,7 +11,7 @@ use super::compile::prepared_id;
 use super::entry::EntryCompiler;
 use super::owned::CLUSTER_FILE;
 use crate::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill};
-use crate::control::{ActivationPoint, ControlChange, ControlEntry};
+use crate::control::{ControlChange, ControlEntry};
 use crate::diagnostics::errors::DefinitionErrors;
 use crate::erasure::Erasure;
 use crate::format_level::FormatLevel;
@@ -21,7 +21,7 @@ use crate::plan::{
     BackfillPlan, EarlierTimeRules, FeaturePlan, FillPlan, LadderPlan, Plan, SourcePast, SourcePlan, ViewBackfill,
     ViewPlan,
 };
-use crate::position::LogCursor;
+use crate::position::{ActivationPoint, LogCursor};
 use crate::shared::SharedVec;
 use crate::time::Timestamp;
 

@@ -9,12 +9,13 @@ use super::draft::DefinitionsDraft;
 use super::entry::EntryCompiler;
 use super::owned::CLUSTER_FILE;
 use super::{compile, document, draft, metadata};
-use crate::control::{ActivationPoint, ControlEntry};
+use crate::control::ControlEntry;
 use crate::diagnostics::errors::{DefinitionErrors, ErrorCollector};
 use crate::diagnostics::location::SourceText;
 use crate::format_level::FormatLevel;
 use crate::ids::ControlIndex;
 use crate::plan::{Plan, PlanMetadata, SourceList};
+use crate::position::ActivationPoint;
 
 /// The size of the cache of parsed texts: enough for the definitions in force, the target of a backfill, and versions
 /// that are rolled back to.

@@ -14,12 +14,11 @@ use std::sync::Arc;
 
 use super::{FillPlan, Plan, SourceList, SourcePlan, ViewPlan};
 use crate::backfill::{BackfillRequest, PartitionBackfill};
-use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, Offset, PartitionId, SourceId, ViewId};
 use crate::import::ImportScope;
 use crate::mutations::{Mutation, enabled};
-use crate::position::{LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
+use crate::position::{ActivationPoint, LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
 use crate::shared::{SharedList, SharedVec};
 
 /// The size of each backfill's offset interval at format level 3. This size allows 4,095 backfills.

@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{DerivedPlan, FeaturePlan, LadderLevel, LookupInput, Plan, ViewPlan, Window, WindowShift};
 use super::{Operator, SourcePlan};
-use crate::control::ActivationPoint;
 use crate::format_level::FormatLevel;
 use crate::ids::{ControlIndex, SourceId};
 use crate::import::LogCutover;
 use crate::limits::EVALUATION_TIME_STEP;
-use crate::position::OffsetVector;
+use crate::position::{ActivationPoint, OffsetVector};
 use crate::time::Timestamp;
 
 /// Describes the events of `source` that are missing from the columns added at control entry `since`.

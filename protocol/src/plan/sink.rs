@@ -14,9 +14,9 @@ pub use self::destination::{
 };
 pub use self::model::{ModelErrorPolicy, ModelPlan, ModelProtocol, TensorType};
 use super::{JoinKey, Plan, ResultType};
-use crate::control::ActivationPoint;
 use crate::expression::Expression;
 use crate::ids::{ControlIndex, SourceId};
+use crate::position::ActivationPoint;
 use crate::time::Span;
 
 /// Index into [`SinkPlan::slots`].

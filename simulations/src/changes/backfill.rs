@@ -1,11 +1,11 @@
 //! Changes the definitions. The product decides whether that needs a backfill.
 
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange};
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition::compile_backfill;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 
 use super::world::{DEFINITIONS, ORDERS, OrderWorld, reference_plan};
 use crate::definitions::{DefinitionParts, plan_after};

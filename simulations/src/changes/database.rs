@@ -23,7 +23,7 @@ pub(super) enum OrderChange {
     Delete,
     Tombstone,
     Undecodable,
-    /// It has no row key.
+    /// A truncation record, which has no row key.
     Truncate,
 }
 

@@ -40,7 +40,7 @@ impl fmt::Display for OrderVersion {
 pub(super) struct OrderVersions(pub(super) Vec<OrderVersion>);
 
 impl OrderVersions {
-    /// Those of a file with all records of the topic.
+    /// The versions in a file that contains all records of the topic.
     pub(super) fn of_file(sent: &[SentChange]) -> Self {
         let mut versions = Self::default();
         let mut newest = BTreeMap::new();
@@ -58,7 +58,7 @@ impl OrderVersions {
         versions
     }
 
-    /// It does not read the replaced records.
+    /// Adds the versions in a segment, without reading the replaced records.
     pub(super) fn append(&mut self, TableSegment { head, records, .. }: &TableSegment) {
         for (offset, record) in (head.first..).zip(records) {
             let row_key = header(record, RecordHeaders::ROW_KEY);

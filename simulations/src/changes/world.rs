@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::control::{ActivationPoint, ControlChange};
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Offset, SourceId};
 use featuregrid_protocol::plan::{Plan, ViewPlan};
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::table_log::TableSegment;
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -27,7 +27,7 @@ pub(super) struct OrderWorld {
     pub(super) reference_plan: Arc<Plan>,
     pub(super) database: OrderDatabase,
     pub(super) segments: Vec<TableSegment>,
-    /// Those of the segments.
+    /// The order versions in `segments`.
     pub(super) versions: OrderVersions,
     /// The newest event time of an erased version.
     pub(super) newest_erased: Option<Timestamp>,

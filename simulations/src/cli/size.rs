@@ -31,7 +31,7 @@ pub fn parse_ranges(text: &str) -> Result<u32, String> {
 }
 
 impl SizeArguments {
-    /// Those that are set, each after a space.
+    /// The flags that are set, each preceded by a space.
     pub(super) fn flags(&self) -> String {
         let all =
             [("nodes", self.nodes), ("ranges", self.ranges), ("partitions", self.partitions), ("copies", self.copies)];

@@ -7,11 +7,11 @@ use featuregrid_actors::backfill::fills::outdated_views;
 use featuregrid_actors::derived::DueRepair;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest, SourceBackfill};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange};
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::definition::compile_backfill;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
-use featuregrid_protocol::position::{self, OffsetVector};
+use featuregrid_protocol::position::{self, ActivationPoint, OffsetVector};
 use featuregrid_protocol::time::Timestamp;
 
 use super::world::{DerivedWorld, partitions};
@@ -27,7 +27,7 @@ fn text(parts: &DefinitionParts) -> String {
 pub(super) struct SimControlLog {
     pub(super) history: Arc<ActivationHistory>,
     pub(super) served: DefinitionParts,
-    /// Those of the last backfill.
+    /// The target definitions of the last backfill.
     target: DefinitionParts,
     /// The point in the last decision, and its time.
     at: ActivationPoint,

@@ -170,6 +170,6 @@ impl DerivedWorld {
 
 /// Gives a decoder the format and the filled lookups of its next record.
 fn prepare(decoder: &mut RecordDecoder, record: &RawRecord<'_>, filled: Option<&[u8]>) {
-    let Ok(()) = decoder.load_schemas::<Infallible>(record, |_| unreachable!("none has a schema"));
+    let Ok(()) = decoder.schemas().load::<Infallible>(record, |_| unreachable!("none has a schema"));
     decoder.set_filled_lookups(filled);
 }

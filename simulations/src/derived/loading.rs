@@ -29,7 +29,7 @@ struct SimLookupRound {
 pub(super) struct SegmentWrite {
     pub(super) partition: PartitionId,
     pub(super) segment: TableSegment,
-    /// That of the partition under the definitions of the loader.
+    /// The partition's start offset under the loader's definitions.
     pub(super) start: Offset,
 }
 

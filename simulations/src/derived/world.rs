@@ -34,7 +34,7 @@ pub(super) struct DerivedWorld {
     pub(super) producer: PaymentProducer,
     pub(super) reference: ReferenceShop,
     pub(super) logs: BTreeMap<PartitionId, StoredLog>,
-    /// Those that reach the store after their loaders have given up.
+    /// Writes that reach the store after their loaders have given up.
     pub(super) delayed_writes: Vec<SegmentWrite>,
     pub(super) fills: BTreeMap<(SourceId, ControlIndex), FilledRecords>,
     pub(super) control: SimControlLog,
@@ -66,7 +66,7 @@ impl LoggedRecord {
     }
 }
 
-/// Those of the payments, or of a source that is derived from them.
+/// The partitions of the payments source, or of a source derived from it.
 pub(super) fn partitions(source: SourceId) -> impl Iterator<Item = PartitionId> {
     (0..PARTITIONS as u32).map(move |number| PartitionId(number).in_source(source))
 }

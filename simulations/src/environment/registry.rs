@@ -16,9 +16,9 @@ const GARBAGE_ID: u32 = 999_999;
 #[serde(rename_all = "snake_case")]
 pub enum RegistryFault {
     Unreachable,
-    /// It answers "not found" for every id.
+    /// The registry answers "not found" for every id.
     Empty,
-    /// It has other schemas for the ids that the cluster has stored.
+    /// The registry returns different schemas for the ids that the cluster has stored.
     Replaced,
 }
 

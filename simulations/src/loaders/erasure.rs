@@ -110,7 +110,7 @@ impl LogRewrite<'_> {
                 continue;
             }
             let records = segment.records_from(segment.head.first).map(|(place, record)| {
-                let remains = decoder.remains(&RawRecord::at(place, record));
+                let remains = decoder.erasure_matcher().remains(&RawRecord::at(place, record));
                 remains.inspect(|_| self.run.mark("rewritten_records")).unwrap_or_else(|| record.clone())
             });
             segment.records = records.collect();

@@ -112,7 +112,7 @@ impl<W: LoaderWorld> LoaderPorts for SimPorts<'_, W> {
             RecordDecoder::without_views(Arc::clone(world.plan()), partition, PartitionPosition::start(0));
         for (place, record) in segments.flat_map(|segment| segment.records_from(segment.head.first)) {
             let raw = RawRecord::at(place, record);
-            if !raw.is_erased() && decoder.remains(&raw).is_none() {
+            if !raw.is_erased() && decoder.erasure_matcher().remains(&raw).is_none() {
                 take(record.clone())?;
             }
         }

@@ -176,7 +176,7 @@ impl TableReplica {
     }
 }
 
-/// It evicts only on request.
+/// A shard that evicts only on request.
 fn empty_shard(plan: &Arc<Plan>) -> BoundedShard {
     let bound = MemoryBound { bytes: usize::MAX, store: Box::new(MemoryEvictionStore::default()) };
     BoundedShard::new(Shard::new(Arc::clone(plan)), Some(bound))

@@ -38,7 +38,7 @@ pub fn evaluate(shard: &mut Shard, evaluator: &SinkEvaluator, tasks: &[RangeTask
 }
 
 impl SinkRig {
-    /// It owns all ranges until [`Self::set_rights`] is called.
+    /// The node owns all ranges until [`Self::set_rights`] is called.
     #[must_use]
     pub fn new(plan: &Arc<Plan>, node: NodeId, ranges: u32, buffer_bytes: usize) -> Self {
         let ranges: RangeSet = RangeId::split_evenly(ranges).into_iter().collect();

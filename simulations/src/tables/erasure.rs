@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 
 use featuregrid_actors::tables::LoadMode;
-use featuregrid_protocol::control::{ActivationPoint, ControlChange};
+use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::erasure::{ErasureKey, ErasureRequest};
+use featuregrid_protocol::position::ActivationPoint;
 
 use super::reference::has_user;
 use super::sources::USERS;

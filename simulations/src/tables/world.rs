@@ -26,7 +26,7 @@ pub(super) enum SimTable {
 }
 
 impl SimTable {
-    /// Those that have a loader.
+    /// The tables that have a loader.
     pub(super) const ALL: [Self; 2] = [Self::Profiles, Self::Tastes];
 }
 

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use featuregrid_actors::ownership::control::LevelUpgrade;
 use featuregrid_protocol::backfill::BackfillEnd;
 use featuregrid_protocol::control::ControlChange;
-use featuregrid_protocol::control::{ActivationPoint, ControlEntry};
+use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, NodeId, SourceId};
+use featuregrid_protocol::position::ActivationPoint;
 
 use super::SimWorld;
 use crate::invariants::ObservedFact;

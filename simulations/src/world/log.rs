@@ -9,7 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 
 #[derive(Clone, Debug)]
 pub struct SimLogRecord {
-    /// Its offset; the next record's is larger by one or more.
+    /// Offsets increase from record to record, and may have gaps.
     pub offset: Offset,
     /// CreateTime.
     pub timestamp: Timestamp,
@@ -44,7 +44,7 @@ pub enum SimFetchResult<'a> {
     },
     /// Retention has deleted the requested offset.
     OutOfRange {
-        /// Its first offset now.
+        /// The partition's current first offset.
         earliest: Offset,
     },
     /// No such partition.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::control::{ActivationPoint, ControlEntry};
+use featuregrid_protocol::control::ControlEntry;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::ActivationPoint;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::plan::WorkloadPlan;

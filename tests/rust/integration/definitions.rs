@@ -1,8 +1,9 @@
 //! Tests of the control log on one node: which definitions a start uses, `plan`, `upgrade` and partial coverage.
 
 use featuregrid_protocol::codec;
-use featuregrid_protocol::control::{ActivationPoint, ControlDecision};
+use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::format_level::FormatLevel;
+use featuregrid_protocol::position::ActivationPoint;
 use serde_json::{Value, json};
 
 use crate::harness::{BackgroundProcess, FinishedCommand, TestFolder, free_address};

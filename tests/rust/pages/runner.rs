@@ -9,11 +9,12 @@ use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQuerie
 use featuregrid_actors::window::AsOf;
 use featuregrid_base::convert::encode;
 use featuregrid_base::convert::json::to_json;
-use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, offsets};
+use featuregrid_protocol::position::{
+    ActivationPoint, OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, offsets,
+};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::{self, RawRequestColumn, RawRequestValue};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -158,7 +159,7 @@ impl ScriptRunner {
 
     /// Bytes of an entity, and their limit by the plan.
     pub(super) fn bytes_per_entity(&self) -> (usize, u64) {
-        (self.shard.bytes_per_entity(), self.plan.largest_entity(&self.plan.views[0]).bytes())
+        (self.shard.statistics().bytes_per_entity(), self.plan.largest_entity(&self.plan.views[0]).bytes())
     }
 
     fn apply(&mut self, partition: PartitionId, chunk: DecodedChunk) {
@@ -196,7 +197,10 @@ impl ScriptRunner {
         let sent = request::values(&self.plan, &[0], 1, &columns).map_err(|refused| refused.to_string())?;
         let mut bytes = Vec::new();
         key::encode([user], &mut bytes);
-        self.shard.read_with(0, &bytes, as_of, sent[0].row(0)).ok_or_else(|| "no range holds the key".to_owned())
+        self.shard
+            .reader()
+            .read_with(0, &bytes, as_of, sent[0].row(0))
+            .ok_or_else(|| "no range holds the key".to_owned())
     }
 
     fn read(&mut self, read: &ScriptRead) -> Result<(), String> {
@@ -293,7 +297,7 @@ impl ScriptRunner {
         }
         let view = self.plan.views[0].id;
         let of_view = totals.views.get(&view).copied().unwrap_or_default();
-        let RowCounts { applied, duplicate } = self.shard.rows(view);
+        let RowCounts { applied, duplicate } = self.shard.statistics().rows(view);
         let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = totals;
         let known: &[(&str, u64)] = match counters.first() {
             Some((first, _)) if first == "records" => &[

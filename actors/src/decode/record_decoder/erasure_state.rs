@@ -83,7 +83,7 @@ pub(super) struct RecordSurvey {
     pub(super) erasure: Option<Arc<Erasure>>,
     /// Whether the record is from before an erasure of one of its keys.
     pub(super) is_erased: bool,
-    times: TimeRange,
+    pub(super) times: TimeRange,
     /// Whether the decoder would refuse the record before checking its times.
     pub(super) is_unusable: bool,
     /// The lookups in the record's header, if a fill has replaced them. The rewrite of the record's file uses these.

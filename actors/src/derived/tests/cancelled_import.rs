@@ -1,13 +1,13 @@
 //! The doubts that remain after a cancelled `import --append` whose events have flagged keys.
 
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest, PartitionBackfill};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::next_plan;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::frame::DecodedChunk;
 use featuregrid_protocol::ids::{Incarnation, Nonce};
 use featuregrid_protocol::import::{ImportChange, ImportId, ImportScope, SourceImport};
-use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector, PartitionCounters};
 use featuregrid_protocol::row::RowBatch;
 
 use super::*;

@@ -29,7 +29,7 @@ impl EvaluatedEvent {
         Self::new(LookupEvaluator::live(definitions, source, plan(served)).unwrap())
     }
 
-    /// Its record has "food" and 25, with these marks. The fill recomputes the inputs in `listed`.
+    /// A fill of a record that contains "food" and 25 with these marks. The fill recomputes the inputs in `listed`.
     fn in_fill(definitions: &str, marks: [Option<LookupMark>; 2], listed: &[usize]) -> Self {
         let plan = plan(definitions);
         let id = |input| input_id(&plan, "enriched", input);

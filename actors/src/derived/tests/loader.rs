@@ -1,12 +1,12 @@
 //! A loader between the log of the parent and a shard.
 
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::next_plan;
 use featuregrid_protocol::derived::LoaderCounts;
 use featuregrid_protocol::erasure::{ErasureKey, ErasureSalt};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, Nonce};
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::table_log::TableSegment;
 
 use super::*;

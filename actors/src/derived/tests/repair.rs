@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use featuregrid_protocol::backfill::{BackfillEnd, BackfillRequest};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::next_plan;
 use featuregrid_protocol::derived::DerivedCursor;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{Incarnation, Nonce};
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::table_log::{LoaderCursor, SourcePosition};
 
 use super::*;
@@ -31,7 +31,7 @@ fn after_repair(end: BackfillEnd) -> ActivationHistory {
     history
 }
 
-/// That of a loader with the definitions of entry 2.
+/// The cursor of a loader with the definitions of entry 2.
 fn marked(input: usize, until: Offset) -> DerivedCursor {
     let marked_until = [(input_id(&plan(SHOP), "enriched", input), until)].into();
     DerivedCursor { index: ControlIndex(2), marked_until, ..DerivedCursor::default() }

@@ -45,7 +45,7 @@ pub(super) struct FeedTestNode {
     /// The activations it knows.
     known: TestActivations,
     held: bool,
-    /// Its sender misses the pending entry: it neither reports nor holds, and continues with the old index.
+    /// Whether the sender misses the pending entry: it neither reports nor holds, and continues with the old index.
     zombie: bool,
 }
 

@@ -11,12 +11,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, PartitionId};
 use featuregrid_protocol::limits::HOLD_MAX;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::mutations::{Mutation, enabled};
+use featuregrid_protocol::position::ActivationPoint;
 use featuregrid_protocol::range::RangeId;
 
 use super::participant::{decode_or_report, encode_or_report};

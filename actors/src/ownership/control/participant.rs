@@ -7,12 +7,12 @@
 //! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
 
 use featuregrid_protocol::codec::{self, CodecError};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::range::RangeId;
 
 use crate::ownership::{OwnershipEffect, OwnershipMessage};

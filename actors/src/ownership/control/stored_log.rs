@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlDecision, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::definition::ControlLogCompiler;
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::all_offsets;
+use featuregrid_protocol::position::{ActivationPoint, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 

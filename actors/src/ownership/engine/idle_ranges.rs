@@ -3,9 +3,8 @@
 //! Instead of one manifest write per range, all offsets are stored together in the node record, a field of the lease.
 //! The caller determines which ranges are idle.
 
-use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets, common};
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector, PartitionPositions, all_offsets, common};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 

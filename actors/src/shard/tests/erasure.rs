@@ -61,7 +61,7 @@ impl ErasureRig {
         self
     }
 
-    /// Those of the running scan, or else of a new one.
+    /// The pages of the running scan, or else of a new scan.
     fn pages(&mut self) -> Vec<SnapshotPage> {
         self.bounded.shard_mut().scanner().begin_scan(RANGE, None);
         while self.bounded.scan(RANGE, 100).unwrap() == Some(ScanProgress::More) {}

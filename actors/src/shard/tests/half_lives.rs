@@ -38,7 +38,7 @@ fn assert_half_lives(plan: Plan) {
     let layout = PlanLayout::new(Arc::new(plan));
     for feature in &layout.views[0].features {
         let shape = &layout.shapes[feature.ladder];
-        let of_column = shape.cell_spec(feature.column).keeps.decay().map(|decay| decay.half_life);
+        let of_column = shape.cells.cell_spec(feature.column).keeps.decay().map(|decay| decay.half_life);
         for window in std::iter::once(&feature.own).chain(&feature.baseline) {
             let of_window = shape.groups[window.target.group].anchor.half_life();
             assert!(of_window.is_none() || of_window == of_column, "{feature:?}");

@@ -629,7 +629,7 @@ pub(super) fn six_events() -> Vec<ShardTestEvent> {
     ]
 }
 
-/// Their pages in order of key hash, as release 0.1 wrote them: state outlives releases, so these never change.
+/// The pages of the six events by key hash, as release 0.1 wrote them. State outlives releases, so these never change.
 pub(super) const SIX_EVENTS_PAGES: [&str; 2] = [
     "010180def36802000480def368010080e59a770003030032092802013c1428011c0202001e092801012801dc010101003c01003c0180e59a77010007005050",
     "010001010180ee947800000000000000000180ee9478010107006464",

@@ -32,7 +32,7 @@ impl SinkEvaluator {
         trigger: &EventTrigger,
     ) -> Option<TriggerOutcome> {
         let TriggerRow { partition, head, key, view, id, .. } = &*trigger.row;
-        if id.is_some_and(|id| context.shard.was_duplicate(*partition, *view, head, id))
+        if id.is_some_and(|id| context.shard.directory().was_duplicate(*partition, *view, head, id))
             && !enabled(Mutation::S12CopiesTrigger)
         {
             return None;

@@ -41,7 +41,7 @@ impl SinkEvaluator {
         let next = hashes.get(SLICE_ENTITIES).into_iter().chain(next_expired).min().copied();
         let mut keys: BTreeSet<_> = expired.cloned().collect();
         for (hash, view) in hashes.iter().flat_map(|hash| self.sink.own_views().map(move |view| (*hash, view))) {
-            keys.extend(context.shard.keys_of(view.view, hash).into_iter().map(|key| (hash, key)));
+            keys.extend(context.shard.directory().keys_of(view.view, hash).into_iter().map(|key| (hash, key)));
         }
         keys.retain(|(hash, _)| next.is_none_or(|next| *hash < next));
 
@@ -77,7 +77,7 @@ impl SinkEvaluator {
 
         for entity in keys {
             let mut has_event = |windows: &[(usize, Range<Timestamp>)]| {
-                windows.iter().any(|(view, times)| context.shard.has_event_in(*view, &entity.1, times))
+                windows.iter().any(|(view, times)| context.shard.reader().has_event_in(*view, &entity.1, times))
             };
             let is_active = has_event(&current);
             if is_active && !has_event(&later) {

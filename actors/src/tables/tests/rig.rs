@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::{compile, next_plan};
 use featuregrid_protocol::erasure::{ErasureKey, ErasureRequest, ErasureSalt};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::schema::ParsedSchema;
 use featuregrid_protocol::table_log::{SegmentHead, TableLedger, TableRecord, TableSegment};
@@ -180,7 +180,7 @@ impl LoaderPorts for TableRig {
         }
         decoder.advance_to(segment.head.end);
         shard.apply(&decoder.cut().unwrap().into_local_frame(PARTITION), &shard.ranges().collect());
-        assert_eq!(shard.unmatched_retractions(), 0);
+        assert_eq!(shard.statistics().unmatched_retractions(), 0);
         // Every page must survive a snapshot.
         let snapshot = shard.snapshot(RangeId::WHOLE).unwrap();
         *shard = Shard::new(Arc::clone(&self.plan));
@@ -190,13 +190,13 @@ impl LoaderPorts for TableRig {
     }
 
     fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError> {
-        Ok(self.shard.borrow_mut().stored_keys(self.plan.tables().next().unwrap().id, range, end).unwrap())
+        Ok(self.shard.borrow_mut().table_rows().stored_keys(self.plan.tables().next().unwrap().id, range, end).unwrap())
     }
 
     fn stored_records(&self, hashes: &[KeyHash], end: Offset) -> Result<Vec<StoredRow>, LoadError> {
         self.awaited.borrow_mut().push(end);
         let query = RecordQuery { view: self.plan.row_views[0].id, end, hashes: hashes.to_vec() };
-        Ok(self.shard.borrow_mut().stored_records(&query).unwrap())
+        Ok(self.shard.borrow_mut().table_rows().stored_records(&query).unwrap())
     }
 
     fn read_log(
@@ -208,7 +208,7 @@ impl LoaderPorts for TableRig {
         for segment in self.log.borrow().iter().filter(|segment| offsets.contains(&segment.head.first)) {
             self.rows_read.update(|rows| rows + segment.records.len());
             for (place, record) in segment.records_from(0) {
-                if decoder.remains(&RawRecord::at(place, record)).is_none() {
+                if decoder.erasure_matcher().remains(&RawRecord::at(place, record)).is_none() {
                     take(record.clone())?;
                 }
             }

@@ -83,7 +83,7 @@ impl SharedSchemas {
     }
 
     pub fn load(&self, decoder: &mut RecordDecoder, raw: &RawRecord<'_>) -> anyhow::Result<()> {
-        decoder.load_schemas(raw, |needed| self.get(needed))
+        decoder.schemas().load(raw, |needed| self.get(needed))
     }
 
     /// Gives a decoder the format and the schemas of its next record.
@@ -96,7 +96,7 @@ impl SharedSchemas {
         if decoder.source_plan().format.is_json() {
             return Ok(());
         }
-        decoder.set_json_payloads(record.is_json);
+        decoder.schemas().set_json_payloads(record.is_json);
         self.load(decoder, raw)
     }
 }

@@ -227,12 +227,18 @@ impl TrialDecoder<'_> {
         let Some(outcome) = outcome else { return };
         self.report.record(&self.decoder, record, outcome, || row.at.to_string());
         self.problem = match outcome {
-            RecordOutcome::Dead(_) if !outcome.is_accepted() => {
-                self.decoder.explain(record, outcome).map(InputQuotation::reveal).or(Some("it is invalid".to_owned()))
-            }
+            RecordOutcome::Dead(_) if !outcome.is_accepted() => self
+                .decoder
+                .explainer()
+                .explain(record, outcome)
+                .map(InputQuotation::reveal)
+                .or(Some("it is invalid".to_owned())),
             _ => self.times.iter().find_map(|time| {
                 let when = epoch::implausibility(*time)?;
-                self.decoder.explain_implausible_time().or_else(|| Some(format!("its time is {time}, {when}")))
+                self.decoder
+                    .explainer()
+                    .explain_implausible_time()
+                    .or_else(|| Some(format!("its time is {time}, {when}")))
             }),
         };
     }

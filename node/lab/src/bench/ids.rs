@@ -49,7 +49,7 @@ pub fn run(count: u64) -> anyhow::Result<Value> {
     for frame in FrameGenerator::new(&plan).frames(count, row_of) {
         if bytes_after_quarter == 0 && frame.chunk.from >= count / 4 {
             shard.digest();
-            bytes_after_quarter = shard.bytes();
+            bytes_after_quarter = shard.statistics().bytes();
         }
         shard.apply(&frame, &ranges);
     }
@@ -61,10 +61,10 @@ pub fn run(count: u64) -> anyhow::Result<Value> {
         ),
         "ids": count,
         "bytes_after_quarter": bytes_after_quarter,
-        "bytes_at_end": shard.bytes(),
-        "id_bytes_at_end": shard.id_bytes(),
+        "bytes_at_end": shard.statistics().bytes(),
+        "id_bytes_at_end": shard.statistics().id_bytes(),
         "unit": "bytes",
-        "growth_after_horizon": round(shard.bytes() as f64 / bytes_after_quarter.max(1) as f64 - 1.0, 4),
+        "growth_after_horizon": round(shard.statistics().bytes() as f64 / bytes_after_quarter.max(1) as f64 - 1.0, 4),
         "limit": 0.05,
     }))
 }

@@ -107,14 +107,14 @@ fn memory(
         let done = frame.chunk.to;
         if done >= next_sample {
             next_sample += (events / MEMORY_SAMPLES).max(1);
-            largest = largest.max(shard.bytes_per_entity());
+            largest = largest.max(shard.statistics().bytes_per_entity());
             on_progress(done);
         }
     }
 
-    let entities = shard.entities();
-    let bytes_per_entity = shard.bytes_per_entity();
-    let reserved_bytes_per_entity = shard.reserved_bytes().div_ceil(entities.max(1));
+    let entities = shard.statistics().entities();
+    let bytes_per_entity = shard.statistics().bytes_per_entity();
+    let reserved_bytes_per_entity = shard.statistics().reserved_bytes().div_ceil(entities.max(1));
 
     // Inspect last, because inspecting an entity folds its buffered rows into tiles, which changes its size.
     let mut tiles: Vec<(Span, f64)> = Vec::new();

@@ -136,7 +136,7 @@ pub(super) fn encode(user: u64, bytes: &mut Vec<u8>) {
 pub(super) fn pages(shard: &mut Shard, user: u64) -> impl Iterator<Item = PageFacts> + use<> {
     let mut key = Vec::new();
     encode(user, &mut key);
-    shard.inspect(0, &key).into_iter().flat_map(|facts| facts.ladders).flatten()
+    shard.reader().inspect(0, &key).into_iter().flat_map(|facts| facts.ladders).flatten()
 }
 
 /// The time of the first event.

@@ -63,6 +63,7 @@ fn write_node(node: &YamlNode, path: &[&str], run: &str, out: &mut String) {
 mod tests {
     use featuregrid_protocol::definition::compile;
     use featuregrid_protocol::ids::ControlIndex;
+    use featuregrid_protocol::plan::SourceKind;
 
     use super::*;
 

@@ -69,7 +69,7 @@ impl HistoryFileBuilder {
     /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
     /// day closes the file and is not added.
     pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
-        let remains = self.eraser.as_mut().and_then(|eraser| eraser.remains(record));
+        let remains = self.eraser.as_mut().and_then(|eraser| eraser.erasure_matcher().remains(record));
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let mut row = 0;
@@ -100,7 +100,7 @@ impl HistoryFileBuilder {
         schemas: &mut OfflineSchemas,
     ) -> Result<(), EventHistoryError> {
         for decoder in [self.segment.decoder()].into_iter().chain(&mut self.eraser) {
-            let loaded = decoder.load_schemas(record, |needed| schemas.get(needed));
+            let loaded = decoder.schemas().load(record, |needed| schemas.get(needed));
             loaded.map_err(|error| EventHistoryError::Schema(format!("{error:#}")))?;
         }
         Ok(())

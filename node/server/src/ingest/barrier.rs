@@ -6,7 +6,7 @@ use std::thread::{Thread, ThreadId};
 use std::time::Duration;
 
 use featuregrid_actors::feed::{ActivationBarrier, BarrierSlot};
-use featuregrid_protocol::control::ActivationPoint;
+use featuregrid_protocol::position::ActivationPoint;
 use parking_lot::{Condvar, Mutex};
 
 /// A stopped thread wakes at this interval to report liveness.

@@ -25,10 +25,9 @@ use featuregrid_base::log::{LogEvent, POLL_RECORDS_MAX};
 use featuregrid_base::obstacles::ObstacleCause;
 use featuregrid_base::tasks::{self, TaskKind};
 use featuregrid_base::{clock, memory};
-use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::diagnostics::quotation::InputQuotation;
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::position::RangePositions;
+use featuregrid_protocol::position::{ActivationPoint, RangePositions};
 use featuregrid_protocol::range::split_keys;
 use featuregrid_protocol::time::Timestamp;
 

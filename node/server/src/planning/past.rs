@@ -12,11 +12,10 @@ use featuregrid_archive::catalog::{PartitionHistory, SourceHistory};
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::outage::OutagePolicy;
-use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::{Plan, SourcePlan};
-use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
 use featuregrid_protocol::time::Timestamp;
 use parking_lot::Mutex;
 

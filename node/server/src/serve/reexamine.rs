@@ -64,7 +64,7 @@ impl DeadLetterExaminer {
         };
 
         // After a failure of the store, the listing continues without waiting for it again.
-        let loaded = decoder.load_schemas(&record, |needed| self.schemas.get(needed));
+        let loaded = decoder.schemas().load(&record, |needed| self.schemas.get(needed));
         if loaded.is_err() {
             self.schemas = OfflineSchemas::new(None, None);
             return None;
@@ -104,7 +104,9 @@ impl DeadLetterExaminer {
                     "event_timestamp: {time} was more than `allowed_lateness` ({allowed}) behind its partition"
                 ))
             }
-            _ if outcome.refusal().is_some() => decoder.explain(&record, outcome).map(InputQuotation::reveal),
+            _ if outcome.refusal().is_some() => {
+                decoder.explainer().explain(&record, outcome).map(InputQuotation::reveal)
+            }
             "undated" | "before_import" => None,
             _ if !is_replayable => Some("the definitions in force accept the record".to_owned()),
             _ => Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned()),

@@ -171,18 +171,16 @@ impl NodeTables {
         };
         let why = format!("not all nodes serve what the source has yet; the table is {state}");
         // Damage is reported only after the timeout, because the table continues as soon as the segment is restored.
-        let is_damaged =
-            self.services.segment_logs.of(table).obstacle().is_some_and(|error| error.kind() == ErrorKind::Damaged);
-        Err(if is_damaged { ClassifiedError::damaged(why) } else { ClassifiedError::timed_out(why) })
+        Err(self.deadline_error(table, why))
     }
 
     /// Requests a load for a lookup, and returns the end of the table log after a load that began after this call.
     ///
     /// # Errors
     /// The state of the table and its reason, if there is no such load by the deadline.
-    pub async fn catch_up(&self, table: SourceId, deadline: Instant) -> Result<Offset, String> {
+    pub async fn catch_up(&self, table: SourceId, deadline: Instant) -> Result<Offset, ClassifiedError> {
         if let Some(why) = self.halted(table) {
-            return Err(format!("halted: {why}"));
+            return Err(ClassifiedError::damaged(format!("halted: {why}")));
         }
 
         let mut only = self.loader_nodes.lock().get(&table).cloned();
@@ -202,7 +200,9 @@ impl NodeTables {
                     self.loader_nodes.lock().insert(table, node);
                     return Ok(end);
                 }
-                (_, TableReply::Loaded(Err(LoadError::Refused(why)))) => return Err(format!("refused: {why}")),
+                (_, TableReply::Loaded(Err(LoadError::Refused(why)))) => {
+                    return Err(ClassifiedError::refused(format!("refused: {why}")));
+                }
                 _ => {}
             }
         }
@@ -214,10 +214,18 @@ impl NodeTables {
             .into_iter()
             .find(|summary| Some(&summary.name) == name.as_ref());
         let summary = summary.filter(|summary| !summary.reason.is_empty());
-        Err(summary.map_or_else(
-            || "still being loaded".to_owned(),
-            |summary| format!("{}: {}", summary.state, summary.reason),
-        ))
+        let state = match summary {
+            Some(summary) => format!("{}: {}", summary.state, summary.reason),
+            None => "still being loaded".to_owned(),
+        };
+        Err(self.deadline_error(table, state))
+    }
+
+    /// Classifies a missed deadline: damage if a segment of the table log is damaged, and otherwise a timeout.
+    fn deadline_error(&self, table: SourceId, why: String) -> ClassifiedError {
+        let is_damaged =
+            self.services.segment_logs.of(table).obstacle().is_some_and(|error| error.kind() == ErrorKind::Damaged);
+        if is_damaged { ClassifiedError::damaged(why) } else { ClassifiedError::timed_out(why) }
     }
 
     pub(super) fn halted(&self, table: SourceId) -> Option<String> {

@@ -113,5 +113,5 @@ impl LoggedRows<'_> {
 
 /// Whether a record is erased. The answer is the same before and after its file has been rewritten.
 fn is_erased(erasures: &mut RecordDecoder, record: &RawRecord<'_>) -> bool {
-    record.is_erased() || erasures.remains(record).is_some()
+    record.is_erased() || erasures.erasure_matcher().remains(record).is_some()
 }

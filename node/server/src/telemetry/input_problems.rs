@@ -132,7 +132,7 @@ impl InputProblems {
         problems.schemas.add(decoder);
         if outcome == RecordOutcome::Tombstone && is_current && !problems.has_tombstone {
             problems.has_tombstone = true;
-            if let Some(text) = decoder.explain_tombstone() {
+            if let Some(text) = decoder.explainer().explain_tombstone() {
                 tracing::warn!(source = source.name, offset = record.offset, "{text}");
             }
         }
@@ -141,7 +141,7 @@ impl InputProblems {
         let reason = match outcome.refusal() {
             Some(reason) => reason,
             None if slot.is_some() => "partly used",
-            None if decoder.finds_no_rows(outcome) => "no rows",
+            None if decoder.explainer().finds_no_rows(outcome) => "no rows",
             None => epoch::implausibility(decoder.last_event_time()).filter(|_| has_event)?,
         };
 
@@ -153,7 +153,10 @@ impl InputProblems {
         }
         *explained += 1;
 
-        let text = decoder.explain(record, outcome).or_else(|| decoder.explain_implausible_time().map(Into::into))?;
+        let text = decoder
+            .explainer()
+            .explain(record, outcome)
+            .or_else(|| decoder.explainer().explain_implausible_time().map(Into::into))?;
         let partition = decoder.partition().number();
         let example =
             text.after(&format!("{} partition {partition} offset {} ({reason}): ", source.name, record.offset));
@@ -205,7 +208,8 @@ impl SourceProblems {
     fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
         let slots = decoder.unseen_slots();
         let source = &decoder.source_plan().name;
-        let explain = |slot: &FieldSlot| (*slot, decoder.explain_unseen(record, *slot).after(&format!("{source}: ")));
+        let explain =
+            |slot: &FieldSlot| (*slot, decoder.explainer().explain_unseen(record, *slot).after(&format!("{source}: ")));
         let unseen = self.unseen.get_or_insert_with(|| slots.iter().map(explain).collect());
         unseen.retain(|(slot, _)| slots.contains(slot));
     }

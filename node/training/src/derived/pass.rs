@@ -87,7 +87,7 @@ impl BatchRecord {
             || rows.any(|(event, values)| {
                 let UndecidedEvent { log_timestamp, event_time, ref fields } = *event;
                 let event = ParsedRecord { offset: self.offset, log_timestamp, admit: true, event_time, fields };
-                decoder.is_erased_with(&event, values)
+                decoder.erasure_matcher().is_erased_with(&event, values)
             })
     }
 }
@@ -180,7 +180,7 @@ impl<'a> LookupPass<'a> {
         }
 
         let first = self.events.len();
-        let is_undecided = self.fill.is_some() && decoder.erases_by_lookups();
+        let is_undecided = self.fill.is_some() && decoder.erasure_matcher().erases_by_lookups();
         let mut undecided = Vec::new();
         decode(decoder, &mut |event| {
             self.events.push(self.evaluator.begin(event));

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use self::slots::SlotResolver;
 use super::fields::FieldResolver;
-use crate::control::ActivationPoint;
 use crate::definition::draft::sink::{RecordDraft, SinkDraft, SinkOrigin};
 use crate::definition::shape::reject;
 use crate::diagnostics::errors::{ErrorCollector, quoted};
@@ -19,6 +18,7 @@ use crate::limits::SINKS_MAX;
 use crate::mutations::{Mutation, enabled};
 use crate::plan::sink::{SinkInterval, SinkPlan};
 use crate::plan::{Plan, ServiceResult};
+use crate::position::ActivationPoint;
 use crate::time::Span;
 
 /// Compiles all sinks and sorts them by name. A sink that continues one of the `previous` plan keeps its start.

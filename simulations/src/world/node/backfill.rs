@@ -101,13 +101,13 @@ impl SimNode {
         });
         for record in records.iter().take_while(|record| record.offset < until) {
             let record = record.as_raw();
-            if decoder.records.load_schemas(&record, |needed| self.schemas.get(needed).ok_or(())).is_err() {
+            if decoder.records.schemas().load(&record, |needed| self.schemas.get(needed).ok_or(())).is_err() {
                 next = record.offset;
                 break;
             }
             let remains = rewriter.as_mut().and_then(|rewriter| {
-                rewriter.load_schemas(&record, |needed| self.schemas.get(needed).ok_or(())).ok()?;
-                rewriter.remains(&record)
+                rewriter.schemas().load(&record, |needed| self.schemas.get(needed).ok_or(())).ok()?;
+                rewriter.erasure_matcher().remains(&record)
             });
             remains.iter().for_each(|_| context.mark("backfill_remains"));
             decoder.records.record(&remains.as_ref().map_or(record, |remains| record.with_content(remains)));

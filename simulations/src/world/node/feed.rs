@@ -6,10 +6,10 @@ use std::sync::Arc;
 use featuregrid_actors::feed::{BarrierSlot, FeedAction, HaltReason, PartitionDecoder, PartitionFeed, ReplayId};
 use featuregrid_actors::replicas::{ReplicaCommand, RestoreId};
 use featuregrid_actors::sinks::{HeldFrames, TriggerChunk};
-use featuregrid_protocol::control::ActivationPoint;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
+use featuregrid_protocol::position::ActivationPoint;
 use featuregrid_protocol::range::RangeSet;
 
 use super::{SimAction, SimGossip, SimNode, SimNodeContext, SimSchemas};

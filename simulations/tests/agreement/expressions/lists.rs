@@ -66,7 +66,7 @@ fn list(random: &mut RandomStream, depth: u64, of: ValueType) -> String {
     }
 }
 
-/// It hides an input of its type, so that any drawn body may use it.
+/// A variable name that shadows an input of the same type, so that any generated body may use it.
 fn variable(random: &mut RandomStream, of: ValueType) -> &'static str {
     match of {
         ValueType::Bool => "p",

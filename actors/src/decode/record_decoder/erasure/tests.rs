@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition::{compile, next_plan};
 use featuregrid_protocol::erasure::{ErasureKey, ErasureSalt};
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
+use featuregrid_protocol::position::{ActivationPoint, OffsetVector, PartitionPosition};
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::table_log::RecordVersion;
 use featuregrid_protocol::time::Span;

@@ -98,6 +98,7 @@ impl StoreRequests {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
     use std::sync::mpsc::sync_channel;
 
     use featuregrid_actors::ports::{PutCondition, PutOutcome, RequestIdAllocator};

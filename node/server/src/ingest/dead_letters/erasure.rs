@@ -41,7 +41,8 @@ impl DeadLetterEraser {
         self.plan.erasures.last_index() == plans.latest().erasures.last_index()
     }
 
-    /// Returns what remains of the record after erasure, or `None` if it is unaffected. See [`RecordDecoder::remains`].
+    /// Returns what remains of the record after erasure, or `None` if it is unaffected.
+    /// See [`featuregrid_actors::decode::ErasureMatcher::remains`].
     pub(crate) fn remains(&mut self, dead_letter: &DeadLetter) -> Result<Option<TableRecord>, DeadLetterError> {
         if !may_be_erased(&self.plan, dead_letter) {
             return Ok(None);
@@ -52,10 +53,10 @@ impl DeadLetterEraser {
         let decoder = self.decoders.entry(partition).or_insert_with(create);
         let record = dead_letter.as_record();
         if decoder.has_erasures() {
-            let loaded = decoder.load_schemas(&record, |needed| self.schemas.get(needed));
+            let loaded = decoder.schemas().load(&record, |needed| self.schemas.get(needed));
             loaded.map_err(|error| DeadLetterError::Schema(ClassifiedError::of(&error)))?;
         }
-        Ok(decoder.remains(&record))
+        Ok(decoder.erasure_matcher().remains(&record))
     }
 
     /// Returns the dead letter without erased data, or `None` if it is erased entirely. A row change that belongs to

@@ -107,7 +107,7 @@ impl TailCollector for NewestRecords {
         }
 
         let payload = record.raw().and_then(|raw| raw.payload);
-        let explanation = record.raw().and_then(|raw| decoder.explain(raw, outcome));
+        let explanation = record.raw().and_then(|raw| decoder.explainer().explain(raw, outcome));
         let described = v1::RecentRecord {
             partition: (!partition.is_import()).then(|| partition.number()),
             offset: record.offset,
@@ -130,7 +130,9 @@ impl TailCollector for NewestRecords {
 fn is_erased(record: &PastRecord<'_>, outcome: RecordOutcome, decoder: &mut RecordDecoder) -> bool {
     let refused = record.raw().filter(|_| outcome.refusal().is_some());
     decoder.erased().is_some()
-        || refused.and_then(|raw| decoder.remains(raw)).is_some_and(|remains| remains.payload.is_none())
+        || refused
+            .and_then(|raw| decoder.erasure_matcher().remains(raw))
+            .is_some_and(|remains| remains.payload.is_none())
 }
 
 fn outcome_name(record: &PastRecord<'_>, outcome: RecordOutcome) -> &'static str {

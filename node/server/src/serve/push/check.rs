@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::decode::{DecodedChunk, ParsedRecord, RawRecord, RecordDecoder, RecordHeaders, RecordOutcome};
+use featuregrid_actors::schemas::NeededSchema;
 use featuregrid_base::clock;
 use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::log::NewRecord;
@@ -90,11 +91,16 @@ impl EventChecker {
 
     pub(super) async fn load_schemas(&mut self, node: &Node, new: &NewRecord, deadline: Instant) -> Result<(), Status> {
         loop {
-            let Some(needed) = self.0.missing_schema(&self.as_raw(new)) else { return Ok(()) };
+            let Some(needed) = self.missing_schema(new) else { return Ok(()) };
             let schema = node.schemas.wait_for(&needed, deadline).await;
             let schema = schema.map_err(|error| error.context(format!("schema {}", needed.id)))?;
-            self.0.add_schema(needed.id, schema);
+            self.0.schemas().add(needed.id, schema);
         }
+    }
+
+    fn missing_schema(&mut self, new: &NewRecord) -> Option<NeededSchema> {
+        let record = self.as_raw(new);
+        self.0.schemas().missing(&record)
     }
 
     /// Decodes a record, and assigns its default key if it has none. The error explains why the record must not be
@@ -117,7 +123,8 @@ impl EventChecker {
             }
             inspect(event);
         });
-        let warning = outcome.and_then(|outcome| decoder.explain(&record, outcome)).map(InputQuotation::reveal);
+        let warning =
+            outcome.and_then(|outcome| decoder.explainer().explain(&record, outcome)).map(InputQuotation::reveal);
 
         // Drain the decoder before any early return, so that nothing of this event affects the next one.
         let rounding = decoder.take_rounding();
@@ -126,7 +133,9 @@ impl EventChecker {
             return Err(format!("it would become a dead letter ({}): {}", reason.name(), warning.unwrap_or_default()));
         }
         // An earlier event may have left its time in the decoder.
-        if let Some(why) = decoder.explain_implausible_time().filter(|_| times.is_some() || record.offset == 0) {
+        if let Some(why) =
+            decoder.explainer().explain_implausible_time().filter(|_| times.is_some() || record.offset == 0)
+        {
             return Err(why);
         }
 

@@ -11,12 +11,13 @@ use featuregrid_actors::ownership::control::{ActiveEntry, StoredControlLog};
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_base::clock;
 use featuregrid_protocol::backfill::BackfillRequest;
-use featuregrid_protocol::control::{ActivationPoint, ControlChange, ControlEntry};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::definition::DefinitionSet;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::ActivationPoint;
 
 use featuregrid_protocol::time::Span;
 

@@ -16,6 +16,7 @@ use featuregrid_object_store::settings::{S3Options, strip_s3_scheme};
 use featuregrid_training::events::EventInput;
 use tempfile::TempDir;
 
+use super::output::print_warnings;
 use super::progress::ProgressLine;
 
 /// A temporary folder that mirrors each object at the path BUCKET/KEY. The folder is only created for the first URL.
@@ -81,10 +82,12 @@ impl BucketFiles {
         let path = folder.join(address.key.trim_end_matches('/'));
         let mut line = ProgressLine::default();
         let mut bytes = 0;
-        address.tree()?.download(&folder, |piece| {
+        let warning = address.tree()?.download(&folder, |piece| {
             bytes += piece;
             line.show(|| format!("{} MiB of {} are downloaded", thousands(bytes >> 20), file.display()));
         })?;
+        drop(line);
+        print_warnings(warning.as_slice());
         Ok(path)
     }
 

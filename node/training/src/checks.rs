@@ -17,7 +17,7 @@ use crate::events::{EventInput, histories, replaced_tables};
 use crate::served_imports::{ImportPass, OtherImportCause, ServedImports};
 use crate::spine::Spine;
 use crate::table_loads::{TableFindings, TableLoads};
-use crate::versions::{rows_of_other_definitions, rows_served_partial};
+use crate::versions::{rows_of_other_definitions, rows_served_partial, rows_served_while_staged};
 
 /// The backoff between completeness checks, each of which may list the last days of the history.
 const CHECKS: RetryPolicy = RetryPolicy { first: Duration::from_millis(250), max: Duration::from_secs(10) };
@@ -54,6 +54,8 @@ pub struct HistoryFindings {
     pub other_imports: BTreeMap<OtherImportCause, usize>,
     /// The number of rows with a feature that was served with partial coverage, but is computed from all events.
     served_partial: usize,
+    /// The number of rows that were served between the staged load of a table and its switch.
+    served_while_staged: usize,
     /// The additional passes for rows whose imports were replaced. Always empty in a distributed run.
     #[serde(skip)]
     pub passes: Vec<ImportPass>,
@@ -72,6 +74,7 @@ impl HistoryFindings {
             *self.other_imports.entry(cause).or_default() += rows;
         }
         self.served_partial += other.served_partial;
+        self.served_while_staged += other.served_while_staged;
         self.tables.add(other.tables);
     }
 }
@@ -100,7 +103,9 @@ impl HistoryChecks {
                     let ServedImports { passes, other_imports } =
                         ServedImports::find(plan, spine, reader, self.passes_max)?;
                     let served_partial = rows_served_partial(plan, spine, reader)?;
-                    findings = HistoryFindings { other_imports, served_partial, passes, ..findings };
+                    let served_while_staged = rows_served_while_staged(plan, spine, reader)?;
+                    findings =
+                        HistoryFindings { other_imports, served_partial, served_while_staged, passes, ..findings };
                 }
             }
             findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine, mode));
@@ -141,6 +146,12 @@ impl HistoryChecks {
             format!("{rows} rows were served under other definitions (control index {index}); their values may differ from the served ones")
         }));
         warnings.extend(findings.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
+        if findings.served_while_staged > 0 {
+            warnings.push(format!(
+                "{} rows were served while `apply` was loading a table; here they may see its new rows, so their values may differ from the served ones",
+                findings.served_while_staged
+            ));
+        }
         if findings.served_partial > 0 {
             warnings.push(format!(
                 "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",

@@ -86,6 +86,21 @@ pub(crate) fn rows_served_partial(plan: &Plan, spine: &Spine, reader: &HistoryRe
     Ok(partial_rows)
 }
 
+/// The number of rows that were served while a backfill, which later switched, was loading one of their tables. Their
+/// tokens may cover staged records that were still hidden from reads.
+pub(crate) fn rows_served_while_staged(plan: &Plan, spine: &Spine, reader: &HistoryReader) -> anyhow::Result<usize> {
+    let Some(history) = reader.activations()? else { return Ok(0) };
+    let reads = spine.reads(plan);
+    let is_read = |name: &str| reads.iter().any(|(_, view)| plan.views[*view].name == name);
+    let was_staging = |index: &ControlIndex| {
+        let Some(served) = history.plan(*index) else { return false };
+        let Some(backfill) = served.backfill() else { return false };
+        history.latest().plan.backfills.has_switched(backfill.index)
+            && backfill.views.iter().any(|view| view.table.is_some() && is_read(&view.name))
+    };
+    Ok(spine.control_indexes().flatten().filter(was_staging).count())
+}
+
 /// For each feature of `view`, the evaluation times at which it was partial under `served` but is complete here.
 fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
     let Some(served_view) = served.view(&view.name) else { return Vec::new() };

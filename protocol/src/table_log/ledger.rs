@@ -129,7 +129,7 @@ pub struct FileFacts {
     pub has_schema: bool,
     /// Whether the last line is terminated; `None` if the file has no lines.
     pub has_line_end: Option<bool>,
-    /// Whether the file is CSV from Spark with backslashes that may or may not be escapes.
+    /// Whether the file is CSV with backslashes that may or may not be escapes.
     pub has_unclear_backslashes: bool,
 }
 

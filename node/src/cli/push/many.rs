@@ -78,6 +78,11 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
     for batch in prepared.batches() {
         let mut batch = batch?;
         let skipped = to_skip.min(batch.len());
+        if skipped == to_skip
+            && let Some(FileEvent { place, .. }) = batch[..skipped].last()
+        {
+            remark!("warning: the events up to {place} are skipped, which is right only if the files are unchanged");
+        }
         batch.drain(..skipped);
         to_skip -= skipped;
         if batch.is_empty() {

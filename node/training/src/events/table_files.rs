@@ -23,7 +23,7 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
         let mut rows = file.open()?;
         // A file of log records is a copy of the table's history, which a loader has already validated.
         if file.has_log_records(&mut rows)? {
-            file.read_rows(rows, feed)?;
+            file.read_table_log(rows, feed)?;
             continue;
         }
 

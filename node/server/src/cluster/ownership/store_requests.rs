@@ -98,8 +98,8 @@ impl StoreRequests {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
     use std::sync::mpsc::sync_channel;
+    use std::time::Duration;
 
     use featuregrid_actors::ports::{PutCondition, PutOutcome, RequestIdAllocator};
     use featuregrid_actors::replicas::ReplicaTable;

@@ -1,10 +1,15 @@
 //! Evaluates all windows of a group in one pass over rows and tiles, from newest to oldest.
 //!
-//! Windows with the same end are nested, so each input is accumulated once. When the pass crosses a window's tail edge,
-//! the running cells are that window's result. Panes are disjoint, so the running cells are reset after each.
+//! A *tile* is the aggregate of a time slice. A *page* contains one entity's raw rows and tiles, in the layout that a
+//! `LadderShape` describes. A *cell* has the fixed-size aggregates of one column, such as count and sum. A *collection*
+//! is an aggregate of variable size, such as a sketch or a list.
 //!
-//! A *cell* has the fixed-size aggregates of one column, such as count and sum. A *collection* is an aggregate of
-//! variable size, such as a sketch or a list.
+//! A window reaches from its *tail edge* (the old end, which moves in steps of one *hop*) to its *head* (the new end).
+//! The *lifetime* is the aggregate without a tail. Windows with the same head are nested, so each input is accumulated
+//! once: when the pass crosses a window's tail edge, the running cells are that window's result. *Panes* are disjoint
+//! windows of equal length, so the running cells are reset after each.
+//!
+//! A `Mutation` is a deliberate bug that only tests enable.
 
 use std::ops::Range;
 
@@ -23,11 +28,12 @@ use crate::aggregate::{
 /// cells. The cells have the same width as those of the page, which is sufficient for the sum of all its rows.
 #[derive(Debug)]
 pub(crate) struct WindowResults {
+    /// Slots of `stride` words: one per window, then the lifetime at index `edges.len()`, then the running cells.
     words: Vec<u64>,
     /// Words of the cells of one window.
     stride: usize,
     form: CellForm,
-    /// The group's reference time.
+    /// The time from which the group's window edges are computed.
     from: Timestamp,
     /// The end of the windows; for panes, of the newest.
     end: Timestamp,
@@ -99,6 +105,7 @@ impl WindowResults {
         shape.cells.load(&self.words[at..at + self.stride], self.form, column)
     }
 
+    /// The statistics at the word positions in `slots`.
     #[inline(always)]
     pub(crate) fn basic(&self, slots: &BasicSlots) -> BasicStatistics {
         slots.load(&self.words, self.form)
@@ -111,7 +118,7 @@ impl WindowResults {
         found.map(|decayed| decayed.total).unwrap_or_default()
     }
 
-    /// A collection of a window's result; `None` selects the lifetime.
+    /// The collection with the index `gather` in a window's result; `None` selects the lifetime.
     pub(crate) fn collection(&self, window: Option<usize>, gather: usize) -> Option<&ValueCollection> {
         self.collections.get(window.unwrap_or(self.edges.len()))?.get(gather)
     }
@@ -136,7 +143,7 @@ pub(crate) struct WindowPass<'a> {
     /// The index of the current window in `out.edges`.
     next: usize,
     has_lifetime: bool,
-    /// See [`WindowGroup::gathers`].
+    /// Per window: whether its result needs the collections as well as the cells.
     gathers: &'a [bool],
 }
 
@@ -212,7 +219,7 @@ impl<'a> WindowPass<'a> {
         PassInterval { is_within, down_to: if is_within { edge } else { self.head } }
     }
 
-    /// The next tail edge.
+    /// The next tail edge, or `Timestamp::MIN` if all windows are closed.
     pub(crate) fn edge(&self) -> Timestamp {
         self.out.edges.get(self.next).map_or(Timestamp::MIN, |(edge, _)| *edge)
     }
@@ -231,7 +238,7 @@ impl<'a> WindowPass<'a> {
             let next = self.out.edges.get(self.next);
             self.head = next.map_or(Timestamp::MIN, |(edge, _)| exclusive_end(*edge + length));
         } else if self.is_past_all() && !self.has_lifetime {
-            // Nothing needs the running state any more, which saves a copy of its collections.
+            // Nothing needs the running state any more, so its collections are moved, as for a pane, and not copied.
             self.close_pane(window);
         } else if self.gathers[window] {
             self.close(window);
@@ -295,27 +302,28 @@ impl<'a> WindowPass<'a> {
     }
 
     /// Stores the running state as a result.
-    fn close(&mut self, row: usize) {
-        self.close_words(row);
+    fn close(&mut self, slot: usize) {
+        self.close_words(slot);
         if let Some((running, answers)) = self.out.collections.split_last_mut() {
-            answers[row].clone_from(running);
+            answers[slot].clone_from(running);
         }
     }
 
     /// Stores the running state as a result and resets it.
-    fn close_pane(&mut self, row: usize) {
-        self.close_words(row);
+    fn close_pane(&mut self, slot: usize) {
+        self.close_words(slot);
         self.running().fill(0);
         if let Some((running, answers)) = self.out.collections.split_last_mut() {
             // The result slot held empty collections.
-            std::mem::swap(running, &mut answers[row]);
+            std::mem::swap(running, &mut answers[slot]);
         }
     }
 
-    fn close_words(&mut self, row: usize) {
+    /// Stores the running cells as a result, without the collections.
+    fn close_words(&mut self, slot: usize) {
         let stride = self.out.stride;
         let running = (self.out.edges.len() + 1) * self.out.stride;
-        self.out.words.copy_within(running..running + stride, row * stride);
+        self.out.words.copy_within(running..running + stride, slot * stride);
     }
 }
 

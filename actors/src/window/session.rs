@@ -1,5 +1,8 @@
 //! Finds the bounds of a session by scanning rows and tiles from the newest event back.
 //!
+//! A session is a run of events in which consecutive ones are at most the *gap* apart. A *tile* is the aggregate of a
+//! time slice. The search ignores everything before the window's *lookback limit*.
+//!
 //! Invariant: a tile no longer than the gap lies in one session, so the times of its first and last event suffice.
 //! Sessions are found at read time from the set of events, so arrival order does not matter, even if a late event joins
 //! two sessions.
@@ -12,7 +15,7 @@ use featuregrid_protocol::time::Timestamp;
 /// A raw row or a tile. All its events belong to one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionPiece {
-    /// The position of the piece in a pass: a row's time or a tile's start.
+    /// The position by which pieces are ordered: a row's time or a tile's start.
     pub(crate) place: Timestamp,
     /// The time of the first event.
     pub(crate) first: Timestamp,
@@ -37,13 +40,14 @@ impl SessionExtent {
         Self { tail: at, head: at, end: at, is_truncated: false }
     }
 
-    /// Finds the session open at `at`, or the last closed one. `piece` gives each of `count` pieces, oldest first.
+    /// Finds the session open at `at` or, if `wants_closed`, the last closed one. `piece` returns each of `count`
+    /// pieces, oldest first.
     ///
     /// `unbroken` is a cache: its pieces are known to have no gap and to lie within the lookback limit, so the search
     /// skips them. On return it holds the longest such run that the search has passed.
     pub(crate) fn find(
         session: SessionWindow,
-        is_last: bool,
+        wants_closed: bool,
         at: Timestamp,
         count: usize,
         piece: impl Fn(usize) -> SessionPiece,
@@ -51,32 +55,34 @@ impl SessionExtent {
     ) -> Self {
         let known = std::mem::take(unbroken);
         let furthest = session.lookback_start(at);
-        let mut end = (0..count).rfind(|index| piece(*index).place < at).map_or(0, |newest| newest + 1);
+        // The pieces `..cursor` are still to be searched.
+        let mut cursor = (0..count).rfind(|index| piece(*index).place < at).map_or(0, |newest| newest + 1);
         let within = |index: Option<usize>| index.map(&piece).filter(|piece| piece.place >= furthest);
         let is_truncated = |oldest: &SessionPiece| oldest.first - session.gap < furthest;
 
-        // Each iteration finds one session, the pieces `end..session_end`, going back in time.
+        // Each iteration finds one session, the pieces `cursor..session_end`, going back in time.
         let mut head = at;
-        while let Some(newest) = within(end.checked_sub(1)) {
+        while let Some(newest) = within(cursor.checked_sub(1)) {
             let mut oldest = newest;
-            let session_end = end;
-            end -= 1;
-            while let Some(older) = within(end.checked_sub(1)).filter(|older| oldest.first - older.last <= session.gap)
+            let session_end = cursor;
+            cursor -= 1;
+            while let Some(older) =
+                within(cursor.checked_sub(1)).filter(|older| oldest.first - older.last <= session.gap)
             {
-                end -= 1;
+                cursor -= 1;
                 oldest = older;
-                if known.contains(&end) {
-                    end = known.start;
-                    oldest = piece(end);
+                if known.contains(&cursor) {
+                    cursor = known.start;
+                    oldest = piece(cursor);
                 }
             }
-            if session_end - end > unbroken.len() {
-                *unbroken = end..session_end;
+            if session_end - cursor > unbroken.len() {
+                *unbroken = cursor..session_end;
             }
 
             // Only the newest session can be open: each older one is followed by more than a gap.
             let is_closed = at - newest.last > session.gap;
-            match (is_last, is_closed) {
+            match (wants_closed, is_closed) {
                 (false, false) => {
                     return Self { tail: oldest.place, head, end: at, is_truncated: is_truncated(&oldest) };
                 }
@@ -85,6 +91,7 @@ impl SessionExtent {
                     return Self { tail: oldest.place, head, end, is_truncated: is_truncated(&oldest) };
                 }
                 (false, true) => break,
+                // Skip the open session.
                 (true, false) => head = oldest.place,
             }
         }

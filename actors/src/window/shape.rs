@@ -2,6 +2,10 @@
 //!
 //! A ladder stores an entity's newest rows raw, and older ones in levels of ever coarser time tiles. A *measure* is a
 //! filter with an input, and a *column* aggregates one measure. T is the maximum event time of the source.
+//!
+//! A *page* is one entity's state in a ladder, stored in 64-bit *words*. For each column, a tile has a *cell* of
+//! fixed-size aggregates and may have variable-size *collections*, such as sketches. A window's *anchor* determines
+//! where it ends. Windows with the same anchor form a group, which one *pass* over the page evaluates.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
@@ -16,7 +20,8 @@ use super::group::{WindowAnchor, WindowGroup, WindowTail};
 use super::units::CalendarUnits;
 use crate::aggregate::{AnswerSpec, CellShape, CellSpec, CollectionKind, TileCollections};
 
-/// Up to this many columns, the presence and bad bits share a word with the partition.
+/// Up to this many columns, a raw row's two flags per column (present, bad value) share a word with its partition
+/// number.
 const PACKED_COLUMNS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +60,7 @@ pub(crate) struct LadderShape {
     pub(crate) groups: Vec<WindowGroup>,
     /// The index of the longest window in the first group; `None` if the ladder has only a lifetime aggregate.
     pub(crate) longest: Option<usize>,
-    /// Set if pages have the versions of a row, and neither raw rows nor tiles.
+    /// Set if the view is a table, whose pages store the versions of one row instead of raw rows and tiles.
     pub(crate) table: Option<TableShape>,
     /// Whether the ladder aggregates rows that change, and so must be able to subtract them.
     pub(crate) has_retractions: bool,
@@ -65,6 +70,7 @@ pub(crate) struct LadderShape {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableShape {
     pub(crate) row: TableRow,
+    /// Whether each version carries the time from which it is in force.
     pub(crate) is_dated: bool,
     /// Whether a page has only its newest version, which is a whole record.
     pub(crate) is_row_view: bool,
@@ -123,12 +129,12 @@ impl LadderShape {
             true => CellSpec { has_value: true, keeps: column.accumulators },
             false => CellSpec { has_value: false, keeps: column.accumulators.of_rows() },
         };
-        let spec: Vec<CellSpec> = plan.columns.iter().map(spec).collect();
+        let cell_specs: Vec<CellSpec> = plan.columns.iter().map(spec).collect();
 
         let mut value_columns = 0;
         let mut text_columns = 0;
         let has_text = |measure: usize| view.measures[measure].has_text();
-        let is_identity_mapping = plan.columns.iter().enumerate().all(|(column, spec)| spec.measure == column);
+        let is_identity_mapping = plan.columns.iter().enumerate().all(|(column, planned)| planned.measure == column);
         let mut inputs = Vec::with_capacity(plan.columns.len());
         for column in &plan.columns {
             let value = has_value(column.measure).then_some(value_columns);
@@ -143,14 +149,15 @@ impl LadderShape {
             CollectionKind::of(spec.keeps, exact_limits(view, plan.columns[column].measure))
                 .map(move |collects| CollectionSpec { column, collects })
         };
-        let collection_specs = spec.iter().enumerate().flat_map(gather).collect();
+        let collection_specs = cell_specs.iter().enumerate().flat_map(gather).collect();
         let sums = |column: &&ColumnPlan| {
             column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
         };
         let summed = plan.columns.iter().filter(sums).fold(0, |bits, column| bits | 1 << column.measure);
         let texts = (0..view.measures.len()).filter(|measure| has_text(*measure));
 
-        // Group the windows of the ladder's features, and its longest window, by their anchors.
+        // Group the windows of the ladder's features, and its longest window, by their anchors. Each window is paired
+        // with a flag, `gathers`, for whether its result needs collections.
         let mut groups = vec![WindowGroup::new(WindowAnchor::EVALUATION_TIME)];
         let features = view.features.iter().filter(|feature| feature.ladder == ladder);
         let feature_windows = features.flat_map(|feature| {
@@ -197,7 +204,7 @@ impl LadderShape {
             quarters,
             slack: source.slack,
             slack_exact: if table.is_some() { source.slack } else { source.slack_exact() },
-            cells: CellShape::new(spec),
+            cells: CellShape::new(cell_specs),
             inputs,
             collection_specs,
             text_columns,
@@ -223,12 +230,12 @@ impl LadderShape {
 
     /// The index of the column's collection of the given kind.
     pub(crate) fn collection_index(&self, column: usize, requested: CollectionKind) -> Option<usize> {
-        self.collection_specs.iter().position(|gather| gather.column == column && gather.collects.serves(requested))
+        self.collection_specs.iter().position(|spec| spec.column == column && spec.collects.serves(requested))
     }
 
     /// The collections of a tile without rows.
     pub(crate) fn empty_collections(&self) -> TileCollections {
-        TileCollections::of(self.collection_specs.iter().map(|gather| gather.collects.empty()).collect())
+        TileCollections::of(self.collection_specs.iter().map(|spec| spec.collects.empty()).collect())
     }
 
     /// The longest window, by its tail.
@@ -248,6 +255,7 @@ impl LadderShape {
     /// The end of the tile of a level that has this start.
     pub(crate) fn tile_end(&self, level: usize, start: Timestamp) -> Timestamp {
         let quarters = self.quarters.as_ref().filter(|_| level + 1 == self.levels.len());
+        // Quarters differ in length, so step into the next tile and round down to its start.
         self.tile_start(level, start + quarters.map_or(self.levels[level].hop, |units| units.longest() + units.hop()))
     }
 
@@ -267,7 +275,8 @@ impl LadderShape {
         self.inputs.len() <= PACKED_COLUMNS_MAX
     }
 
-    /// Words before the numbers of a raw row: time, offset, partition and bits.
+    /// Words before the numbers of a raw row: time, offset and partition, and two words of flags unless these are
+    /// packed.
     pub(crate) fn row_head_words(&self) -> usize {
         if self.is_packed() { 3 } else { 5 }
     }
@@ -284,8 +293,10 @@ impl LadderShape {
     }
 }
 
+/// The sizes up to which the collections of a measure are exact.
 fn exact_limits(view: &ViewPlan, measure: usize) -> ExactLimits {
     let measure_plan = &view.measures[measure];
+    // A deliberate bug that only tests enable.
     if enabled(Mutation::Q4SharedLimit) {
         let alike = view
             .measures

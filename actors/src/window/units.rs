@@ -26,18 +26,20 @@ impl CalendarUnits {
         self.calendar.hop
     }
 
-    /// The start of the unit that contains `t`.
+    /// The start of the unit that contains `t`, rounded down to a multiple of the hop. The result is limited to the
+    /// window's reach, which is how far before `t` a unit may start.
     pub(super) fn start(&self, t: Timestamp) -> Timestamp {
         let earliest = (t - self.calendar.reach()).floor(self.calendar.hop);
         self.first(t).map_or(earliest, |first| first.floor(self.calendar.hop).max(earliest))
     }
 
-    /// The last start of a unit that is not after `t`. It differs from [`Self::start`] only just after a start that was
-    /// rounded down.
+    /// The last rounded unit start that is not after `t`. If a unit starts at 00:20, which is rounded down to 00:00,
+    /// then for 00:10 this returns 00:00, whereas [`Self::start`] returns the start of the previous unit.
     pub(super) fn floor(&self, t: Timestamp) -> Timestamp {
         self.start(t.floor(self.hop()) + self.hop() - Span::TICK)
     }
 
+    /// The maximum length of a unit.
     pub(super) fn longest(&self) -> Span {
         self.calendar.longest()
     }
@@ -53,8 +55,8 @@ impl CalendarUnits {
         let date = self.zone.to_datetime(timestamp).date();
         let first = match self.calendar.unit {
             CalendarUnit::Hour => {
-                let ahead = Span::seconds(self.zone.to_offset(timestamp).seconds().into());
-                return Some((t + ahead).floor(HOUR) - ahead);
+                let utc_offset = Span::seconds(self.zone.to_offset(timestamp).seconds().into());
+                return Some((t + utc_offset).floor(HOUR) - utc_offset);
             }
             CalendarUnit::Day => date,
             CalendarUnit::Week => {

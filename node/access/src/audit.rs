@@ -62,6 +62,8 @@ struct AddressRefusals {
 pub(crate) struct AuditLog {
     target: AuditTarget,
     queue: mpsc::Sender<QueuedLine>,
+    /// The refusals in the current second. The key `None` is shared by unknown addresses and those beyond
+    /// `ADDRESSES_MAX`.
     refusals: Mutex<HashMap<Option<IpAddr>, AddressRefusals>>,
     /// The writer thread, which ends when the queue is closed.
     _writer: Option<ThreadHandle>,
@@ -126,7 +128,7 @@ impl AuditLog {
         self.write(line);
     }
 
-    /// Writes the refusals that were withheld.
+    /// Resets the rate limits, and writes the last withheld refusal of each address.
     pub(crate) fn next_second(&self) {
         let refusals = std::mem::take(&mut *self.refusals.lock());
         for line in refusals.into_values().filter_map(|entry| entry.withheld) {

@@ -50,11 +50,14 @@ type Identified = Result<Arc<CallerIdentity>, BadCredential>;
 struct CachedIdentity {
     identity: Arc<CallerIdentity>,
     rules: Arc<AccessRules>,
+    /// For a JWT: the issuer, and the key set that verified the signature.
     keys: Option<(Arc<IssuerKeys>, Arc<KeySet>)>,
+    /// When the credential expires.
     end: Timestamp,
 }
 
 impl CachedIdentity {
+    /// Whether the credential is unexpired, and neither the rules nor the issuer's keys have been replaced since.
     fn holds(&self, rules: &Arc<AccessRules>, now: Timestamp) -> bool {
         let is_current = |(issuer, used): &(Arc<IssuerKeys>, _)| {
             issuer.usable(now).is_some_and(|current| Arc::ptr_eq(&current, used))
@@ -97,6 +100,7 @@ impl CallerAuthenticator {
         }
     }
 
+    /// Identifies a caller with the keys that the node already has, without waiting.
     pub(crate) fn identify_now(&self, rules: &Arc<AccessRules>, credential: &CallerCredential) -> Identified {
         if let Some(identity) = self.cached(rules, credential) {
             return Ok(identity);
@@ -153,6 +157,7 @@ impl CallerAuthenticator {
 
         let known = rules.tokens.get(&sha256(token.as_bytes())).ok_or("the call has an unknown API token")?;
         let end = match &known.end {
+            // `until` is the expiry as written in the access file.
             Some((end, until)) if now >= *end => return Err(format!("token `{}` ended on {until}", known.name).into()),
             end => end.as_ref().map_or(NEVER, |(end, _)| *end),
         };
@@ -172,6 +177,7 @@ impl CallerAuthenticator {
         let mut rejection = None;
         for trusted in &rules.issuers {
             let keys = self.keys.of(&trusted.source);
+            // Skip the entries of other issuers.
             if !keys.may_be(&jwt.issuer) {
                 continue;
             }
@@ -190,6 +196,7 @@ impl CallerAuthenticator {
                     return Ok(CachedIdentity { identity, rules: Arc::clone(rules), keys: Some((keys, set)), end });
                 }
                 Err(why) => {
+                    // `blames_keys` means that no known key verifies the signature, so newer keys might.
                     rejection = Some(BadCredential {
                         reason: why.reason,
                         keys: why.blames_keys.then_some(keys),

@@ -39,6 +39,7 @@ impl CallAudience {
         if let Self::Roles(roles) | Self::Unlimited(roles) = self { roles } else { &[] }
     }
 
+    /// Whether an admitted call is audited. Calls that need no role, or that readers or pushers may make, are not.
     pub(crate) fn is_audited(self) -> bool {
         matches!(self, Self::Roles(roles) | Self::Unlimited(roles) if !roles.contains(&Read) && !roles.contains(&Push))
             && self != ERASURE_STATUS
@@ -48,18 +49,19 @@ impl CallAudience {
 /// What the request of a call adds to its entry.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct CallDetails {
-    /// Replaces the audience of the entry.
+    /// An audience that the caller must also belong to, because of what the request asks for.
     pub(crate) audience: Option<CallAudience>,
     /// What the call acts on, for the audit log. Never contains the key of an entity.
     pub(crate) object: String,
 }
 
+/// Derives the details of a call from its encoded request message.
 pub(crate) type RequestInspector = fn(&[u8]) -> Result<CallDetails, DecodeError>;
 
 pub(crate) struct CallEntry {
     pub(crate) audience: CallAudience,
     pub(crate) inspect: Option<RequestInspector>,
-    /// A stream is checked again for each message.
+    /// Whether the reply is a stream, for which access is checked again before each message.
     pub(crate) is_stream: bool,
 }
 
@@ -101,6 +103,7 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         "FeatureGrid/GetFeatures" | "Admin/WaitDurable" => plain(READ),
         "FeatureGrid/Push" => inspected(CallAudience::Roles(&[Push]), |message| {
             let PushSelection { views, service } = Message::decode(message)?;
+            // A push that also returns features needs the role `read` as well.
             Ok(CallDetails {
                 audience: (!views.is_empty() || !service.is_empty()).then_some(READ),
                 ..Default::default()
@@ -129,6 +132,7 @@ fn grpc_entry(path: &str) -> Option<CallEntry> {
         "Admin/Apply" => inspected(DEFINE, |message| {
             let v1::ApplyRequest { file, definitions, files, variables, only, dry_run, cancel, .. } =
                 Message::decode(message)?;
+            // The audit line identifies the applied definitions by a hash of their text and variables.
             let values = variables.iter().map(|(name, value)| format!("{name}={value}\n"));
             let text = if files.is_empty() { definitions } else { files.into_iter().map(|file| file.text).collect() };
             let hash = format!("sha256 {}", hex::encode(sha256((text + &values.collect::<String>()).as_bytes())));
@@ -207,6 +211,7 @@ fn stream(entry: Option<CallEntry>) -> Option<CallEntry> {
     Some(CallEntry { is_stream: true, ..entry? })
 }
 
+/// Details that only name the call's object for the audit log.
 fn about(object: String) -> Result<CallDetails, DecodeError> {
     Ok(CallDetails { audience: None, object })
 }

@@ -48,7 +48,8 @@ impl AccessSettings {
     pub async fn probe(&self) -> anyhow::Result<Vec<(String, anyhow::Result<usize>)>> {
         let keys = KeyStore::new(None, self.service_account.clone());
         let mut issuers = Vec::new();
-        for issuer in &self.watch()?.0.get().issuers {
+        let (rules, _) = self.watch()?;
+        for issuer in &rules.get().issuers {
             issuers.push((issuer.name.clone(), keys.of(&issuer.source).probe().await));
         }
         Ok(issuers)
@@ -58,11 +59,14 @@ impl AccessSettings {
     /// a port cannot change that later.
     fn watch(&self) -> anyhow::Result<(ReloadedValue<AccessRules>, Vec<ClientApi>)> {
         let first = AccessRules::read(&self.file)?;
-        let is_plain = |api: &ClientApi| !self.has_tls || *api == ClientApi::Metrics && first.open.contains(api);
+        // An open port needs no credential. An open metrics port is plaintext even if the node has TLS.
+        let is_plain = |api: &ClientApi| !self.has_tls || (*api == ClientApi::Metrics && first.open.contains(api));
+        // The ports on which others could read credentials. Every version of the rules must leave these open.
         let mut exposed = self.ports.clone();
         exposed.retain(|(api, address)| !self.is_insecure && is_plain(api) && !is_loopback(address));
 
         let path = self.file.clone();
+        // With TLS, only an initially open metrics port can be exposed, and a restart switches it to TLS.
         let advice = if self.has_tls { "restart the node" } else { "set tls.ca (--tls-ca)" };
         let rules = ReloadedValue::watch(&self.file, MESSAGES, move |text| {
             let rules = AccessRules::parse(&path, text)?;
@@ -161,6 +165,7 @@ impl AccessControl {
         self.tls_ports.contains(&api)
     }
 
+    /// The current values of the access metrics.
     #[must_use]
     pub fn sample(&self) -> AccessSample {
         let rules = self.rules.get();

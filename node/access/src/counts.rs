@@ -58,6 +58,7 @@ impl AccessCounts {
         let mut calls = Vec::new();
         for (api, by_role) in ClientApi::ALL.into_iter().zip(&self.calls) {
             for (role, counts) in AccessRole::ALL.map(AccessRole::name).into_iter().chain(["none"]).zip(by_role) {
+                // The routes of the HTTP ports need either the role `read` or none.
                 if api == ClientApi::Grpc || ["read", "none"].contains(&role) {
                     let counts = OUTCOMES.into_iter().zip(counts);
                     calls.extend(counts.map(|(name, count)| ([api.name(), role, name], count.load(Ordering::Relaxed))));

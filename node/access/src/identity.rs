@@ -1,4 +1,6 @@
 //! A caller, with the rights of all its grants.
+//!
+//! A grant in the access file assigns roles to a subject (`to`), either for all objects or for those under `only`.
 
 use std::sync::{Arc, LazyLock};
 
@@ -18,7 +20,8 @@ pub struct CallerIdentity {
     pub name: Arc<str>,
     /// All roles of the caller, including those that it has only for some objects.
     pub roles: RoleSet,
-    /// For each role, the objects to which it is restricted. All are `None` if the access file has no `only`.
+    /// For each role, the objects to which it is restricted; `None` means no restriction. All are `None` if the access
+    /// file has no `only`.
     scopes: [Option<Arc<ObjectScope>>; AccessRole::ALL.len()],
     /// The `to` and the limits of the caller's first grant that has limits.
     pub(crate) limits: Option<(String, GrantLimits)>,
@@ -39,10 +42,11 @@ impl CallerIdentity {
     pub(crate) fn new(name: &str, rules: &AccessRules, is_subject: impl Fn(&GrantSubject) -> bool) -> Arc<Self> {
         let grants = || rules.grants.iter().filter(|grant| is_subject(&grant.subject));
         let scope = |role| union(grants().filter(|grant| grant.roles.contains(role)).map(|grant| &grant.scope));
+        let has_restricted_grants = !rules.names.is_empty();
         Arc::new(Self {
             name: name.into(),
             roles: grants().flat_map(|grant| grant.roles.iter()).collect(),
-            scopes: AccessRole::ALL.map(|role| scope(role).filter(|_| !rules.names.is_empty())),
+            scopes: AccessRole::ALL.map(|role| scope(role).filter(|_| has_restricted_grants)),
             limits: grants().find_map(|grant| Some((grant.to.clone(), grant.limits?))),
         })
     }
@@ -54,6 +58,7 @@ impl CallerIdentity {
         union(roles.iter().map(|role| &self.scopes[*role as usize]))
     }
 
+    /// Whether the caller has `role` for all objects.
     #[must_use]
     pub fn has_unlimited(&self, role: AccessRole) -> bool {
         self.roles.contains(role) && self.scopes[role as usize].is_none()

@@ -67,6 +67,7 @@ impl<'t> PresentedJwt<'t> {
         signatures::install();
         let TrustedIssuer { audience, audience_claim, .. } = trusted;
         let mut validation = Validation::new(self.algorithm);
+        // If another claim stands in for `aud`, the loop below checks it instead of the library.
         validation.validate_aud = audience_claim.is_none();
         validation.set_required_spec_claims(if validation.validate_aud {
             &["iss", "aud", "exp"]
@@ -93,6 +94,7 @@ impl<'t> PresentedJwt<'t> {
                     let end = time_of(&verified.claims["exp"]).unwrap_or(Timestamp(0));
                     return Ok((verified.claims, end + Span::seconds(LEEWAY_SECONDS as i64)));
                 }
+                // Another matching key may still verify the signature.
                 Err(error) if *error.kind() == ErrorKind::InvalidSignature => reason = explain(error.kind(), audience),
                 Err(error) => return Err(JwtRejection { reason: explain(error.kind(), audience), blames_keys: false }),
             }
@@ -101,6 +103,7 @@ impl<'t> PresentedJwt<'t> {
     }
 }
 
+/// Converts a claim in Unix seconds. The clamp prevents an overflow of the microseconds.
 fn time_of(seconds: &Value) -> Option<Timestamp> {
     Some(Timestamp(0) + Span::seconds(seconds.as_f64()?.clamp(0.0, 1e12) as i64))
 }

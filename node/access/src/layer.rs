@@ -55,10 +55,13 @@ struct GuardedCall {
     uri: hyper::Uri,
     address: Option<SocketAddr>,
     credential: CallerCredential,
+    /// Who may make the call. `Roles` accepts any grant of a listed role, and `Unlimited` only a grant for all objects.
     audience: CallAudience,
     is_stream: bool,
     identity: Option<Arc<CallerIdentity>>,
+    /// What the call acts on, for the audit log.
     object: String,
+    /// Set while the call is counted against the caller's limits.
     permit: Option<CallPermit>,
     /// The audit line that was written at the start of the call, until the line with its outcome is written.
     audited: Option<AuditLine>,
@@ -100,6 +103,7 @@ impl GuardedCall {
                 self.is_stream = entry.is_stream;
                 inspect = entry.inspect;
             }
+            // On an open port, which needs no credential, the router answers unknown paths.
             None if matches!(self.credential, CallerCredential::Needless) => return Ok(request),
             // An unknown call keeps the initial audience, which has no roles, and so is refused below.
             None => {}
@@ -130,6 +134,7 @@ impl GuardedCall {
         identified: Result<Arc<CallerIdentity>, BadCredential>,
     ) -> Result<Arc<CallerIdentity>, CallRefusal> {
         let identity = identified.map_err(|bad| {
+            // Undecided means that this node lacks the issuer's keys to verify the credential.
             let (outcome, refusal) = match bad.is_undecided {
                 true => (AccessOutcome::Undecided, CallRefusal::undecided()),
                 false => (AccessOutcome::Unauthenticated, CallRefusal::unauthenticated()),
@@ -150,12 +155,14 @@ impl GuardedCall {
 
         self.record_refusal(AccessOutcome::Denied, None);
         let mut refusal = CallRefusal::denied(&self.line().identity, call_name(self.api, self.uri.path()), roles);
+        // The caller may have the role, but restricted to some objects.
         if self.identity.as_ref().is_some_and(|identity| roles.iter().any(|role| identity.roles.contains(*role))) {
             refusal.message += " in a grant without `only`";
         }
         Err(refusal)
     }
 
+    /// The first role of the audience that the caller has.
     fn held_role(&self) -> Option<AccessRole> {
         let identity = self.identity.as_ref()?;
         self.audience.roles().iter().copied().find(|role| match self.audience {
@@ -167,6 +174,7 @@ impl GuardedCall {
     /// Applies the caller's rate limits, and meters the request body. Calls that need no role are exempt, because
     /// clients make them every second for routing.
     fn apply_limits(&mut self, request: Request) -> Result<Request, CallRefusal> {
+        // `inspect` calls this function a second time, which must not take a second permit.
         let identity = self.identity.as_ref().filter(|_| self.permit.is_none() && !self.audience.roles().is_empty());
         let Some(CallerIdentity { name, limits: Some((grant, limits)), .. }) = identity.map(|identity| &**identity)
         else {
@@ -209,7 +217,8 @@ impl GuardedCall {
         let Some(audience) = details.audience else { return Ok(request) };
         let original_audience = std::mem::replace(&mut self.audience, audience);
         self.check_role()?;
-        // A push that reads is still counted as a push.
+        // The further audience stays only if it makes the call audited. So a push that reads is still counted as a
+        // push.
         if !audience.is_audited() {
             self.audience = original_audience;
         }

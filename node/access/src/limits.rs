@@ -67,6 +67,7 @@ impl UsageTable {
         // The size of a call is not known yet, so it needs one byte, and may leave a debt.
         let bytes_full_at = usage.bytes_full_at.max(now) + limits.bytes.map_or(Duration::ZERO, |rate| rate.time_for(1));
         for (name, rate, full_at) in [("calls", limits.calls, calls_full_at), ("bytes", limits.bytes, bytes_full_at)] {
+            // An empty bucket fills in one period. A later `full_at` means that the call would overdraw it.
             let retry_after = rate.map_or(Duration::ZERO, |rate| (full_at - now).saturating_sub(rate.period));
             if !retry_after.is_zero() {
                 return Err(ExceededLimit { name, retry_after });
@@ -90,6 +91,7 @@ impl UsageTable {
     }
 }
 
+/// Charges the bytes of requests and replies to an identity's byte bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct UsageMeter {
     rate: Option<LimitRate>,

@@ -1,4 +1,7 @@
 //! The content of the access file, and which grants apply to a caller. `parse` reads the file.
+//!
+//! A grant assigns roles to a subject: an API token, a certificate or a JWT claim. The grant's `only` restricts it to
+//! some objects of the definitions, which are listed by name or by owning team.
 
 mod parse;
 #[cfg(test)]
@@ -148,7 +151,7 @@ impl AccessRules {
 }
 
 /// Whether the claim at a dotted path is `wanted`, or has it as an item or a key. The names of claims may have dots
-/// themselves.
+/// themselves, so the path is first tried as one name, and then split at each dot.
 pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
     let is_wanted = |value: &Value| match value {
         // RFC 8693 separates scopes by spaces.

@@ -43,6 +43,7 @@ struct FetchedKeys {
 pub(crate) struct KeySet {
     pub(crate) issuer: String,
     fetched: Timestamp,
+    /// Each key as a JSON Web Key (JWK), and in parsed form.
     keys: Vec<(Value, DecodingKey)>,
 }
 
@@ -66,6 +67,7 @@ impl KeySet {
         self.fetched < issued.unwrap_or(now - Span::seconds(CALLER_WAIT.as_secs() as i64))
     }
 
+    /// The keys that may have signed a JWT. A key id or an algorithm is compared only if both sides state it.
     pub(super) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &DecodingKey> {
         let fits = move |(jwk, key): &&(Value, DecodingKey)| {
             key.family() == algorithm.family()
@@ -89,12 +91,14 @@ impl KeyStore {
         Self { folder, service_account, issuers: Mutex::default() }
     }
 
+    /// The keys of a source. On first use, they are loaded from the copy on disk, if there is one.
     pub(crate) fn of(&self, source: &KeySource) -> Arc<IssuerKeys> {
         let mut issuers = self.issuers.lock();
         if let Some(known) = issuers.iter().find(|known| known.source == *source) {
             return Arc::clone(known);
         }
 
+        // The copy is named after a hash of the keys' origin. Keys from a local file need no copy.
         let origin = match source {
             KeySource::Web { issuer, keys, .. } => Some(format!("{issuer} {}", keys.clone().unwrap_or_default())),
             KeySource::Kubernetes => Some("kubernetes".to_owned()),
@@ -176,6 +180,7 @@ impl IssuerKeys {
                 Ok(fetched) => drop(tokio::task::spawn_blocking(move || keys.replace(fetched)).await),
                 Err(error) => tracing::warn!(error = format!("{error:#}"), "cannot fetch the keys of an issuer"),
             }
+            // Releasing the lock wakes the callers that wait in `refresh`.
             drop(last);
         });
     }

@@ -1,5 +1,8 @@
 //! Follows the reply of an admitted call: counts its bytes, ends a stream whose caller has lost the role, and records
 //! the outcome.
+//!
+//! A call has a `permit` while it is counted against the caller's rate limits, and `audited` holds its audit line until
+//! the outcome is written.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -28,6 +31,7 @@ pub(super) async fn follow(mut call: GuardedCall, handler: impl Future<Output = 
         call.finish(code);
     }
 
+    // Streams are audited calls, so this shortcut never skips their repeated checks.
     if call.permit.is_none() && call.audited.is_none() {
         return response;
     }
@@ -74,10 +78,13 @@ impl GuardedCall {
         if rules.open.contains(&self.api) {
             return Ok(());
         }
+        // The port needed no credential when the call began, but needs one now.
         if matches!(self.credential, CallerCredential::Needless) {
             self.credential = CallerCredential::Missing;
         }
 
+        // A scope is the set of objects that the caller may access, and `None` means all objects. The stream continues
+        // only if the scope is unrestricted or unchanged.
         let roles = self.audience.roles();
         let before = self.identity.as_ref().and_then(|identity| identity.scope(roles));
         let identified = self.control.authenticator.identify_now(&rules, &self.credential);

@@ -18,6 +18,7 @@ use crate::calls::ClientApi;
 use crate::limits::{GrantLimits, LimitRate};
 use crate::roles::AccessRole;
 
+/// A parsed value, or an error message with its location.
 type Parsed<T> = Result<T, LocatedText>;
 
 /// What a grant's `to` begins with, apart from the names of issuers.
@@ -89,7 +90,10 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
         KeySource::Kubernetes
     } else {
         let issuer = required(issuer, node, "issuer")?;
+        // `keys` is either a file path or a URL. The inner option is `None` for a URL.
         let path = optional(location, |keys| (!keys.contains("://")).then(|| file(keys)).transpose())?;
+        // Without `keys`, the issuer is the URL for discovering them, so it must be HTTPS or loopback. With `keys`, any
+        // name is accepted except a remote `http://` URL.
         if location.is_none() || scalar(issuer, text)?.starts_with("http://") {
             scalar(issuer, trusted_url)?;
         }
@@ -149,6 +153,7 @@ fn subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> {
     }
 }
 
+/// Parses a grant's `only`, which restricts the grant to some objects, and appends the listed names to `all`.
 fn scope(node: &YamlNode, all: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
     let empty = || mistake(node.at, "`only` names nothing; write, for example, { owner: ads } or { views: [clicks] }");
     if node.entries().is_empty() {

@@ -41,7 +41,8 @@ enum ReplyContent {
 }
 
 impl ReplyBody {
-    /// `unsent` belongs to the connection of the read.
+    /// Takes over the memory permits of the read's `ticket`. `unsent` tracks the pending replies of the read's
+    /// connection.
     #[must_use]
     pub fn new(reply: Vec<u8>, protocol: ReplyProtocol, ticket: &ReadTicket, unsent: Arc<UnsentReplies>) -> Self {
         let left = reply.len();

@@ -1,8 +1,9 @@
 //! Admission control for reads: an overloaded node answers as many as it can in time, and refuses the others early.
 //!
-//! A read holds three things through its [`ReadTicket`]:
+//! Through its [`ReadTicket`], a read holds a *slot* (a place among the reads in flight), a *turn* (the right to run)
+//! and *memory* for its reply:
 //!
-//! | what | from | until | if there is none |
+//! | resource | held from | held until | if none is free |
 //! |---|---|---|---|
 //! | a slot | its first byte | its reply is built | it is refused at once |
 //! | a turn | before it is decoded | its reply is built, or it waits for offsets or another node | it waits |

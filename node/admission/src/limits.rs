@@ -60,15 +60,19 @@ impl AdmissionLimits {
         self.reply_bytes / 8
     }
 
+    /// The slots for a request. `leaves` is the number of permits that must stay free afterwards.
     pub(crate) fn slots(&self, class: ReadClass, request_bytes: usize) -> PermitRequest {
         let leaves = if class == ReadClass::Peer { 0 } else { self.reads };
         PermitRequest { amount: 1 + request_bytes / self.request_bytes_per_slot, leaves }
     }
 
+    /// The turns for a request, which takes at most a quarter of all turns.
     pub(crate) fn turn(&self, request_bytes: usize) -> PermitRequest {
         PermitRequest { amount: (1 + request_bytes / REQUEST_BYTES_PER_TURN).min(self.turns.div_ceil(4)), leaves: 0 }
     }
 
+    /// The memory for a reply. Each class leaves one reserve free per higher class: `Peer` none, `Client` one, `Bulk`
+    /// two.
     pub(crate) fn memory(&self, class: ReadClass, bytes: usize) -> PermitRequest {
         PermitRequest { amount: bytes, leaves: class as usize * self.reserve() }
     }

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use crate::limits::ReadClass;
 use crate::queue::{PermitQueue, PermitRequest};
 
+/// The order in which waiters are served: by priority class, and then by the earliest due time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WaiterRank {
     pub(crate) class: ReadClass,
@@ -66,7 +67,8 @@ impl PermitPool {
         self.0.lock().taken
     }
 
-    /// Whether a read has waited since the last call with this counter.
+    /// Whether any request has had to wait since the last call. `seen` is the caller's copy of the total number of
+    /// waits, and is updated.
     pub(crate) fn was_short(&self, seen: &mut u64) -> bool {
         let queue = self.0.lock();
         let previously_seen = std::mem::replace(seen, queue.arrivals);

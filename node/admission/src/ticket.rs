@@ -42,9 +42,11 @@ struct TicketState {
     turn: Option<HeldPermits>,
     memory: HeldPermits,
     request_bytes: usize,
+    /// The number of entities in the reply.
     rows: usize,
     size: ReplySize,
-    /// The bytes that were charged through `AnswerMeter` and not yet refunded.
+    /// The bytes of the shards' answers, from which the reply is built, that are currently charged through
+    /// `AnswerMeter`.
     charged: usize,
     /// The bytes to reserve for the next attempt, if the current attempt has run out of memory.
     wanted: Option<usize>,
@@ -127,7 +129,8 @@ impl ReadTicket {
             if bytes > limits.reply_bytes {
                 let TicketState { rows, size, .. } = *self.state.lock();
                 let fitting = limits.reply_bytes / (size.fixed + size.variable_max).max(1);
-                // The size bound ignores numbers wider than 64 bits, so it may wrongly suggest that all rows fit.
+                // The size bound ignores numbers wider than 64 bits, so it may wrongly suggest that all rows fit. The
+                // error then advises a quarter of them.
                 let fitting = if fitting < rows { fitting } else { rows / 4 };
                 return Err(ReadRefusal::TooLarge { bytes_max: limits.reply_bytes, fitting });
             }
@@ -137,6 +140,8 @@ impl ReadTicket {
             self.state.lock().memory = held.ok_or(ReadRefusal::Memory)?;
         }
 
+        // Classes are ordered `Peer < Client < Bulk`. `Bulk` matters only for memory, so it ranks as `Client` for a
+        // turn.
         let rank = WaiterRank { class: self.rank.class.min(ReadClass::Client), ..self.rank };
         let request = limits.turn(self.state.lock().request_bytes);
         let turn = turns.take(rank, request, self.start_by).await.ok_or(ReadRefusal::Deadline)?;
@@ -215,6 +220,7 @@ impl AnswerMeter for ReadTicket {
     fn charge(&self, bytes: usize) -> bool {
         let mut state = self.state.lock();
         let charged = state.charged + bytes;
+        // More answers may follow, so a retry reserves twice the bytes seen so far.
         let is_held = self.hold(&mut state, charged, 2).is_ok();
         if is_held {
             state.charged = charged;

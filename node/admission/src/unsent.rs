@@ -35,6 +35,7 @@ fn idle_checks_max(is_memory_short: bool) -> u32 {
 pub struct UnsentReplies {
     /// The bytes that the transport holds.
     bytes: AtomicUsize,
+    /// The number of checks since the transport last released a chunk.
     idle_checks: AtomicU32,
     large: Mutex<Vec<Weak<LargeReply>>>,
 }
@@ -108,6 +109,8 @@ impl LargeReply {
         let ReplyRest { bytes, memory, idle_checks } = rest.as_mut()?;
         *idle_checks = 0;
 
+        // The chunk is a copy, because a slice would keep the whole reply allocated after it is dropped. The copy is
+        // charged on top of the reply, even if that exceeds the memory budget.
         let copy = bytes.split_to(bytes.len().min(CHUNK_BYTES)).to_vec();
         let chunk = Arc::clone(&self.connection).chunk(memory.overdraw(copy.len()), copy);
         if bytes.is_empty() {

@@ -3,8 +3,9 @@
 //! A [`SourceHistory`] shows the files that existed when it was opened. It finds the end of each partition before it
 //! lists anything, so days that are listed at different times still fit together.
 //!
-//! Three kinds of small records say which files must exist. The *bookmark* of a partition points to a recent end of its
-//! chain of files, the *coverage* says how far the history is complete, and the *starts* say where it begins.
+//! The files of a partition form a *chain*: the footer of each determines the name of the next. Three kinds of small
+//! records say which files must exist. The *bookmark* of a partition points to a recent end of its chain, the
+//! *coverage* says how far the history is complete, and the *starts* say where it begins.
 //!
 //! `records` reads where partitions begin and end, and `extent` detects gaps with that. `days` caches the listings,
 //! `cursor` walks through them, and `partition` offers the searches. [`folders`] divides the whole store into parts
@@ -96,6 +97,8 @@ impl SourceHistory {
         for number in numbers {
             let MarkedEnd { bookmark, end } = marked.get(&number).copied().unwrap_or_default();
             let start = starts.get(name, number);
+            // An import stands in for deleted files, except for events that were replayed after the import. The starts
+            // record the bounds of such events. Without a recorded start, the widest bounds are assumed.
             let replayed = match (start, bookmark, served) {
                 (None, Some(bookmark), Some(plan)) => {
                     let HistoryFileStart { from, day } = bookmark.start();
@@ -111,12 +114,12 @@ impl SourceHistory {
                 is_table: served.zip(id).is_some_and(|(plan, id)| plan.sources.has_table_log(id)),
                 replayed,
             };
-            // A partition without events must not cause a search through all days. A lost bookmark alone must not hide
-            // files, so a second record has to agree.
-            let is_unused = has_records
-                && !marked.contains_key(&number)
-                && extent.start.is_none()
-                && (extent.end == 0 || starts.sources.contains_key(name));
+            // A partition without events must not cause a search through all days. Such a partition has neither a
+            // bookmark nor a start. Both could also be lost, so another record has to agree: either the coverage has no
+            // events, or the starts of this source are intact.
+            let has_begun = marked.contains_key(&number) || extent.start.is_some();
+            let is_confirmed_empty = extent.end == 0 || starts.sources.contains_key(name);
+            let is_unused = has_records && !has_begun && is_confirmed_empty;
             let run = (!is_unused).then(|| FileRun::new(Arc::clone(&listings), number, &extent, end));
             let extent = PartitionExtent::new(name, number, extent);
             history.partitions.insert(number, PartitionHistory::new(Arc::clone(store), extent, run));
@@ -124,8 +127,8 @@ impl SourceHistory {
         Ok(history)
     }
 
-    /// Like [`Self::open`]. A derived source that `plan` declares also gets the files of its parent from before its
-    /// start.
+    /// Like [`Self::open`], but a derived source that `plan` declares also gets the files of its parent from before its
+    /// start. A derived source is a copy of the parent's events with looked-up fields.
     pub async fn open_with_parent(
         store: &Arc<dyn ObjectStore>,
         name: &str,
@@ -136,11 +139,13 @@ impl SourceHistory {
         let derived = plan.sources.id_of(name).filter(|id| plan.derivations().derived_sources().contains(id));
         let Some(source) = derived.and_then(|id| plan.source(id)) else { return Ok(history) };
         let mut starts = source.past.derived.start.clone();
+        // A partition that was derived from offset 0 on needs no files of the parent.
         starts.retain(|_, start| start.next > 0);
         if starts.is_empty() {
             return Ok(history);
         }
 
+        // For a derived source, `import_name` is the name of the parent.
         let parent = Self::open(store, source.import_name(), served).await?;
         for (number, start) in starts {
             let mut partition = history.partition(number);

@@ -6,8 +6,8 @@
 //! Parquet readers find everything through the footer, so they never see the bytes before it. The end of a file can be
 //! checked without its row groups.
 //!
-//! The footer names featuregrid as the writer if and only if the file has checksums. So damage to one of the two marks
-//! is noticed, while files of earlier releases and files that another tool has rewritten have neither.
+//! A file with checksums has two marks: `FGCHECK1`, and featuregrid as the writer in the footer. Damage to either one
+//! is noticed through the other. Files of earlier releases, and files that another tool has rewritten, have neither.
 
 use bytes::Bytes;
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
@@ -21,6 +21,7 @@ const MISMATCH: &str = "its checksum is wrong";
 
 /// Where the footer of a file begins; `None` if `tail` does not reach back to there.
 fn footer_start(tail: &[u8]) -> Option<usize> {
+    // A Parquet file ends with the footer's length in four bytes, and then `PAR1`.
     let (before, [length @ .., _, _, _, _]) = tail.split_last_chunk::<8>()?;
     before.len().checked_sub(u32::from_le_bytes(*length) as usize)
 }
@@ -36,9 +37,11 @@ pub fn insert(mut file: Vec<u8>) -> Vec<u8> {
     file
 }
 
+/// The two checked parts of a file, each with its stored checksum.
 struct StoredChecksums<'f> {
     row_groups: &'f [u8],
     of_row_groups: u64,
+    /// Everything from the checksum of the row groups to the end of the file.
     end: &'f [u8],
     of_end: u64,
 }

@@ -3,6 +3,9 @@
 //! A derived source adds looked-up values to the events of its parent. A *fill* computes these values for past events.
 //! The results are stored in content-addressed blocks, each for an interval of records. An index lists the blocks. The
 //! index is written last, and is named after the control log entry that began the fill.
+//!
+//! Records are numbered within a *sequence*, which is a partition or an import. A block's *place* is its sequence and
+//! its number in that sequence. A block maps offsets, relative to its own start, to encoded lookups.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +26,8 @@ use crate::PastError;
 use featuregrid_files::import::put_file;
 use featuregrid_files::stored::DamagedObject;
 
-/// One block per partition stays open. All are closed when a new partition finds more records than this in them.
+/// One block per sequence stays in memory. If these hold more records than this when a new sequence begins, all are
+/// closed.
 const OPEN_RECORDS_MAX: usize = 1 << 20;
 
 /// Storage for lookup blocks. The methods block the calling thread.

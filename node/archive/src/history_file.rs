@@ -82,6 +82,7 @@ impl ListedHistoryFile {
         Ok(self.fetch(store).await?.footer)
     }
 
+    /// Checks that the footer has the same day and first offset as the file's name.
     fn check_name(&self, footer: HistoryFileMetadata) -> Result<HistoryFileMetadata, String> {
         match footer.from.start() {
             start if start == self.name.start() => Ok(footer),
@@ -121,6 +122,7 @@ impl CheckedHistoryFile {
         if self.footer.events == 0 {
             return Ok(());
         }
+        // `constants` are columns that come from the names of folders. History files need none.
         let input = InputFile { path: self.location.into(), constants: Vec::new() };
         EventFile::new(feed.plan, source, input).read_parquet(self.content, feed)
     }

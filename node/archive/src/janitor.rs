@@ -52,7 +52,9 @@ pub struct JanitorSweep<'a> {
     pub store: &'a Arc<dyn ObjectStore>,
     pub settings: RetentionSettings,
     pub now: Timestamp,
+    /// The version of the stored formats that the cluster may write.
     pub level: FormatLevel,
+    /// All plans (compiled definitions) that have been in force.
     pub activations: &'a ActivationHistory,
     /// Returns the offsets that all snapshots have reached; `None` while a range has no owner.
     pub durable: &'a (dyn Fn() -> Option<OffsetVector> + Sync),
@@ -64,6 +66,7 @@ pub struct JanitorSweep<'a> {
 
 impl JanitorSweep<'_> {
     pub async fn run(&self) -> Result<(), SweepError> {
+        // A running backfill may read objects that would otherwise be due.
         if self.kind.waits_for_backfills() && self.activations.latest().plan.backfill().is_some() {
             return Err(SweepError::Superseded);
         }
@@ -118,7 +121,7 @@ impl JanitorSweep<'_> {
 
             token = page.next;
             // A single remaining object proves nothing, because `count_due` may need its successor to decide.
-            if token.is_none() || due.is_empty() && remaining.len() > 1 {
+            if token.is_none() || (due.is_empty() && remaining.len() > 1) {
                 return Ok(());
             }
         }

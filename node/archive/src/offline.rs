@@ -46,7 +46,8 @@ impl HistoryReader {
         })
     }
 
-    /// Creates a reader for a fill that runs inside a node. `plan` is treated as the active plan.
+    /// Creates a reader for a fill (the computation of lookups for past events) inside a node. `plan` is treated as the
+    /// active plan.
     #[must_use]
     pub fn under(plan: Arc<Plan>, store: Arc<dyn ObjectStore>, runtime: Handle, allow_gap: bool) -> Self {
         Self { store, runtime, _own_runtime: None, activations: Some(ActivationHistory::new(plan)).into(), allow_gap }

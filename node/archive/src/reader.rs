@@ -52,7 +52,7 @@ impl SizedObject for ListedHistoryFile {
 /// The content of an object; `None` if it does not exist.
 pub type FetchResult = Result<Option<StoredObject>, StoreTimeoutError>;
 
-/// Whether a batch of concurrent requests can take no further object. Its size is a share of the memory limit.
+/// Whether a batch of concurrent requests is full. The byte limit is 1/128 of the memory limit, and at most 32 MiB.
 #[must_use]
 pub fn is_full_batch(objects: usize, bytes: u64) -> bool {
     objects >= REQUESTS_MAX || bytes >= memory::share(128, 32 << 20) as u64

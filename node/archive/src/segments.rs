@@ -1,9 +1,12 @@
 //! A node's view of a segment log in the object store. Each table has such a log, and so does each partition of a
-//! derived source.
+//! derived source (a copy of a parent source's events with looked-up fields).
 //!
-//! A loader appends immutable segments, each named after its first offset. A segment's *head* holds its offset range
-//! and the loader's state. The node lists the names occasionally. In between, it discovers new segments by requesting
-//! the name at which the last known segment ends.
+//! A *loader* copies the source's records into immutable segments, each named after its first offset. A *load* is one
+//! pass of the loader over a table's source. A segment's *head* holds its offset range and the loader's state
+//! (`cursor`). A segment is *small* if it fits into the `SegmentHead::USUAL_BYTES` that are fetched to read a head.
+//!
+//! The node lists the names occasionally. In between, it discovers new segments by requesting the name at which the
+//! last known segment ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -181,7 +184,8 @@ impl SegmentLog {
         let mut known = self.known.lock();
         known.names.insert(head.first);
 
-        // Below format level 4, only the head that the loader adds has a ledger (its record of loads and files).
+        // Below format level 4, a stored head lacks the ledger (the loader's record of loads and files). So the
+        // loader's own head, which has one, replaces the fetched head of the same segment.
         let adds_ledger = head.end == known.last.end && head.cursor.ledger.report.is_some();
         if head.end > known.last.end || adds_ledger {
             if let Some(load) = head.cursor.first_load {
@@ -199,7 +203,7 @@ impl SegmentLog {
         self.known.lock().last.end
     }
 
-    /// The last load, if it was staged for the backfill of the control log entry `index`.
+    /// The last load, if it was made under the not yet served definitions of the control log entry `index`.
     pub fn stage(&self, index: ControlIndex) -> Option<StagedLoad> {
         self.known.lock().last.cursor.ledger.stage.filter(|stage| stage.index == index)
     }
@@ -301,15 +305,16 @@ impl SegmentLog {
     /// Fetches the head of the segment that begins at `first`; `None` if there is no such segment.
     async fn head(&self, first: Offset) -> Result<Option<SegmentHead>, LogError> {
         let key = self.key(first);
-        let mut start =
+        let mut first_bytes =
             try_get(&*self.store, &key, Some(0..SegmentHead::USUAL_BYTES)).await.map_err(|_| self.outage())?;
-        if start.as_ref().is_some_and(|start| SegmentHead::exceeds(&start.bytes)) {
-            start = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?;
+        // If the head is longer than these bytes, fetch the whole segment.
+        if first_bytes.as_ref().is_some_and(|first_bytes| SegmentHead::exceeds(&first_bytes.bytes)) {
+            first_bytes = try_get(&*self.store, &key, None).await.map_err(|_| self.outage())?;
         }
-        let Some(start) = start else { return Ok(None) };
+        let Some(first_bytes) = first_bytes else { return Ok(None) };
 
-        self.remember(first, &start.bytes);
-        SegmentHead::decode(&start.bytes).map(Some).map_err(|error| self.damaged(&key, &error))
+        self.remember(first, &first_bytes.bytes);
+        SegmentHead::decode(&first_bytes.bytes).map(Some).map_err(|error| self.damaged(&key, &error))
     }
 
     fn outage(&self) -> LogError {

@@ -1,4 +1,7 @@
 //! Checks all stored files of the past that a backfill or a training set may need.
+//!
+//! These are the event history, the *imports* (past events uploaded from files) and the *fills* (stored lookups of past
+//! events). An import or a fill consists of data objects and an index that lists them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,6 +56,7 @@ pub async fn verify_past(
         }
     }
 
+    // Include the imports of a running backfill's definitions. A derived source shares the imports of its parent.
     let prepared = plan.backfill().map_or(&[][..], |backfill| &backfill.target.sources);
     for source in plan.sources.iter().chain(prepared) {
         if !source.is_derived() {
@@ -63,6 +67,7 @@ pub async fn verify_past(
     for source in &plan.sources {
         check.fill(source).await?;
     }
+    // Training sets may also read replaced imports, as long as these are stored.
     for damaged in damaged_imports(&**store, &check.checked).await? {
         check.report(damaged);
     }
@@ -85,28 +90,29 @@ impl PastCheck<'_> {
 
         // The last verified file is read again only to describe a gap after it.
         let last_verified = listed.next_if(|file| file.name.from < from);
+        // There is no gap at `from` if a file begins there, or if neither record of the history's end is beyond it.
         let is_continued = match listed.peek() {
             Some(next) => next.name.from == from,
             None => recorded.end <= from && recorded.bookmark.is_none_or(|bookmark| bookmark.next <= from),
         };
 
-        // Whether `before` is reliable, so that a gap can be detected.
-        // False after a file that was skipped or is damaged.
-        let mut is_end_known = last_verified.is_none() || !is_continued;
+        // Whether `previous_end` is reliable, so that a gap can be detected. False after a skipped or damaged file.
+        let skips_last_verified = last_verified.is_some() && is_continued;
+        let mut is_end_known = !skips_last_verified;
         let listed = last_verified.filter(|_| !is_continued).into_iter().chain(listed);
 
         let mut files = ReadAhead::new(self.store, &Handle::current(), listed);
-        let mut before: Option<HistoryLink> = None;
+        let mut previous_end: Option<HistoryLink> = None;
         while let Some((listed, found)) = files.fetch_next().await {
             let footer = self.note("history", listed.check_found(store, found?))?.map(|file| file.footer);
             if is_end_known && let Some(footer) = &footer {
-                self.check_gap(history, before.as_ref(), Some(&footer.from));
+                self.check_gap(history, previous_end.as_ref(), Some(&footer.from));
             }
-            before = footer.map(|footer| footer.to);
+            previous_end = footer.map(|footer| footer.to);
             is_end_known = footer.is_some();
         }
         if is_end_known {
-            self.check_gap(history, before.as_ref(), None);
+            self.check_gap(history, previous_end.as_ref(), None);
         }
         Ok(())
     }
@@ -122,6 +128,7 @@ impl PastCheck<'_> {
         let Some(import) = &self.note(&folder, open_import(store, source).await)?.flatten() else { return Ok(()) };
         let intervals = source.past.import.iter().flat_map(ImportedPast::intervals);
         let ids = intervals.filter(|interval| interval.rows() > 0).map(|interval| interval.id);
+        // `open_import` has read the indexes, whose keys name no file.
         self.checked.extend(ids.map(|id| ObjectKey::Import(source.name.clone(), id, None)));
 
         let mut unchecked = Vec::new();
@@ -140,6 +147,7 @@ impl PastCheck<'_> {
     /// Checks the lookups that a fill has stored for the past events of a derived source.
     async fn fill(&mut self, SourcePlan { name, past, .. }: &SourcePlan) -> Result<(), StoreTimeoutError> {
         let store = &**self.store;
+        // A pending source is not part of the served definitions.
         let Some(entry) = past.derived.fill.filter(|_| !past.is_pending) else { return Ok(()) };
         let index = self.note("lookups", StoredFills::index(store, name, entry).await)?;
 

@@ -1,4 +1,7 @@
 //! Walks through the files of a partition in either direction, and lists days as it reaches them.
+//!
+//! History files are stored in one folder per day, and `name.from` is a file's first offset. A `RunDay` stands for the
+//! partition's files in one such folder, which are known only after the folder has been *listed* in the object store.
 
 use std::collections::VecDeque;
 
@@ -57,6 +60,7 @@ impl<'a> FileCursor<'a> {
 
         let mut cursor = Self::new(days.split_off(first), WalkOrder::OldestFirst);
         cursor.enter_next_day();
+        // Of the files that begin at or before `offset`, only the last can contain it.
         let begun = cursor.files.partition_point(|file| file.name.from <= offset);
         cursor.files.drain(..begun.saturating_sub(1));
         Ok(cursor)

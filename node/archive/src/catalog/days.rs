@@ -1,4 +1,8 @@
 //! Caches the listings of a source's daily history folders. Each day is listed at most once, for all partitions.
+//!
+//! A history file is named after its day, its partition and its first offset (`from`). The files of a partition form a
+//! *chain*: the footer of each determines the name of the next. Separately, a `HistoryExtent` has the recorded first
+//! file (`start`) and the offset up to which files must exist (`end`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -86,24 +90,27 @@ impl DayListings {
     }
 }
 
-/// The files of one partition in the folder of one source. A derived partition has a second run in its parent's folder.
+/// The files of one partition in the folder of one source. A derived source, which adds looked-up fields to the events
+/// of a parent source, has a second run in the parent's folder for the events before its own start.
 #[derive(Clone, Debug)]
 pub(super) struct FileRun {
     listings: Arc<DayListings>,
     partition: u32,
     /// Only files that begin at these offsets belong to the run.
     pub(super) offsets: Range<Offset>,
+    /// No file of the run is older than this day; `None` if no bound is known.
     first_day: Option<UtcDay>,
     /// The first file that did not exist when the catalog was opened, if that is known.
     end: Option<HistoryFileStart>,
 }
 
 impl FileRun {
+    /// `chain_end` is the first missing file that was found by following the chain.
     pub(super) fn new(
         listings: Arc<DayListings>,
         partition: u32,
         extent: &HistoryExtent,
-        end: Option<HistoryFileStart>,
+        chain_end: Option<HistoryFileStart>,
     ) -> Self {
         Self {
             listings,
@@ -112,8 +119,9 @@ impl FileRun {
             // Only a start at offset 0 bounds the days. Files before a later start may still exist, or may have been
             // restored.
             first_day: extent.start.filter(|start| start.from == 0).map(|start| start.day),
-            // If the chain of files ends before the recorded end, a file is lost, and more files may follow the gap.
-            end: end.filter(|end| end.from >= extent.end),
+            // If the chain ends before the recorded end, a file is lost. More files may follow the gap, so the run is
+            // left unbounded.
+            end: chain_end.filter(|missing_file| missing_file.from >= extent.end),
         }
     }
 
@@ -123,7 +131,9 @@ impl FileRun {
 
     /// The days that may have files of the run, oldest first.
     pub(super) fn days(&self) -> Vec<RunDay<'_>> {
-        let may_have_files = |day: &UtcDay| Some(*day) >= self.first_day && self.end.is_none_or(|end| *day <= end.day);
+        let may_have_files = |day: &UtcDay| {
+            self.first_day.is_none_or(|first| *day >= first) && self.end.is_none_or(|end| *day <= end.day)
+        };
         self.listings.days.keys().copied().filter(may_have_files).map(|day| RunDay { run: self, day }).collect()
     }
 }
@@ -155,7 +165,8 @@ impl<'a> RunDay<'a> {
         })
     }
 
-    /// Whether the listing of this day shows that its run has ended before the `other` day.
+    /// Whether `other` is a later day of the same run and need not be listed, because this day already has a file
+    /// beyond the run's offsets.
     pub(super) fn rules_out(self, other: Self) -> bool {
         std::ptr::eq(self.run, other.run)
             && self.day < other.day

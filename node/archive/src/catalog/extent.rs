@@ -1,4 +1,8 @@
 //! Detects the gaps between the history files of one partition, and names the files that are lost.
+//!
+//! The files form a *chain*: each begins at the `HistoryLink` (an offset with its times) at which the previous one
+//! ends. A *derived source* adds looked-up fields to the events of a parent source, and uses the parent's files for the
+//! events before its own start.
 
 use featuregrid_actors::history::{HistoryExtent, LostHistoryFile};
 use featuregrid_files::stored::DamagedObject;
@@ -18,6 +22,7 @@ use crate::history_file::gone;
 pub struct PartitionExtent {
     source: String,
     pub number: u32,
+    /// The start and the end of the history, as recorded outside its files.
     pub(crate) recorded: HistoryExtent,
     /// The name of a derived source's parent, and the offset before which the parent's files are used.
     inherited: Option<(String, Offset)>,
@@ -49,7 +54,8 @@ impl PartitionExtent {
         self.recorded.bookmark
     }
 
-    /// The replayed events among those that `history.keep` has deleted.
+    /// The bounds of the events that `history.keep` has deleted and that no import replaces, because they were replayed
+    /// after the import.
     pub fn trimmed_replays(&self) -> Option<ReplayedEvents> {
         self.recorded.replayed
     }

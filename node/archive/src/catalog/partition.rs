@@ -1,4 +1,10 @@
 //! Searches the history files of one partition by offset, by day and by event time.
+//!
+//! A *run* is the partition's files in the folder of one source. A *derived source* adds looked-up fields to the events
+//! of a parent source, and inherits the parent's run for the events before its own start.
+//!
+//! A file's footer has its two boundaries, `from` and `to`. At a boundary, `next` is the next offset and `max` is the
+//! greatest event time so far.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,6 +49,7 @@ impl PartitionHistory {
 
     /// Replaces the files before the `start` of a derived partition by those of the parent, one of which ends there.
     pub(super) fn inherit(&mut self, parent: Self, start: LogCursor) {
+        // The partition's own files begin after `start`, so the parent's files would not connect to them.
         if self.extent.recorded.start.is_some_and(|recorded| recorded.from > start.next) {
             return;
         }
@@ -86,17 +93,17 @@ impl PartitionHistory {
     /// Splits the files at the first one dated `day` or later. Returns a backward cursor over the files before it, and
     /// a forward cursor over the rest.
     pub async fn split_at(&self, day: UtcDay) -> Result<(FileCursor<'_>, FileCursor<'_>), StoreTimeoutError> {
-        let mut older = self.days();
-        let (inherited, own_days) = older.split_at(self.inherited.as_ref().map_or(0, |run| run.days().len()));
+        let mut days = self.days();
+        let (inherited, own_days) = days.split_at(self.inherited.as_ref().map_or(0, |run| run.days().len()));
 
         // Days ascend only within a run, so the inherited run is searched first, and then the source's own.
-        let mut first = inherited.partition_point(|older| older.day < day);
+        let mut first = inherited.partition_point(|run_day| run_day.day < day);
         if FileCursor::new(inherited[first..].to_vec(), WalkOrder::OldestFirst).next().await?.is_none() {
-            first = inherited.len() + own_days.partition_point(|older| older.day < day);
+            first = inherited.len() + own_days.partition_point(|run_day| run_day.day < day);
         }
 
-        let newer = older.split_off(first);
-        Ok((FileCursor::new(older, WalkOrder::NewestFirst), FileCursor::new(newer, WalkOrder::OldestFirst)))
+        let newer = days.split_off(first);
+        Ok((FileCursor::new(days, WalkOrder::NewestFirst), FileCursor::new(newer, WalkOrder::OldestFirst)))
     }
 
     /// The files that begin before `end` with their footers, newest first.
@@ -125,6 +132,7 @@ impl PartitionHistory {
 
             let missing =
                 self.extent.missing_between(&*self.store, previous.as_ref().map(|footer| &footer.to), later.as_ref());
+            // A gap between two files ends the search. A gap after the newest file does not.
             let is_interrupted = missing.is_some() && later.is_some();
             newest.damaged = newest.damaged.or(missing.and_then(|missing| missing.lost));
             let Some(footer) = previous.filter(|_| !is_interrupted) else { break };

@@ -1,4 +1,8 @@
 //! Records where the event history begins, so that readers can tell a lost first file from a deleted one.
+//!
+//! An *import* supplies past events from files, and can stand in for deleted history. Events that were *replayed* (sent
+//! again from the dead letters) after the import are not in it. So the record also has bounds on the offsets and times
+//! of such events before the start.
 
 use std::time::Duration;
 
@@ -23,8 +27,8 @@ use crate::ListedHistoryFile;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Ensures that the start of a partition is recorded before the file `next` is appended. For a history that was begun
-/// below format level 4, the oldest existing file becomes the start. `imported_until` is the end of the source's
-/// imports, or `Timestamp::MIN`.
+/// before starts were recorded (format level 4), the oldest existing file becomes the start. `imported_until` is the
+/// end of the source's imports, or `Timestamp::MIN` if it has none.
 pub async fn record(
     store: &dyn ObjectStore,
     next: &HistoryFileName,
@@ -61,6 +65,7 @@ pub(super) async fn unrecorded_replays(
 ) -> Result<Option<ReplayedEvents>, StoreTimeoutError> {
     let Some(source) = plan.sources.id_of(&next.source) else { return Ok(None) };
     let imported_until = plan.imports().imported_until(source);
+    // Replays matter only with an import. Below this format level no starts are written, so none can have been lost.
     if imported_until == Timestamp::MIN || plan.sources[source].level < FormatLevel::HISTORY_STARTS {
         return Ok(None);
     }

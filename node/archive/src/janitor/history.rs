@@ -1,4 +1,11 @@
 //! Deletes the history files that are older than `history.keep`, one day at a time and oldest first.
+//!
+//! The files of a partition form a *chain*: the footer of each determines the name of the next. The *bookmark* points
+//! to a recent end of the chain, and the recorded *start* names the oldest file that must exist.
+//!
+//! An *import* of past events can stand in for deleted files, except for events that were *replayed* from the dead
+//! letters after the import. The bounds of such events are stored with the start, so that affected values can be
+//! flagged.
 
 use std::collections::BTreeMap;
 
@@ -44,14 +51,15 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
         let mut files = list_day(store, source, day).await?;
         files.retain(|file| new_starts.get(&file.name.partition).is_some_and(|start| file.name.start() < *start));
 
-        // Record the new starts first, or readers would report the deleted files as lost.
+        // Record the new starts first, or readers would report the deleted files as lost. Lower format levels have no
+        // such record.
         if sweep.level >= FormatLevel::HISTORY_STARTS && !files.is_empty() {
             let replays = replayed_events(store, &files, &new_starts, imported_until).await?;
             let raise = |starts: &mut HistoryStarts| {
                 for file in &files {
                     let HistoryFileStart { from, day } = new_starts[&file.name.partition];
                     starts.raise_to(&HistoryFileName { from, day, ..file.name.clone() });
-                    // If the stored starts were lost, the bounds that the catalog has assumed must outlast this update.
+                    // If the stored starts were lost, `history` has assumed the widest replay bounds. Store these too.
                     if let Some(earlier) = history.partition(file.name.partition).extent.trimmed_replays() {
                         starts.add_replayed(&file.name, earlier);
                     }
@@ -93,6 +101,7 @@ async fn replayed_events(
     new_starts: &BTreeMap<u32, HistoryFileStart>,
     imported_until: Timestamp,
 ) -> Result<Vec<(HistoryFileName, ReplayedEvents)>, PastError> {
+    // `Timestamp::MIN` means that the source has no import.
     if imported_until == Timestamp::MIN {
         return Ok(Vec::new());
     }

@@ -1,5 +1,8 @@
-//! Deletes the imports and the fills (stored lookups of past events) that no plan has used for a day. The day is
-//! measured on the store's clock, using the age of the control log's decision objects.
+//! Deletes the imports (past events uploaded from files) and the fills (stored lookups of past events) that no plan has
+//! used for a day. Each consists of data objects and an index that lists them.
+//!
+//! A plan (compiled definitions) is activated by a numbered entry of the control log, and a *decision* object is stored
+//! when that entry is settled. The day is measured on the store's clock, by the age of these objects.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +30,7 @@ pub(super) async fn sweep_imports(sweep: &JanitorSweep<'_>) -> Result<(), SweepE
         used.extend(imports_of(plan));
     }
 
-    // An erasure cannot read a file without its index, so indexes go last.
+    // An erasure cannot read a file without its index, so indexes go last. The key of an index names no file.
     let is_index = |key: &ObjectKey| matches!(key, ObjectKey::Import(_, _, None));
     let (indexes, files): (Vec<_>, Vec<_>) = unused_imports(&listed, &used).into_iter().partition(is_index);
     sweep.delete(&files).await?;
@@ -83,6 +86,7 @@ pub(super) async fn sweep_fills(sweep: &JanitorSweep<'_>) -> Result<(), SweepErr
 
 /// The name of each derived source, with the entry that began its fill.
 fn fills_of(plan: &Plan) -> Vec<(&str, ControlIndex)> {
+    // A pending source is not in the served definitions: only a backfill has added it, or it was removed.
     let served = plan.sources.iter().filter(|source| !source.past.is_pending);
     served.filter_map(|source| Some((source.name.as_str(), source.past.derived.fill?))).collect()
 }
@@ -90,6 +94,7 @@ fn fills_of(plan: &Plan) -> Vec<(&str, ControlIndex)> {
 /// The plans that were in force at some time in the last day, including the current one.
 async fn recent_plans<'a>(sweep: &JanitorSweep<'a>) -> Result<Vec<&'a Plan>, StoreTimeoutError> {
     let old = last_old_decision(sweep).await?;
+    // The activation that was in force a day ago. `None` compares below every index, and so selects all activations.
     let first = sweep.activations.iter().map(|activation| activation.index).take_while(|index| *index <= old).last();
     let recent = sweep.activations.iter().filter(|activation| Some(activation.index) >= first);
     Ok(recent.map(|activation| &*activation.plan).collect())
@@ -97,6 +102,7 @@ async fn recent_plans<'a>(sweep: &JanitorSweep<'a>) -> Result<Vec<&'a Plan>, Sto
 
 /// The last control entry that was decided more than a day ago, or 0. Lists only the end of the control log.
 async fn last_old_decision(sweep: &JanitorSweep<'_>) -> Result<ControlIndex, StoreTimeoutError> {
+    // Each prefix covers a hundred consecutive entries.
     for hundred in (0..=sweep.activations.latest().index.0 / 100).rev() {
         let prefix = ObjectPrefix::control_near(ControlIndex(hundred * 100));
         for listed in list(&**sweep.store, prefix).await?.iter().rev() {

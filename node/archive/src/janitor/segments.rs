@@ -1,5 +1,8 @@
 //! Deletes the log segments of tables and derived sources whose records are already in the event history and in all
 //! snapshots (PROTOCOLS T R5).
+//!
+//! A segment is an object with consecutive records. Each is named after its first offset, so it ends where its
+//! successor starts.
 
 use featuregrid_actors::ports::{ListedObject, ObjectPrefix};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -31,7 +34,9 @@ pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
     outcome
 }
 
+/// `durable` is the offset that all snapshots have reached.
 async fn sweep_log(sweep: &JanitorSweep<'_>, partition: PartitionId, durable: Offset) -> Result<(), SweepError> {
+    // The bookmark tells how far the event history reaches. If the bookmark is absent or damaged, nothing is deleted.
     let Ok(Some(archived)) = bookmark(&**sweep.store, partition).await? else { return Ok(()) };
     let plan = &sweep.activations.latest().plan;
     let folder = match plan.sources.derived(partition.source()) {
@@ -39,7 +44,7 @@ async fn sweep_log(sweep: &JanitorSweep<'_>, partition: PartitionId, durable: Of
         None => ObjectPrefix::Segments(partition.source()),
     };
 
-    // A sink that is behind reads the log again, as far as `slack` reaches.
+    // A sink that is behind reads the log again, going back by up to its `slack`.
     let slack = plan.sinks.iter().filter(|sink| sink.source == partition.source()).map(|sink| sink.slack).max();
     let age = GARBAGE_AGE + slack.unwrap_or_default();
     sweep.delete_oldest(&folder, |segments| count_unneeded(segments, durable.min(archived.next), age)).await

@@ -1,4 +1,6 @@
 //! Reads the history files that cover an offset range of a partition, and reports each gap between them.
+//!
+//! A file covers the offsets `footer.from.next..footer.to.next`.
 
 use std::ops::Range;
 
@@ -41,6 +43,7 @@ pub struct HistoryScan<'a> {
     history: &'a PartitionHistory,
     files: ReadAhead<'a, ListedHistoryFile>,
     unread: Range<Offset>,
+    /// The end of the last readable file, from which the name of a lost successor is derived.
     previous_end: Option<HistoryLink>,
     /// The file that follows the gap which was returned last.
     after_gap: Option<CheckedHistoryFile>,
@@ -73,7 +76,7 @@ impl<'a> HistoryScan<'a> {
         while file.is_none() {
             let Some((listed, found)) = self.files.next() else { break };
             match listed.check_found(store, found?) {
-                // A partition that was quiet at midnight has an empty file.
+                // Skip a file without unread offsets, such as the empty file of a partition that was quiet at midnight.
                 Ok(passed) if passed.footer.to.next <= first => self.previous_end = Some(passed.footer.to),
                 Ok(next) => file = Some(next),
                 Err(PastError::Damaged(damaged)) => damage = damage.or(Some(damaged)),

@@ -32,6 +32,7 @@ static LOW_NICENESS: LazyLock<rustix::io::Result<i32>> = LazyLock::new(|| nice(0
 
 /// Lowers the priority of the calling thread. If a system call fails, the work runs at normal priority.
 fn lower_priority() {
+    // `nice(n)` adds `n` to the niceness and returns the result, so `nice(0)` reads it.
     let _ = LOW_NICENESS.and_then(|wanted| nice(wanted - nice(0)?));
 }
 

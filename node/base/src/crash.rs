@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use featuregrid_protocol::mutations;
 
-/// `POINT:N`: abort at the Nth hit of the crash point, or at the first later hit that allows it.
+/// `POINT:N`: the abort is due from the Nth hit of the crash point on.
 pub const CRASH_AT: &str = "FEATUREGRID_CRASH_AT";
 /// Like [`CRASH_AT`], but suspends the process, as `kill -STOP` does.
 const FREEZE_AT: &str = "FEATUREGRID_FREEZE_AT";
 
+/// A step of one of the storage protocols. `docs/concepts/glossary.md` defines their terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CrashPoint {
     /// A snapshot part is being uploaded.
@@ -121,7 +122,8 @@ static REQUEST: OnceLock<Option<CrashRequest>> = OnceLock::new();
 static HITS: AtomicU64 = AtomicU64::new(0);
 /// When the process suspended itself.
 static STOPPED: OnceLock<Instant> = OnceLock::new();
-/// Some threads run briefly after the stop signal; no test resumes the process this soon.
+/// A process that runs this long after its stop signal must have been resumed. Some threads run briefly after the
+/// signal, and no test resumes the process this soon.
 const FREEZE_MIN: Duration = Duration::from_secs(1);
 
 fn request() -> Option<CrashRequest> {
@@ -147,6 +149,7 @@ pub fn at(point: CrashPoint) {
 /// Counts a hit of `point` and returns whether to call [`die`].
 #[must_use]
 pub fn is_due(point: CrashPoint) -> bool {
+    // A process suspends itself only one time.
     if STOPPED.get().is_some() {
         return false;
     }

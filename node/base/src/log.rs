@@ -188,8 +188,8 @@ pub trait LocalLog {
     /// Returns their number.
     fn trim(&self, partition: PartitionId, needed_from: Offset, cutoff: Timestamp) -> Result<u64, LogError>;
 
-    /// Deletes obsolete rows, which are older than `retention`, except the last record of the partition. Returns their
-    /// number.
+    /// Deletes the records at `offsets`, except the last record of the partition, and returns their number. The caller
+    /// has found them obsolete and older than `retention`.
     fn compact(&self, partition: PartitionId, offsets: &[Offset], retention: Span) -> Result<u64, LogError>;
 
     /// The shortest retention of any compaction so far. A reader that was away for longer may have missed a deletion.
@@ -199,6 +199,7 @@ pub trait LocalLog {
 /// Opens the log of a plan's sources.
 pub type OpenLog = dyn Fn(&Plan) -> Result<Arc<dyn EventLog>, LogError> + Send + Sync;
 
+/// The fingerprint of the last record that was read from each partition.
 pub type LastRecords = BTreeMap<PartitionId, RecordFingerprint>;
 
 /// A consumer of some partitions of a log.
@@ -209,8 +210,8 @@ pub trait LogConsumer: Send {
     /// Any [`LogError`]; the call must be retried.
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError>;
 
-    /// Like [`Self::assign`]. A log that can lose its end first compares the last record before each offset, and halts
-    /// the partition if it differs.
+    /// Like [`Self::assign`]. A log that can be truncated first compares the record before each offset with its
+    /// fingerprint in `_last`, and halts the partition if they differ.
     ///
     /// # Errors
     /// The same as for [`Self::assign`].

@@ -9,7 +9,7 @@
 //! Work that returns successfully is finished. After a panic or an error, `failures` either restarts the work or stops
 //! the node, as declared in `kind`. `thread` runs blocking work, and `plant` injects panics for tests.
 //!
-//! Like the obstacles, supervision belongs to the process: gossip and sign-in run before the node has started.
+//! Supervision is global to the process, because gossip and sign-in run before the node has started.
 
 mod failures;
 mod kind;

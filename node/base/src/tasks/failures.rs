@@ -1,4 +1,6 @@
 //! Decides whether a failed task is restarted, and reports the failure in the log, the metric and the obstacles.
+//!
+//! An *obstacle* is an entry in the node's status that tells the operator what the node is waiting for.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -85,6 +87,7 @@ impl FailureSeries {
 
     /// Counts a failure. Returns the pause before the restart, or `None` if the node must stop.
     fn add(&mut self, policy: FailurePolicy, now: MonotonicTime) -> Option<Duration> {
+        // The series of `RestartAtOnce` never ends, so its limit applies to the whole run of the process.
         if policy == FailurePolicy::Restart && self.last.is_some_and(|last| now - last >= SERIES_GAP) {
             *self = Self::new();
         }

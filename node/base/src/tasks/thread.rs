@@ -22,6 +22,7 @@ pub struct ThreadCancellation {
 impl ThreadCancellation {
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
+        // Lets tests inject a panic into running work.
         panic_if_requested(self.kind);
         self.is_cancelled.load(Ordering::Relaxed)
     }
@@ -117,6 +118,7 @@ fn supervise(
     ThreadCancellation { kind, is_cancelled }: &ThreadCancellation,
     work: &mut dyn FnMut() -> Result<(), String>,
 ) {
+    // Low-priority work lowers the priority of this thread, and makes its async requests on the background runtime.
     let runtime = (kind.priority() == TaskPriority::Low).then(background::adopt_thread);
     let _context = runtime.as_ref().map(tokio::runtime::Handle::enter);
 

@@ -379,7 +379,8 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
 }
 
 fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
-    // A shard that replays the log runs for milliseconds at a time. By default, sockets would wait for 61 such turns.
+    // A task that replays the log runs for milliseconds at a time. By default, Tokio would poll the sockets only after
+    // 61 such turns.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .event_interval(4)
         .thread_keep_alive(featuregrid_base::background::THREAD_KEEP_ALIVE)

@@ -69,6 +69,7 @@ pub(super) async fn run(command: AccessCommand) -> anyhow::Result<ExitCode> {
         AccessCommand::Whoami { address, output } => {
             let reply = client::connect(&address, Duration::ZERO).await?.get_identity(GetIdentityRequest {}).await;
             let reply = reply.map_err(needing("access control"))?;
+            // `only` maps each restricted role to the objects for which it is granted.
             let GetIdentityResponse { identity, roles, only } = reply.into_inner();
 
             let mut report = json!({ "identity": identity, "roles": roles });

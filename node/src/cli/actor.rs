@@ -1,4 +1,7 @@
 //! `featuregrid actor show`: the location and state of one entity on a running node.
+//!
+//! The state consists of ladders. A ladder holds tiles (aggregates of time slices) in levels, from fine and recent to
+//! coarse and old. A level's hop is the length of its tiles, and its span is their retention.
 
 use std::collections::HashMap;
 use std::process::ExitCode;
@@ -36,7 +39,7 @@ pub(super) struct ActorShowArguments {
     output: OutputFormat,
 }
 
-/// Parses the positional arguments into a view and keys.
+/// Parses the positional arguments into a view and keys. An empty view name means all views.
 fn parse_view_and_keys(what: &[String]) -> anyhow::Result<(String, HashMap<String, String>)> {
     let mut view = None;
     let mut keys = HashMap::new();
@@ -71,7 +74,8 @@ pub(super) async fn run(command: ActorCommand) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Where the entity's state for `view` is. `view.resident` means that state exists, whether in memory or on disk.
+/// Where the entity's state for `view` is. `view.resident` means that state exists, whether in memory or on disk. The
+/// status "passivated" means evicted to disk.
 fn residency(reply: &GetActorResponse, view: &ActorView) -> &'static str {
     match (view.resident, reply.passivated) {
         (false, _) => "absent",
@@ -105,6 +109,7 @@ fn as_json(reply: &GetActorResponse) -> serde_json::Value {
         })
     });
 
+    // The token is the next offset of each partition.
     let token = reply.token.clone().unwrap_or_default().offsets;
     let token: std::collections::BTreeMap<String, u64> =
         token.into_iter().map(|(partition, next)| (partition.to_string(), next)).collect();
@@ -132,7 +137,6 @@ fn show(what: &[String], reply: &GetActorResponse) {
         let residency = residency(reply, view).replace("passivated", "evicted to disk");
         say!("{} ({}): {residency}, {} bytes{newest}", view.view, view.entity, view.bytes);
 
-        // A ladder holds the tiles of an entity, in levels from fine and recent to coarse and old.
         for ladder in &view.ladders {
             let forever = if ladder.lifetime { "; older events are in one lifetime tile" } else { "" };
             say!("  {} events are not in tiles yet{forever}", ladder.raw_rows);

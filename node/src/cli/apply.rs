@@ -84,6 +84,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         .map_err(ClassifiedError::from)?
         .into_inner()
         .format_level;
+    // The format level tells which operations all nodes support. Nodes that only know level 1 report 0.
     let level = FormatLevel(level).max(FormatLevel::ONE);
     let request = match &definitions {
         Some(definitions) => change.request(definitions, level)?,
@@ -95,11 +96,12 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
 
     // Start with a dry run, to show the changes and to ask for confirmation.
     let mut backfills = false;
-    // Below level 4, only a node that reports imports supports a dry run with `--from-now`.
+    // Below `FROM_NOW_DRY_RUNS`, the node may be too old for a dry run without a backfill. A node that reports a
+    // running import is known to be new enough.
     let needs_dry_run = request.backfill
-        || !cancel
+        || (!cancel
             && confirm.would_ask()
-            && (level >= FormatLevel::FROM_NOW_DRY_RUNS || is_importing(&mut client).await);
+            && (level >= FormatLevel::FROM_NOW_DRY_RUNS || is_importing(&mut client).await));
     let mut shown_warnings = Vec::new();
     if needs_dry_run {
         let planned = client

@@ -1,8 +1,11 @@
 //! Backfill support shared by `plan`, `apply`, `import` and `status`: the flags, and the output of changes, progress
 //! and results.
 //!
-//! A backfill computes new features from past events, and ends with the switch to the new definitions. After the
-//! switch, `repair` waits until the lookups of the events that arrived during the backfill are exact.
+//! A backfill computes new features from past events, and ends with the switch to the new definitions. A control index
+//! is the number of a change of definitions, and a backfill is identified by the index that began it.
+//!
+//! Events that arrive during a backfill may look up approximate values in the unfinished views. After the switch, a
+//! second, automatic backfill replaces these values; the module `repair` waits for it.
 
 mod repair;
 
@@ -53,7 +56,8 @@ pub(super) struct ChangeArguments {
 }
 
 impl ChangeArguments {
-    /// Builds the request for a cluster at format `level`. Below level 3, some nodes may ignore the backfill fields.
+    /// Builds the request, or fails if it needs more than the cluster's format `level`, which tells what all nodes
+    /// support. Below `BACKFILLS`, no backfill is requested, because some nodes might ignore these fields.
     pub(super) fn request(&self, definitions: &LoadedDefinitions, level: FormatLevel) -> anyhow::Result<ApplyRequest> {
         if definitions.set.owner().is_some() {
             level.require(FormatLevel::DEFINITION_FOLDERS, "--only")?;
@@ -114,6 +118,7 @@ impl WaitArguments {
             match status.state.as_str() {
                 "running" => {}
                 "switched" => {
+                    // Report the version that the switch created, and the offsets from which it applies.
                     begun.control_index = status.end_index;
                     begun.at = status.at.clone();
                 }
@@ -200,6 +205,7 @@ async fn follow(
 /// The node that holds up the backfill. If a node runs a fill (the lookups of past events), all others wait for it.
 fn slowest(nodes: &[NodeBackfill]) -> Option<&NodeBackfill> {
     let filling = nodes.iter().find(|node| node.waiting_for.starts_with("the lookups of"));
+    // Among nodes with equally many records left, one that only waits for the switch is not the cause.
     filling.or_else(|| nodes.iter().max_by_key(|node| (node.records_left, node.waiting_for != "the switch")))
 }
 

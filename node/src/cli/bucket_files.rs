@@ -38,6 +38,7 @@ impl<'u> BucketAddress<'u> {
         Ok(Some(Self { bucket, key, options }))
     }
 
+    /// Opens the object with this key, or the objects below it, for listing and downloading.
     fn tree(&self) -> anyhow::Result<BucketTree> {
         Ok(BucketTree::open(self.bucket, self.key, &self.options)?)
     }
@@ -47,7 +48,7 @@ impl<'u> BucketAddress<'u> {
 pub(super) fn has_plain_files(url: &str, flag: &'static str) -> anyhow::Result<bool> {
     let Some(address) = BucketAddress::of(url.as_ref(), flag)? else { return Ok(false) };
     let tree = address.tree()?;
-    // Looking for the control log first avoids listing a whole store.
+    // A cluster's store has objects under `control/`. Looking for one of them first avoids listing a whole store.
     Ok(tree.find("control/", 1)?.is_empty()
         && tree.files().is_ok_and(|files| files.iter().all(|file| ObjectKey::parse(&file.name).is_none())))
 }
@@ -93,9 +94,11 @@ impl BucketFiles {
 
     /// Like `download`, for an `--events` argument of the form PATH or SOURCE=PATH.
     pub(super) fn download_events(&self, argument: &str) -> anyhow::Result<EventInput> {
+        // An `=` after a slash belongs to the path, as in `events/day=1`.
         let named = argument.split_once('=').filter(|(source, _)| !source.contains('/'));
-        let (source, file) = argument.split_at(named.map_or(0, |(source, _)| source.len() + 1));
-        Ok(EventInput::File(format!("{source}{}", self.download(file, "--events")?.display())))
+        // The prefix is `SOURCE=`, or empty.
+        let (prefix, file) = argument.split_at(named.map_or(0, |(source, _)| source.len() + 1));
+        Ok(EventInput::File(format!("{prefix}{}", self.download(file, "--events")?.display())))
     }
 
     /// Prepares to upload an output file: checks the credentials before any work is done, and creates the local folder.

@@ -129,8 +129,11 @@ pub(super) struct ChaosArguments {
 
 struct CheckedInput {
     settings: ChaosSettings,
+    /// The input records of the run.
     sample: ChaosSample,
+    /// The folder for the report and the logs.
     out: PathBuf,
+    /// The names of the declared sinks, which the run leaves out.
     sinks: Vec<String>,
 }
 
@@ -144,7 +147,7 @@ pub(super) async fn run(arguments: ChaosArguments) -> anyhow::Result<ExitCode> {
                 return Ok(BAD_INPUT.into());
             }
         };
-    // Some records of the demo are malformed on purpose.
+    // Without event files, the run uses the demo's records. Some are malformed on purpose, so warnings are omitted.
     if !settings.plan.events.is_empty() {
         print_warnings(&sample.warnings);
     }
@@ -190,6 +193,7 @@ impl ChaosArguments {
 
         let effective = self.effective()?;
         let node_settings = self.node_settings(&effective);
+        // Resolve the settings again from only what the nodes get, which drops the server addresses of `--config`.
         let variables = node_settings.iter().cloned();
         let config = NodeConfig::of(&EffectiveSettings::resolve(None, variables, &self.server_flags())?)?;
 
@@ -255,6 +259,7 @@ impl ChaosArguments {
             .collect()
     }
 
+    /// The settings from `--config`, the environment and the flags.
     fn effective(&self) -> anyhow::Result<EffectiveSettings> {
         effective(self.config.as_deref(), &self.server_flags())
     }
@@ -286,6 +291,7 @@ impl ChaosArguments {
         variables
     }
 
+    /// The cluster's size and the schedule of faults: read from `--plan`, or generated from the seed.
     fn plan(&self, effective: &EffectiveSettings) -> anyhow::Result<ChaosPlan> {
         let configured =
             |name| effective.get(name).filter(|_| effective.origin(name) != SettingOrigin::Default)?.parse().ok();
@@ -343,7 +349,7 @@ fn command_line() -> String {
         }
 
         if let Some((scheme, at)) = word.find("://").zip(word.rfind('@')).filter(|(scheme, at)| scheme < at) {
-            word.replace_range(scheme + 3..=at, "");
+            word.replace_range(scheme + "://".len()..=at, "");
         }
         let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_=./:,".contains(c));
         words.push(if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) });
@@ -406,6 +412,7 @@ pub(super) async fn run_node(arguments: ChaosNodeArguments, huge_pages: HugePage
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
     exit_with_parent()?;
 
+    // The parent process controls this node's faults through files next to the data folder.
     let files =
         FaultFiles::beside(Path::new(arguments.serve.effective()?.get("node.data").context("--data is missing")?));
     let faults = NodeFaults::follow(files, arguments.mock_brokers, arguments.store_latency).await?;

@@ -63,6 +63,7 @@ fn section(page: &mut String, name: &str, command: &Command, serve: Option<&Comm
     }
 }
 
+/// Writes a command's heading and its table of flags. Flags that it shares with `serve` are only named.
 fn flags(page: &mut String, name: &str, command: &Command, serve: Option<&Command>) {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let _ = writeln!(page, "\n### {name}\n\n{about}.");
@@ -137,6 +138,7 @@ fn meaning(arg: &Arg) -> (String, String) {
         return (meaning, "required".to_owned());
     }
     if !takes_value || defaults.is_empty() {
+        // A single word is a literal value and is set as code. Several words are a description.
         let is_value = !documented_default.is_empty() && !documented_default.contains(' ');
         return (meaning, if is_value { format!("`{documented_default}`") } else { documented_default });
     }

@@ -60,9 +60,9 @@ pub(super) fn run(command: &ConfigCommand) -> anyhow::Result<ExitCode> {
 }
 
 fn as_json(effective: &EffectiveSettings) -> serde_json::Value {
-    let setting = |(name, layer): (String, &featuregrid_server::config::SettingValue)| {
-        let value = layer.value.as_ref().map(|_| layer.display());
-        (name, json!({ "value": value, "from": layer.origin.to_string() }))
+    let member = |(name, setting): (String, &featuregrid_server::config::SettingValue)| {
+        let value = setting.value.as_ref().map(|_| setting.display());
+        (name, json!({ "value": value, "from": setting.origin.to_string() }))
     };
-    serde_json::Value::Object(effective.iter().map(setting).collect())
+    serde_json::Value::Object(effective.iter().map(member).collect())
 }

@@ -1,5 +1,7 @@
-//! `featuregrid validate` and `schema`: check definitions and report their memory cost. `plan` compares two versions,
-//! `largest_entity` prints the size bound of an entity, and `preflight` checks a deployment.
+//! `featuregrid validate` and `schema`: compile definitions into a `Plan`, and report its contents and memory cost.
+//!
+//! Of the submodules, `plan` is the command that compares two versions, `largest_entity` prints the size bound of an
+//! entity, and `preflight` checks a deployment.
 
 mod largest_entity;
 pub(super) mod plan;
@@ -63,6 +65,7 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
                 }
             }
         },
+        // Only mistakes in the definitions are printed as a result. `?` returns any other error.
         Err(error) => return Ok(print_errors(&error.downcast()?, "valid", arguments.output)),
     }
     Ok(ExitCode::SUCCESS)
@@ -139,6 +142,7 @@ fn as_json(plan: &Plan) -> serde_json::Value {
 fn show(plan: &Plan) {
     let rows = plan.views.iter().map(|view| {
         let source = plan.source_of(view);
+        // For a table, show the topic or the files that it is loaded from.
         let source = if view.table.is_some() { source.origin() } else { source.name.clone() };
         let features = view.results().count().to_string();
         vec![view.name.clone(), view.entity.clone(), key_names(view).join(", "), source, features]
@@ -169,6 +173,8 @@ fn show(plan: &Plan) {
     }
 }
 
+/// One row for each lookup of each derived source. A derived source extends the events of its parent source with
+/// results that it looks up in views.
 fn lookup_rows(plan: &Plan) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for (source, derived) in plan.derivations().declared_derived() {

@@ -101,6 +101,7 @@ impl DemoArguments {
         !self.verify && style.redraws && self.output != Some(OutputFormat::Json)
     }
 
+    /// Whether the demo prints JSON lines: on request, or by default if stdout cannot be redrawn.
     fn prints_lines(&self) -> bool {
         self.output.map_or(!TerminalStyle::stdout().redraws, |output| output == OutputFormat::Json)
     }

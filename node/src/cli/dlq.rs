@@ -103,6 +103,7 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     let limit = if arguments.output == OutputFormat::Table { TABLE_ROWS } else { 0 };
     let note_limit = || say!("... only the first {limit} are shown; add filters, or print all with -o json");
     if let Some(filter) = arguments.sink_filter() {
+        // The listing of a sink needs an explicit maximum.
         let most = if limit == 0 { u64::MAX } else { limit };
         let listed = sinks::dead_letters::list(&arguments.address, filter, most, arguments.output).await?;
         if listed == most {
@@ -165,6 +166,7 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         match arguments.output {
             OutputFormat::Json => say!("{}", as_json(&dead_letter)),
             OutputFormat::Table => {
+                // The stage is the step of ingestion that rejects records for this reason.
                 let (stage, _) = explain(&dead_letter.reason);
                 let why = explanation(&dead_letter);
                 say!("{} partition {} offset {}", dead_letter.source, dead_letter.partition, dead_letter.offset);
@@ -249,6 +251,7 @@ async fn for_each_dead_letter(
     Ok(())
 }
 
+/// The node's explanation of this record, or else the general description of its reason.
 fn explanation(dead_letter: &DeadLetter) -> &str {
     if dead_letter.explanation.is_empty() { explain(&dead_letter.reason).1 } else { &dead_letter.explanation }
 }
@@ -264,7 +267,7 @@ fn as_json(dead_letter: &DeadLetter) -> serde_json::Value {
     })
 }
 
-/// The time at which the record was appended to its topic, or `None` if it has no timestamp.
+/// The time at which the record was appended to its topic. `Timestamp::MAX` encodes a missing timestamp.
 fn appended_at(dead_letter: &DeadLetter) -> Option<String> {
     let at = Timestamp(dead_letter.timestamp_micros);
     (at != Timestamp::MAX).then(|| at.to_string())

@@ -110,6 +110,7 @@ fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
     };
 
     match files.plan() {
+        // With --only, the files are one team's part of the definitions and may name objects of other teams.
         Err(errors) if input.is_only => {
             (finding(WHAT, Verdict::Doubtful, format!("not valid without those of the cluster: {errors}")), None)
         }
@@ -170,10 +171,12 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
         Err(error) => return Some(finding(WHAT, Verdict::Bad, error.to_string())),
     };
 
+    // Derived sources have no topic of their own, and a table that is loaded from files has an empty topic name.
     let sources = plan.sources.iter().filter(|source| !source.is_derived());
     let topics: Vec<String> = sources.map(|source| source.topic.clone()).filter(|topic| !topic.is_empty()).collect();
     let asked = cluster.clone();
     let wanted = topics.clone();
+    // Report unreachable brokers instead of waiting for them.
     let missing = OutagePolicy::Fail.spawn_request(move || missing_topics(&asked, &wanted)).await;
     let missing = match missing {
         Ok(missing) => missing,
@@ -218,6 +221,7 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
         Err(error) => finding(WHAT, Verdict::Bad, error.to_string()),
     };
 
+    // `ahead` is how far the store's clock is ahead of the local one, in microseconds.
     let clock = store.usage().clock_ahead.map(|ahead| {
         let seconds = ahead.0.unsigned_abs() as f64 / 1e6;
         if ahead.0.abs() <= CLOCK_SKEW_MAX.0 {

@@ -107,6 +107,7 @@ async fn erase(address: &str, options: EraseOptions, output: OutputFormat) -> an
     let mut client = client::admin(address, Duration::ZERO).await?;
     let request = |dry_run| timed(EraseRequest { keys: keys::to_wire(&keys), dry_run }, timeout);
 
+    // Before asking for confirmation, show the result of a dry run.
     let mut shown_warnings = Vec::new();
     if !dry_run && confirm.would_ask() {
         let planned = with_progress("checking the keys", client.erase(request(true))).await?;
@@ -145,6 +146,7 @@ fn show(reply: &EraseResponse, counts: &str, output: OutputFormat) {
         return say!("{report}");
     }
 
+    // The control index numbers the changes of a cluster. A dry run gets none.
     match control_index {
         Some(index) => say!("erased {counts} at control index {index}"),
         None => say!("would erase {counts}; nothing has changed"),

@@ -36,15 +36,18 @@ pub(super) struct EventsArguments {
 
 #[derive(Serialize)]
 struct PrintedRecord<'r> {
+    /// `None` for a record that was imported from files. `offset` is then its row number.
     partition: Option<u32>,
     offset: u64,
     timestamp: Option<String>,
     outcome: &'r str,
     explanation: &'r str,
     payload: Option<String>,
+    /// The full size. `payload` may be truncated.
     payload_bytes: u64,
     /// The decoded fields of each event, as raw JSON so that numbers keep all their digits. Missing fields are omitted.
     events: Vec<BTreeMap<&'r str, &'r RawValue>>,
+    /// The number of events in the record. `events` may list fewer.
     event_count: u32,
 }
 

@@ -98,13 +98,13 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
     let reply = client::admin(&arguments.address, Duration::ZERO).await?.explain(request).await;
     let mut reply = reply.map_err(needing("`explain`"))?.into_inner();
 
-    // An incomplete replay may yield a value that was never served, so show the saved value instead. The check still
-    // reports the replayed value.
+    // For --reply, the node recomputes the saved value by replaying past records. An incomplete replay may yield a
+    // value that was never served, so show the saved value instead. The check still reports the replayed value.
     let is_incomplete = reply.check.as_ref().is_some_and(|check| check.verdict == "incomplete");
-    if let Some(SavedReply { value: served, .. }) = served.filter(|_| is_incomplete)
-        && let Some(shown) = reply.value.as_mut().filter(|shown| !is_same_json(&shown.value, &served.value))
+    if let Some(SavedReply { value: saved, .. }) = served.filter(|_| is_incomplete)
+        && let Some(shown) = reply.value.as_mut().filter(|shown| !is_same_json(&shown.value, &saved.value))
     {
-        *shown = served;
+        *shown = saved;
     }
 
     match arguments.output {
@@ -116,6 +116,7 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
 
 /// The output of `get -o json`.
 struct SavedReply {
+    /// What the node needs to reproduce the read.
     read: v1::ServedRead,
     value: v1::ExplainedValue,
 }
@@ -128,7 +129,8 @@ impl SavedReply {
         let reply: Json =
             serde_json::from_str(text).with_context(|| format!("this is not one JSON object; {advice}"))?;
 
-        let position = |position: &Json| {
+        // `tokens` has an entry for each view: {"as_of": TIME, "offsets": {SOURCE: {PARTITION: NEXT_OFFSET}}}.
+        let parse_position = |position: &Json| {
             let as_of_micros = Timestamp::parse(position["as_of"].as_str()?).ok()?.0;
             let sources = position["offsets"].as_object()?.values().map(Json::as_object).collect::<Option<Vec<_>>>()?;
             let offsets =
@@ -137,23 +139,23 @@ impl SavedReply {
         };
         let views = reply["tokens"]
             .as_object()
-            .and_then(|views| views.iter().map(|(name, token)| Some((name.clone(), position(token)?))).collect());
+            .and_then(|views| views.iter().map(|(name, token)| Some((name.clone(), parse_position(token)?))).collect());
         let (views, control_index): (HashMap<_, _>, _) = views
             .zip(reply["control_index"].as_u64())
             .with_context(|| format!("it has no offsets (`tokens`, `control_index`); {advice}"))?;
 
         // Parse the value as raw JSON, so that numbers keep all their digits.
         let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok();
-        let value = members(text).and_then(|reply| members(reply.get("features")?.get())?.get(feature).copied());
-        let value = value.filter(|_| views.contains_key(view));
-        let value = value
+        let raw_value = members(text).and_then(|reply| members(reply.get("features")?.get())?.get(feature).copied());
+        let raw_value = raw_value.filter(|_| views.contains_key(view));
+        let raw_value = raw_value
             .with_context(|| format!("it has no value of `{view}:{feature}`, so it is of another view or feature"))?;
 
         let status = reply["status"][feature].as_str().and_then(v1::Status::from_str_name);
         let flags = reply["flags"][feature].as_array().into_iter().flatten().filter_map(Json::as_str);
         let value = v1::ExplainedValue {
             feature: feature.to_owned(),
-            value: value.get().to_owned(),
+            value: raw_value.get().to_owned(),
             status: status.unwrap_or_default().into(),
             flags: flags.map(str::to_owned).collect(),
         };

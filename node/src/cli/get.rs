@@ -1,4 +1,7 @@
 //! `featuregrid get`: the features of one entity, from a running node.
+//!
+//! The reply is columnar, with one element for each entity, so `.first()` selects the only entity. A token is the next
+//! offset of each partition, and tells which records a value includes.
 
 mod target;
 
@@ -121,9 +124,10 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
             bail!("`{}` is listed twice; remove one of them", name.feature);
         }
     }
-    let names = QualifiedName::column_names(&names, false);
+    // A name includes its view only if it would be ambiguous otherwise.
+    let column_names = QualifiedName::column_names(&names, false);
     let mut features = first_entity(&response);
-    for (shown, name) in features.iter_mut().zip(&names) {
+    for (shown, name) in features.iter_mut().zip(&column_names) {
         shown.feature = name;
     }
 
@@ -179,15 +183,18 @@ fn furthest_offsets(response: &GetFeaturesResponse) -> BTreeMap<u32, u64> {
 fn spine_tokens(description: &Description, response: &GetFeaturesResponse) -> Option<serde_json::Value> {
     let position = |column: &ViewColumn| {
         let as_of = Timestamp(*column.effective_instants_micros.first()?).to_string();
+        // A joined view is computed from other views at the read, so it has no offsets of its own.
         if description.joined_views.iter().any(|view| view.name == column.view) {
             return Some(json!({"as_of": as_of, "offsets": {}}));
         }
 
+        // A view that was read for a join may be listed under the join's name, `read`.
         let mut joins = description.joined_views.iter().flat_map(|view| &view.joins);
         let name = joins.find(|join| join.read == column.view).map_or(&column.view, |join| &join.view);
         let view = description.views.iter().find(|view| view.name == *name)?;
         let source = description.sources.iter().find(|source| source.name == view.source)?;
 
+        // `column.tokens` are indexes into `response.tokens`. A partition id combines a source and a partition number.
         let token = &response.tokens.get(*column.tokens.first()? as usize)?.offsets;
         let of_source = token.iter().filter(|(id, _)| u32::from(PartitionId(**id).source().0) == source.id);
         let offsets: BTreeMap<u32, u64> = of_source.map(|(id, next)| (PartitionId(*id).number(), *next)).collect();

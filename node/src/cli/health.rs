@@ -84,6 +84,7 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
     };
     let profiled = tokio::task::block_in_place(|| file.map(profile)).transpose()?;
 
+    // The cluster's format level selects an encoding that all nodes can read.
     let status = admin.get_status(v1::GetStatusRequest {}).await.map_err(needing("feature health"))?.into_inner();
     let level = FormatLevel(status.format_level);
     let profiles = profiled.as_ref().map(|profiled| profiled.encode(level).context(reference::TOO_LARGE));
@@ -108,7 +109,7 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Formats a fraction with three significant digits, which is the precision of the histogram buckets.
+/// Formats an integer in full, and any other number with three significant digits, the precision of the histograms.
 fn number(number: f64) -> String {
     let decimals = (2.0 - number.abs().log10().floor()).clamp(0.0, 9.0) as usize;
     if number.fract() == 0.0 { format!("{number}") } else { format!("{number:.decimals$}") }

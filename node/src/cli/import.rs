@@ -2,6 +2,9 @@
 //!
 //! The command reads and sorts the files locally, has the cluster check the import in a dry run, uploads the sorted
 //! files, and then waits for the backfill. The files replace the topic's events before `--until`.
+//!
+//! An import is "in force" if the cluster already serves it, as when the command is repeated. Rows whose keys were
+//! removed with `featuregrid erase` are left out.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -109,6 +112,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let checked = client.import(request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
 
+    // `last_erasure` identifies the cluster's latest erasure, and is 0 if there was none.
     let request = ImportRequest { dry_run: *dry_run, last_erasure: checked.last_erasure, ..request };
     // After an erasure, even a dry run sends the files, so that the cluster can count the rows of erased keys.
     let mut erased = 0;
@@ -117,6 +121,8 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     }
     print_warnings(about_erased(erased).as_slice());
 
+    // Only a dry run may lack --until. The current time is then a placeholder, so its effects, warnings and refusal are
+    // irrelevant.
     let has_until = arguments.until.is_some();
     let warnings = checked.change.as_ref().filter(|_| has_until).map_or(&[][..], |change| &change.warnings);
     let mut report = report(&prepared.counts, &checked);
@@ -162,7 +168,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
 
 struct PreparedFiles {
     prepared: PreparedImport,
-    /// The start of the time interval that the files cover.
+    /// The start of the time interval that the files cover, or `Timestamp::MIN` if it is unbounded.
     from: Timestamp,
     allowed_lateness: Span,
 }
@@ -262,6 +268,7 @@ async fn upload(
     let common = PutImportFileRequest {
         source: request.source.clone(),
         import: ImportId::of(&request.index).0,
+        // The index lists the import's columns and files. Each upload only needs the columns.
         columns: codec::encode(&ImportIndex { files: Vec::new(), ..prepared.index.clone() })?,
         dry_run: request.dry_run,
         ..PutImportFileRequest::default()
@@ -316,10 +323,11 @@ fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportRes
     }
 }
 
-/// Prints which values of `--until` are safe. The last `lateness` of the files is uncertain, because delayed events of
-/// that period may have arrived after the export.
+/// Prints which values of `--until` are safe, that is, leave no gap between the files and the topic. The last
+/// `lateness` of the files is uncertain, because delayed events of that period may have arrived after the export.
 fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Span) {
     let Some((oldest, newest)) = counts.times else { return };
+    // The topic may lack events up to `after`, and the files cover the time up to `latest` at best.
     let after = checked.safe_after_micros.map_or(oldest, Timestamp);
     let latest = checked.safe_until_micros.map_or(newest, Timestamp).max(newest);
     if after < newest - lateness {

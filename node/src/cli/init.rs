@@ -96,6 +96,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         columns: arguments.columns.clone(),
     };
 
+    // The newest event of a file is only needed for the suggested `get` command.
     let mut newest = None;
     let inferred = if let Some(brokers) = &arguments.brokers {
         let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
@@ -193,11 +194,13 @@ fn next_commands(
     let get = get_command(view, newest, clock::wall());
     if let Some(brokers) = &arguments.brokers {
         serve += &flags([("brokers", brokers.clone())].into_iter().chain(arguments.format.registry_flag()).collect());
+        // Rows from change data capture are loaded in the background, and `tables sync` waits for them.
         let sync = (view.kind == InferredKind::ChangingRows).then(|| format!("tables sync {source}"));
         return [format!("{serve} &")].into_iter().chain(sync).chain([get]).collect();
     }
 
     let notation = flags(arguments.format.flags());
+    // If the input has a suitable time column, it doubles as the spine: the keys and times of the training set.
     let spine = view
         .as_of_column
         .as_ref()
@@ -205,6 +208,7 @@ fn next_commands(
     let training = format!(
         "training-set {definitions} --known as-happened --events {input} --spine {spine}{notation} -o table.parquet"
     );
+    // Only plain events can be imported.
     if view.kind != InferredKind::Events {
         return vec![training];
     }
@@ -223,6 +227,7 @@ fn get_command(view: &InferredView, newest: Option<&NewestEvent>, now: Timestamp
     };
     let keys: Vec<String> = view.keys.iter().enumerate().map(key).collect();
     let old = newest.filter(|event| now - event.time > RECENT_AGE_MAX);
+    // A window excludes its end, so read at the next whole second.
     let as_of = old.map(|event| format!(" --as-of {}", event.time.floor(Span::seconds(1)) + Span::seconds(1)));
     format!("get {} {}{}", view.name, keys.join(" "), as_of.unwrap_or_default())
 }
@@ -235,6 +240,7 @@ fn shell_word(text: &str) -> String {
 /// Converts YAML to JSON text. Members keep their order, because it determines the order of the features.
 fn as_json(node: &YamlNode) -> String {
     match &node.value {
+        // The only scalars other than strings that `init` writes are `true` and small integers.
         YamlValue::Scalar(YamlScalar { text, style: YamlStyle::Plain, .. })
             if text == "true" || text.parse::<u8>().is_ok() =>
         {

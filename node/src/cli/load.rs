@@ -98,9 +98,10 @@ pub(super) async fn run(arguments: LoadArguments) -> anyhow::Result<ExitCode> {
         );
     }
 
-    let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
-    let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
+    let kafka_settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
+    let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, kafka_settings)?, SourceTopics::of(&plan))?;
     let settings = LoadSettings {
+        // The generated amounts never drift.
         drift_from: Timestamp::MAX,
         workload,
         addresses: arguments.addresses,

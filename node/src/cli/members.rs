@@ -1,4 +1,6 @@
 //! `featuregrid members`, `ranges`, `ranges split`, `move` and `drain`: cluster administration through any node.
+//!
+//! A range is a part of the key hash space. Several nodes may hold a replica of it, and one of them owns it.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -163,6 +165,7 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
         let members = all_members(&mut client).await?;
         let Some(wanted) = arguments.wait_for else { break members };
 
+        // A single node lists no members. In a cluster, a member publishes its client address when it begins to serve.
         let serving = if members.is_empty() {
             ensure!(
                 wanted <= 1,
@@ -240,26 +243,26 @@ pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCod
 
     if arguments.query.output == OutputFormat::Json {
         for range in &ranges {
-            let busy = |busy: &BusyKey| json!({ "key": busy.parts, "share": f64::from(busy.per_mille) / 1000.0 });
+            let hot_key = |key: &BusyKey| json!({ "key": key.parts, "share": f64::from(key.per_mille) / 1000.0 });
             let mut line =
                 json!({ "range": range.range, "owner": range.owner, "epoch": range.epoch, "placed": range.placed });
             line["snapshot_bytes"] = range.snapshot_bytes.into();
             if arguments.busy {
-                line["busy"] = range.busy.iter().map(busy).collect();
+                line["busy"] = range.busy.iter().map(hot_key).collect();
             }
             say!("{line}");
         }
         return Ok(ExitCode::SUCCESS);
     }
 
-    let busy = |busy: &BusyKey| format!("{} {}%", busy.parts.join(","), busy.per_mille / 10);
+    let hot_key = |key: &BusyKey| format!("{} {}%", key.parts.join(","), key.per_mille / 10);
     let row = |range: &Range| {
         let size =
             range.snapshot_bytes.map_or("-".to_owned(), |bytes| format!("{:.1}", bytes as f64 / f64::from(1 << 20)));
         let mut row =
             vec![range.range.clone(), range.owner.clone(), range.epoch.to_string(), range.placed.join(", "), size];
         if arguments.busy {
-            row.push(range.busy.iter().map(busy).collect::<Vec<_>>().join(", "));
+            row.push(range.busy.iter().map(hot_key).collect::<Vec<_>>().join(", "));
         }
         row
     };
@@ -282,6 +285,7 @@ async fn split(SplitArguments { to, wait, query }: SplitArguments) -> anyhow::Re
             "the node at {} runs a release without splits; restart all nodes with this release, and run `featuregrid upgrade`",
             query.address
         ),
+        // The gRPC client reports its own timeout as `Cancelled`.
         Err(status) if status.code() == Code::Cancelled => {
             bail!("the ranges were not split in time; check `featuregrid members`, then split again")
         }
@@ -311,7 +315,8 @@ pub(super) async fn move_range(arguments: MoveArguments) -> anyhow::Result<ExitC
     let deadline = Instant::now() + wait.unwrap_or_default();
     loop {
         let reply = client.move_range(MoveRangeRequest { range: range.clone(), node: node.clone() }).await;
-        // The request is refused if the range has already moved, and by earlier releases also while it is moving.
+        // The request is refused if the range has already moved, and by earlier releases also while it is moving. So
+        // with --wait, a refusal is not final, and the range's owner is polled below.
         let is_transient = |status: &Status| matches!(status.code(), Code::FailedPrecondition | Code::Unavailable);
         match &reply {
             Err(status) if wait.is_none() || !is_transient(status) => bail!(ClassifiedError::from(status.clone())),
@@ -342,6 +347,7 @@ pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode>
     let request = DrainRequest { node: node.clone().unwrap_or_default(), undo };
     client.drain(request).await.map_err(ClassifiedError::from)?;
 
+    // There is nothing to wait for after --undo.
     let (Some(wait), false) = (wait, undo) else { return Ok(ExitCode::SUCCESS) };
     let deadline = Instant::now() + wait;
     let mut backoff = RetryPolicy::TRANSITION.backoff();
@@ -350,6 +356,7 @@ pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode>
         let found =
             members.into_iter().find(|member| node.as_ref().map_or(member.is_self, |node| member.name == *node));
         let Some(member) = found else { bail!("the node has left the cluster") };
+        // The state changes from "alive" to "leaving" when the drain has taken effect.
         if member.ranges == 0 && member.state != "alive" {
             say!("{} owns no ranges and can be stopped", member.name);
             return Ok(ExitCode::SUCCESS);

@@ -1,4 +1,7 @@
 //! Flags and startup steps shared by all commands that run a node.
+//!
+//! Two clusters occur in this file: a variable `cluster` is the Kafka cluster, while `grid` and `cluster_members`
+//! describe the featuregrid cluster and are `None` on a single node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -113,7 +116,8 @@ impl<'c> PreparedNode<'c> {
         }
     }
 
-    /// Starts the node with the given data folder.
+    /// Starts the node with the given data folder. `outage_policy` tells whether to wait for unreachable brokers and
+    /// missing topics, or to fail.
     pub(super) async fn start(self, data: &Path, outage_policy: OutagePolicy) -> anyhow::Result<Node> {
         let Self { config, file, definitions, cluster, tls, faults } = self;
         let schema_registry = config.schema_registry.clone().map(RegistryClient::new).transpose()?;
@@ -128,6 +132,7 @@ impl<'c> PreparedNode<'c> {
             Some(grid) => {
                 let mut keyring =
                     grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load)?;
+                // A chaos run simulates network faults by dropping messages between nodes.
                 if let Some(faults) = faults.clone() {
                     keyring = keyring.with_loss(faults);
                 }
@@ -154,7 +159,8 @@ impl<'c> PreparedNode<'c> {
         }
 
         let data = Arc::new(DataDir::open(data)?);
-        // A chaos run needs no topic checks: it sets its record timestamps regardless of the lateness clock.
+        // The checks cover topic settings such as the timestamp type. A chaos run skips them, because it sets the
+        // record timestamps itself.
         if let Some(cluster) = brokers.filter(|_| faults.is_none()) {
             check_topics(cluster, &plan).await?;
         }
@@ -170,6 +176,7 @@ impl<'c> PreparedNode<'c> {
         if disk > 0 && matches!(store.location, StoreLocation::Bucket { .. }) {
             objects = Arc::new(SnapshotCache::open(objects, &data.parts(), disk)?);
         }
+        // Only in test builds with deliberate faults: lets a test crash the node during a store operation.
         if mutations::AVAILABLE {
             objects = Arc::new(CrashingStore::new(objects));
         }
@@ -314,10 +321,12 @@ async fn usable_definitions(
         Err(error) => format!("{error:#}"),
     };
 
+    // Without a running peer, there is no cluster to fall back to.
     if members.joined_seed().await.is_none() {
         return read;
     }
     let stored = read_definitions_in_force(&*open(store).await?).await?;
+    // The stored definitions are no remedy if they contain those of the file.
     let Some(text) = stored.filter(|stored| !read.as_ref().is_ok_and(|read| read.files.is_in(stored))) else {
         return read;
     };

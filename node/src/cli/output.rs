@@ -61,6 +61,7 @@ pub(super) fn with_values(
     for (name, features) in members {
         let mut values = BTreeMap::new();
         for (at, DisplayedFeature { feature, value, .. }) in features.iter().enumerate() {
+            // A value that is not valid JSON becomes a string.
             let value = RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?;
             // Without a position, the map sorts by name.
             let position = (order == FeatureOrder::Reply).then_some(at);

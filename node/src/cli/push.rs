@@ -104,6 +104,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         (None, event) if event != "-" => event.into_bytes(),
         _ => read_event(std::io::stdin()).context("standard input")?,
     };
+    // Several lines, or the name of a file, suggest that --events was meant.
     let looks_like_many =
         str::from_utf8(&payload).is_ok_and(|text| text.trim().contains('\n') || Path::new(text).exists());
 
@@ -148,6 +149,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
             let report = json!({"partition": reply.partition, "offset": reply.offset, "event_time": event_time, "late": reply.late});
             say!("{}", with_values(&report, &[("before", &before), ("after", &after)], FeatureOrder::Name)?);
         }
+        // Without a token (the offsets of a read), no features were read: rows of tables are only appended.
         OutputFormat::Table if reply.token.is_none() => {
             let advice = format!("`featuregrid tables sync {}` waits until it is served", arguments.source);
             say!("partition {} offset {}; {advice}", reply.partition, reply.offset);

@@ -136,6 +136,8 @@ async fn check_store(arguments: StoreSelftestArguments) -> anyhow::Result<ExitCo
 
     match report {
         ReportFormat::Text => {
+            // `absent` tallies the races to create an object (If-None-Match), and `etag` those to replace one
+            // (If-Match).
             say!("absent: {}", as_text(found.absent));
             say!("etag: {}", as_text(found.etag));
             if found.stale_reads > 0 {
@@ -154,7 +156,8 @@ async fn check_store(arguments: StoreSelftestArguments) -> anyhow::Result<ExitCo
     Ok(exit_code(found.hold()))
 }
 
-/// Formats a tally as, for example, `winners_per_round=1 (1000/1000)`.
+/// Formats a tally as, for example, `winners_per_round=1 (1000/1000)`. A round has `held` if it had one winner whose
+/// write was read back, and is `astray` if the winner's write was not read back.
 fn as_text(tally: RoundTally) -> String {
     let RoundTally { rounds, held, mismatched: astray, fewest, most } = tally;
     let winners = if fewest == most { most.to_string() } else { format!("{fewest}..{most}") };

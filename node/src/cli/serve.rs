@@ -1,4 +1,6 @@
 //! `featuregrid serve`: runs a node and its servers until the process is told to stop.
+//!
+//! A server that is "leaving" reports itself as not ready, so that clients turn to other nodes.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -60,6 +62,7 @@ pub(super) async fn run(
     faults: Option<Arc<NodeFaults>>,
 ) -> anyhow::Result<ExitCode> {
     enable_mutation(arguments.mutation.as_deref())?;
+    // Only a node of `featuregrid chaos` has faults, and that command has already made this call.
     if faults.is_none() {
         exit_with_parent()?;
     }
@@ -72,6 +75,7 @@ pub(super) async fn run(
     let Some(data) = &config.data else {
         bail!("no data folder; set --data DIR, or node.data in the configuration file");
     };
+    // `is_launched` means that a demo, benchmark or test has started this node as a child process.
     if config.brokers.is_some() && !is_launched() {
         warn_if_unoptimized();
     }
@@ -210,8 +214,10 @@ async fn serve_until_stopped(
         }
         node.progress.rebuild.end(clock::monotonic());
         tracing::info!("the state is rebuilt; the node answers reads");
+        // Discard the freshness that was measured on the old records of the rebuild.
         node.freshness.reset();
 
+        // Callers cannot be authenticated until the JWT issuers have supplied their signing keys.
         while security.awaits_keys() {
             clock::next_tick(LEAVING_CHECK_INTERVAL).await;
         }

@@ -48,6 +48,7 @@ pub(super) fn run(command: &SimulatorCommand) -> anyhow::Result<ExitCode> {
         write_history(&run, &HistoryReader::open(&super::store::settings_from_url(url, "--history")?)?)?;
     }
 
+    // The numbers of reads that had a rounded time, were refused as too old, or differ when late events are included.
     let ServingCoverage { rounded, out_of_range, corrected } = run.marks();
     let served = run.reads.len();
     let restarts = run.restarts;

@@ -96,6 +96,7 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
             answer(client.resend_sink(v1::ResendSinkRequest { sink: name.clone() }).await)?;
             let status =
                 client::admin(&address, Duration::ZERO).await?.get_status(v1::GetStatusRequest::default()).await;
+            // A cluster stores resend requests only from format level 3 on.
             if status.is_ok_and(|status| status.into_inner().format_level < 3) {
                 remark!(
                     "warning: a crash or a move can lose this resend; after `featuregrid upgrade`, resends are stored"
@@ -106,6 +107,7 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
             let mut backoff = RetryPolicy::TRANSITION.backoff();
             loop {
                 let sink = summary(&mut client, &name).await?;
+                // `offsets` is empty while some key range has no sender, and the count then misses that range.
                 if sink.resending_ranges == 0 && !sink.offsets.is_empty() {
                     break;
                 }
@@ -188,5 +190,7 @@ async fn verify(
         remark!("{example}");
     }
     output::report(output, &serde_json::to_value(&report)?);
-    Ok(report.missing.unwrap_or(0) + report.differing == 0 && !(is_transactional && report.repeated > 0))
+    // Only a transactional sink promises not to repeat records.
+    let has_forbidden_repeats = is_transactional && report.repeated > 0;
+    Ok(report.missing.unwrap_or(0) + report.differing == 0 && !has_forbidden_repeats)
 }

@@ -1,5 +1,7 @@
-//! `featuregrid state digest`: prints a hash of all entity state (its pages, in canonical form), for comparing nodes.
-//! The digest comes from a running node, or from a temporary node that reads the log.
+//! `featuregrid state digest`: prints a hash of all entity state, for comparing nodes. The digest comes from a running
+//! node, or from a temporary node that reads the log.
+//!
+//! State is counted in pages, each of which holds aggregates of one entity. `v` is the next offset of each partition.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -112,10 +114,13 @@ async fn digest_from_log(arguments: &StateDigestArguments) -> anyhow::Result<Dig
     let deadline = Instant::now() + arguments.wait;
     let node = PreparedNode::new(&config)?.start(folder.path(), OutagePolicy::Fail).await?;
     let plan = node.plans.latest();
+    // A derived source extends the events of another source with looked-up values, which depend on the time of the
+    // lookup.
     if plan.derivations().loaded_derived().next().is_some() {
         remark!("lookups that the object store lacks are read anew, so the digest may differ from that of a cluster");
     }
 
+    // Wait for the ends of the topics, and for the derived sources to reach the same offsets.
     let ends = plan.derivations().with_derived_ends(node.log_ends()?);
     let reached = node.reaches(&ends, deadline).await;
     let halted = node.progress.any_halted();

@@ -40,6 +40,7 @@ pub(super) async fn run(arguments: StatusArguments) -> anyhow::Result<ExitCode> 
         OutputFormat::Json => say!("{}", as_json(&state)),
         OutputFormat::Table => show(&state),
     }
+    // `halted` is the reason why a partition is no longer read, or empty.
     let is_halted = state.partitions.iter().any(|partition| !partition.halted.is_empty());
     Ok(if state.accounting_holds && !is_halted { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -153,6 +154,7 @@ fn recovery_as_json(recovery: &RecoveryStatus) -> serde_json::Value {
 fn recovery_line(recovery: &RecoveryStatus) -> String {
     let RecoveryStatus { from, ranges, bytes, replayed_records, millis, done } = recovery;
     let restored = match from.as_str() {
+        // The node has started from snapshots, which manifests describe.
         "manifest" => format!("{ranges} ranges ({:.2} MiB) and ", *bytes as f64 / f64::from(1 << 20)),
         _ => String::new(),
     };
@@ -171,12 +173,14 @@ fn snapshot_line(durability: &DurabilityStatus) -> String {
         durability.failed,
         durability.bytes as f64 / f64::from(1 << 20),
     );
+    // The debt is the snapshot data that has not been uploaded yet.
     if durability.debt_bytes > 0 {
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let debt = mib(durability.debt_bytes);
         let most = mib(durability.debt_bytes_max);
         line += &format!("; {debt:.2} MiB are waiting for upload, of at most {most:.0}");
     }
+    // 0 means that no split is advised.
     if durability.advised_ranges > 0 {
         line += &format!(
             "; a snapshot has {} MiB, so run `featuregrid ranges split --to {}`",

@@ -1,5 +1,7 @@
 //! `featuregrid tables`: shows the state of the loaders, which copy the source of each table to the object store.
 //! `tables sync` waits until a table has caught up with its source.
+//!
+//! A stale row is still served although its file is gone or its new version was rejected. `--prune` removes such rows.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -85,6 +87,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
     };
 
     if prune && confirm.would_ask() {
+        // A plain sync updates the count of stale rows. If it fails, the listed count may be too low.
         let mut request = tonic::Request::new(v1::SyncTableRequest { table: name.clone(), ..Default::default() });
         request.set_timeout(COUNT_TIMEOUT);
         let is_counted = client.sync_table(request).await.is_ok();
@@ -109,10 +112,12 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
         let mut request = tonic::Request::new(sync.clone());
         request.set_timeout(left.min(CALL_TIMEOUT));
         match client.sync_table(request).await {
+            // Releases without pruning ignore the flag, and are recognized by the missing `last_load`.
             Ok(reply) if prune && reply.get_ref().last_load.is_none() => {
                 bail!("the node runs a release that cannot prune a table; restart it with this one");
             }
-            // A loader that waits for its source drops the request of a call that has timed out.
+            // The prune request was sent with an earlier call that timed out (see the last arm). Stale rows remain, so
+            // the loader has dropped that request: send it again.
             Ok(reply) if prune && !sync.prune && reply.get_ref().stale_rows > 0 => sync.prune = true,
             Ok(reply) => {
                 let summary = reply.into_inner();
@@ -189,14 +194,17 @@ fn notes(table: &v1::TableSummary) -> impl Iterator<Item = String> {
         .chain(warnings.iter().map(|warning| format!("warning: {warning}")))
 }
 
+/// Notes on a derived source, which extends the events of its `parent` with looked-up values. A lookup is approximate
+/// if it was read at a `later` time than its event's, at a `rounded` time, or from a view that was still being computed
+/// (`unfilled`). A repair recomputes such lookups.
 pub(super) fn derived_notes(derived: &v1::DerivedSummary) -> impl Iterator<Item = String> {
     let v1::DerivedSummary { parent, copied, refused, records_behind, later, rounded, unfilled, filled, .. } = derived;
     let records = format!("{copied} records of `{parent}` copied, {refused} refused, {records_behind} behind");
-    let marks = (derived.needs_repair || later + rounded + unfilled > 0).then(|| {
+    let approximate = (derived.needs_repair || later + rounded + unfilled > 0).then(|| {
         let state = if derived.needs_repair { "a repair is due" } else { "all are repaired" };
         format!("approximate lookups so far: {later} later, {rounded} rounded, {unfilled} unfilled; {state}")
     });
     let fill = (*filled > 0).then(|| format!("backfill {} has computed {filled} lookups", derived.fill_index));
     let missed = (derived.missed > 0).then(|| format!("{} lookups have found nothing", derived.missed));
-    [Some(records), missed, marks, fill].into_iter().flatten()
+    [Some(records), missed, approximate, fill].into_iter().flatten()
 }

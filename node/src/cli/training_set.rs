@@ -146,8 +146,11 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         let event_paths = events.iter().filter_map(|input| input.path(&plan));
         output::check_is_no_input(output, inputs.chain([spine]).chain(event_paths))?;
 
+        // Check that the event history covers the spine. `judge` fails or warns, according to --incomplete.
         let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
         print_warnings(&arguments.checks().judge(&findings, &events)?);
+        // Add the cluster's imports and erasures to the plan, and let each served row see only the imported events of
+        // its time.
         let past = StoredPast::read(&plan, &events)?;
         past.limit_tokens(&mut rows, &findings.passes);
         let plan = Arc::new(past.apply(&plan, &events)?);
@@ -166,12 +169,12 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         Ok((set, findings))
     })?;
 
-    let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
-    print(arguments.report, &set.report, found.as_ref(), &findings);
+    let comparison = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
+    print(arguments.report, &set.report, comparison.as_ref(), &findings);
     // Freeing the values one by one would only delay the end of the process.
     std::mem::forget(set);
-    let holds = found.is_none_or(|found| found.differing == 0);
-    Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_equal = comparison.is_none_or(|comparison| comparison.differing == 0);
+    Ok(if is_equal { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// All files of the definitions, including variable files and test cases. No output may overwrite one of them.
@@ -249,6 +252,7 @@ impl TrainingSetArguments {
 
     fn checks(&self) -> HistoryChecks {
         let wait = self.wait.unwrap_or_default();
+        // A Spark step makes no additional passes for rows that were served with earlier imports.
         let passes_max = if self.step.step.is_some() { 0 } else { PASSES_MAX };
         HistoryChecks { incomplete: self.incomplete, wait, passes_max, on_wait: self.parent.on_wait() }
     }
@@ -261,6 +265,7 @@ fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::
         || files.map_or_else(|| Ok(EventInput::File(given.to_owned())), |downloads| downloads.download_events(given));
     let url = match given {
         _ if strip_s3_scheme(given).is_some() || given.starts_with("file://") => given.to_owned(),
+        // These two subfolders identify a local folder as a cluster's object store.
         _ if has_folder("control") && has_folder("lease") => {
             format!("file://{}", std::path::absolute(given)?.display())
         }
@@ -283,13 +288,13 @@ fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::
 fn print(
     format: ReportFormat,
     report: &TrainingReport,
-    found: Option<&TrainingComparison>,
+    comparison: Option<&TrainingComparison>,
     findings: &HistoryFindings,
 ) {
     let TrainingReport { counters, applied, duplicate, erased, spilled_bytes, warnings, summary } = report;
     print_warnings(warnings);
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
-    for line in found.iter().flat_map(|found| &found.shown) {
+    for line in comparison.iter().flat_map(|comparison| &comparison.shown) {
         remark!("{line}");
     }
 
@@ -307,8 +312,8 @@ fn print(
                 spilled_bytes.div_ceil(1 << 20)
             );
         }
-        if let Some(found) = found {
-            say!("{} values compared, {} differ", found.compared, found.differing);
+        if let Some(comparison) = comparison {
+            say!("{} values compared, {} differ", comparison.compared, comparison.differing);
         }
         return;
     }
@@ -322,9 +327,9 @@ fn print(
     });
     result["erased"] = (*erased).into();
     summary::add_to(&mut result, summary);
-    if let Some(found) = found {
-        result["compared"] = found.compared.into();
-        result["differing"] = found.differing.into();
+    if let Some(comparison) = comparison {
+        result["compared"] = comparison.compared.into();
+        result["differing"] = comparison.differing.into();
     }
     if let Some(incomplete) = &findings.incomplete {
         result["incomplete_rows"] = incomplete.count().into();

@@ -35,6 +35,7 @@ pub(super) async fn run(UsageArguments { view, unread, address, output }: UsageA
     let reply = client::admin(&address, Duration::ZERO).await?.get_usage(GetUsageRequest {}).await;
     let GetUsageResponse { mut usage, warnings } = reply.map_err(needing("`featuregrid usage`"))?.into_inner();
     if let Some(name) = view {
+        // An entry describes either a feature of a view or a service. The other name is empty.
         let known: BTreeSet<&str> =
             usage.iter().map(|entry| if entry.view.is_empty() { &*entry.service } else { &*entry.view }).collect();
         ensure!(known.contains(&*name), "there is no view or service `{name}`; {}", suggest::advice(&name, known));

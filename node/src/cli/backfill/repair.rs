@@ -37,6 +37,8 @@ pub(super) async fn follow(address: &str, backfill: u64, wait: Option<Duration>)
     loop {
         if let Ok(reply) = client.list_tables(ListTablesRequest {}).await {
             sources = reply.into_inner().tables;
+            // Derived sources are listed among the tables. `fill_index` is the change that last recomputed a source's
+            // past lookups, so a lower one means that this change does not concern the source.
             sources.retain(|source| source.derived.as_ref().is_some_and(|derived| derived.fill_index >= backfill));
             answered = Instant::now();
         }
@@ -47,6 +49,7 @@ pub(super) async fn follow(address: &str, backfill: u64, wait: Option<Duration>)
         };
 
         if !has_warned && let Some(warning) = obstacle(source) {
+            // End the progress line before the warning is printed.
             line = ProgressLine::default();
             print_warnings(&[warning]);
             has_warned = true;
@@ -64,6 +67,7 @@ fn is_completing(source: &TableSummary) -> bool {
     source.state != "halted" && source.derived.as_ref().is_some_and(|derived| derived.completes_change)
 }
 
+/// Describes what holds up the source, if anything does.
 fn obstacle(TableSummary { name, state, reason, .. }: &TableSummary) -> Option<String> {
     (!reason.is_empty()).then(|| format!("source `{name}` is {state}: {}", escaped(reason)))
 }

@@ -49,6 +49,7 @@ pub(super) fn run(arguments: MemoryBenchArguments) -> anyhow::Result<()> {
     let result = match (ids, zipf) {
         (Some(count), _) => ids::run(count)?,
         (None, Some(exponent)) => measure_six_windows(keys, events, span, exponent)?,
+        // W1 is the payments workload.
         (None, None) => measure_w1(keys, events, span)?,
     };
     print(report, &result);

@@ -1,7 +1,8 @@
 //! Prints the upper bound of an entity's size, part by part, together with the limit.
 //!
-//! An entity has one page of state for each ladder of its view. A page contains tiles (aggregates of time slices) at
-//! several resolutions, and the raw rows that are not in a tile yet.
+//! A view has one or more ladders. A ladder arranges tiles (aggregates of time slices) in levels, each with a tile
+//! length (hop) and a retention (span). A page is an entity's state in one ladder: its tiles, the raw rows that are not
+//! in a tile yet, and its position in each partition.
 
 use featuregrid_protocol::limits::{ENTITY_BYTES_MAX, ID_BYTES_MAX, ID_OFFSETS_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::plan::{LargestPage, Plan, SourcePlan, ViewPlan};
@@ -35,7 +36,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
     })
 }
 
-/// The most event ids that a view remembers for one partition.
+/// The most event ids that a view remembers for one partition. With `explode`, one offset can contain many events.
 fn ids_max(source: &SourcePlan) -> u64 {
     if source.explode.is_some() { ID_OFFSETS_MAX * RECORD_ROWS_MAX as u64 } else { ID_OFFSETS_MAX }
 }

@@ -1,4 +1,7 @@
 //! `featuregrid plan`: what a change of the definitions would do.
+//!
+//! The new definitions are compared with old ones from files, or with those of a running cluster. A `Plan` is compiled
+//! definitions. A cluster's format level tells which operations all of its nodes support.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -50,39 +53,42 @@ pub(in crate::cli) async fn run(arguments: PlanArguments) -> anyhow::Result<Exit
         true => compare_with_cluster(&arguments).await,
         false => compare_files(&arguments),
     };
+    // Only mistakes in the definitions are printed as a result. `?` returns any other error.
     planned.or_else(|error| Ok(print_errors(&error.downcast()?, "possible", arguments.output)))
 }
 
 fn compare_files(
-    PlanArguments { first, new, owner, address, change, output }: &PlanArguments,
+    PlanArguments { first: old_path, new: new_paths, owner, address, change, output }: &PlanArguments,
 ) -> anyhow::Result<ExitCode> {
+    // An address other than the default means that --address was given.
     if address != crate::cli::ADDRESS {
         let why = "--address cannot be used with NEW; compare one file or folder with the cluster, or add --only\n";
         clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why).exit();
     }
-    ensure!(new.len() == 1, "`plan` compares two files or folders; put the files of each version into a folder");
+    ensure!(new_paths.len() == 1, "`plan` compares two files or folders; put the files of each version into a folder");
 
-    let new = owner.input(new.clone()).read()?;
-    let old = owner.input(vec![first.clone()]).plan()?;
-    let new = match change.from_now {
-        true => from_now(&new, &old, FormatLevel::NEWEST)?,
-        false => new.plan_after(&old, FormatLevel::NEWEST)?,
+    let new_files = owner.input(new_paths.clone()).read()?;
+    let old_plan = owner.input(vec![old_path.clone()]).plan()?;
+    let new_plan = match change.from_now {
+        true => from_now(&new_files, &old_plan, FormatLevel::NEWEST)?,
+        false => new_files.plan_after(&old_plan, FormatLevel::NEWEST)?,
     };
-    print(&differences(&old, &new), &old, Some(&new), *output);
+    print(&differences(&old_plan, &new_plan), &old_plan, Some(&new_plan), *output);
     Ok(ExitCode::SUCCESS)
 }
 
 async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitCode> {
-    let PlanArguments { first, new, owner, address, change, output } = arguments;
-    let files = owner.input([first].into_iter().chain(new).cloned().collect()).load_and_warn()?;
+    let PlanArguments { first, new: more_paths, owner, address, change, output } = arguments;
+    let files = owner.input([first].into_iter().chain(more_paths).cloned().collect()).load_and_warn()?;
     let served = super::served(address).await?;
     let request = ApplyRequest { dry_run: true, ..change.request(&files, served.level)? };
 
     // A caller who sees only some of the definitions cannot compile the new plan.
-    let new = (!served.is_partial).then(|| target(&files.set, &served, &request)).transpose()?;
+    let new_plan = (!served.is_partial).then(|| target(&files.set, &served, &request)).transpose()?;
     // Without a backfill, the changes can be computed locally, and the cluster only adds usage information.
-    let local = new.as_ref().filter(|_| !request.backfill).map(|new| differences(&served.plan, new));
+    let local = new_plan.as_ref().filter(|_| !request.backfill).map(|new_plan| differences(&served.plan, new_plan));
     let reply = match &local {
+        // Below this level, the node may not support a dry run without a backfill.
         Some(local) if served.level < FormatLevel::FROM_NOW_DRY_RUNS => Ok(local.clone()),
         _ => client::admin(address, Duration::ZERO).await?.apply(request).await.map(tonic::Response::into_inner),
     };
@@ -99,12 +105,13 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
         }
         (Err(error), _) => return Err(error.into()),
     };
-    print(&planned, &served.plan, new.as_ref(), *output);
+    print(&planned, &served.plan, new_plan.as_ref(), *output);
     Ok(ExitCode::SUCCESS)
 }
 
 /// Compiles the plan that the cluster would have after `request`.
 fn target(files: &DefinitionSet, served: &ServedDefinitions, request: &ApplyRequest) -> Result<Plan, DefinitionErrors> {
+    // With --only, the files replace just one owner's part of the served definitions.
     let all = files.applied_to(&served.text)?;
     if !request.backfill {
         return from_now(&all, &served.plan, served.level);
@@ -114,10 +121,14 @@ fn target(files: &DefinitionSet, served: &ServedDefinitions, request: &ApplyRequ
     all.plan_backfill(&backfill, &served.plan, FormatLevel::NEWEST)
 }
 
-fn from_now(new: &DefinitionSet, old: &Plan, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
-    new.plan_from_now(old, level).map_err(|(ChangeRefusal::Invalid(errors) | ChangeRefusal::NewSource(errors))| errors)
+/// Compiles `files` as a change without a backfill, in which new features begin empty.
+fn from_now(files: &DefinitionSet, old: &Plan, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
+    files
+        .plan_from_now(old, level)
+        .map_err(|(ChangeRefusal::Invalid(errors) | ChangeRefusal::NewSource(errors))| errors)
 }
 
+/// Computes locally what the reply to a dry run would list.
 fn differences(old: &Plan, new: &Plan) -> ApplyResponse {
     ApplyResponse {
         changes: definition::changes(old, new).iter().map(Into::into).collect(),

@@ -28,7 +28,8 @@ pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Resul
     }
 
     let files = input.load_and_warn()?;
-    // The files of one owner may name objects that only the cluster has.
+    // With --only, the files are one team's part of the definitions and may name objects that only the cluster has.
+    // Local errors are then not final.
     let local_errors = match files.set.plan() {
         Err(errors) if !input.is_only => return Err(errors.into()),
         compiled => compiled.err(),
@@ -71,6 +72,7 @@ async fn refusal(files: &LoadedDefinitions, address: &str) -> anyhow::Result<Opt
         Ok(request) => ApplyRequest { dry_run: true, ..request },
         Err(why) => return Ok(Some(why.to_string())),
     };
+    // A cluster at such an old format level has no dry runs, so check the change locally.
     if level < FormatLevel::BACKFILLS {
         return Ok(files.set.plan_from_now(&served, level).err().map(|why| why.to_string()));
     }

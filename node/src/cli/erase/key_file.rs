@@ -59,6 +59,7 @@ impl KeyFile {
             FileRows::Csv(mut table) => {
                 let columns = key_columns(table.names.iter(), join_keys).with_context(shown)?;
                 table.try_for_each(|batch| self.add_batch(&batch?, &columns, |line| RowLocation::Line(path, line)))?;
+                // `signs` are the observations that the CSV reader has made about the raw text.
                 ensure!(!table.signs.has_nul.get(), "{}: the text has NUL characters; export it again", shown());
 
                 if let Some(warning) = table.warning() {
@@ -94,6 +95,7 @@ impl KeyFile {
         columns: &[KeyColumn<'_>],
         locate: impl Fn(usize) -> RowLocation<'p>,
     ) -> anyhow::Result<()> {
+        // `row` is the index in the batch, and `number` is the line or row number in the file.
         for (row, number) in batch.numbers.iter().enumerate() {
             for column in columns {
                 let cell = TableCell::of(&batch.columns[column.at], row);
@@ -130,6 +132,7 @@ fn key_columns<'n, 'k>(
 }
 
 fn key_text(cell: TableCell<'_>) -> anyhow::Result<String> {
+    // Floats that exactly represent an integer are converted first, so only doubtful ones remain as `Float`.
     let text = match cell.with_whole_floats() {
         TableCell::Float(_) => bail!("the float may have lost digits of the key; export keys as text or integers"),
         TableCell::Nested(_) => bail!("a list or an object is no key; write one value in each row"),

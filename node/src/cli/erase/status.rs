@@ -49,6 +49,7 @@ async fn wait_until_complete(address: &str, wait: Duration) -> anyhow::Result<Ge
     let began = Instant::now();
     let mut progress = ProgressLine::default();
     let mut last = anyhow::Ok(fetch(address).await?);
+    // `pending` names the steps that an erasure still waits for.
     while let Some(left) = wait.checked_sub(began.elapsed()) {
         match &last {
             Ok(status) if !status.complete => progress.show(|| {

@@ -23,11 +23,11 @@ fn start(micros: Option<i64>) -> String {
 /// `is_of_tile` means that `--tile` selected the events of one tile, so the table of tiles is omitted.
 pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
     let value = reply.value.clone().unwrap_or_default();
-    let marks: Vec<_> =
+    let labels: Vec<_> =
         [value.status().as_str_name()].into_iter().chain(value.flags.iter().map(String::as_str)).collect();
     let origin = if reply.is_replayed { ", replayed from past events" } else { "" };
     say!("{} = {} at {}", value.feature, escaped(&value.value), time(reply.as_of_micros));
-    say!("status      {}, control index {}{origin}", marks.join(", "), reply.control_index);
+    say!("status      {}, control index {}{origin}", labels.join(", "), reply.control_index);
     if !reply.inexact_reason.is_empty() {
         say!("inexact     {}", escaped(&reply.inexact_reason));
     }
@@ -56,15 +56,18 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
     let inputs = reply.inputs.iter().map(|input| {
         let keys: BTreeMap<_, _> = input.keys.iter().collect();
         let keys: String = keys.into_iter().map(|(name, value)| format!(" {name}={value}")).collect();
-        let (status, next) = match input.view.as_str() {
+        // The last cell has the arguments with which `explain` continues at this input. Without a view, the input is
+        // either not a feature (and has no status), or a feature that was not read because its key is null.
+        let (status, explain_next) = match input.view.as_str() {
             "" if input.status() == v1::Status::Unspecified => ("", String::new()),
             "" => (input.status().as_str_name(), "its key is null".to_owned()),
             view => (input.status().as_str_name(), format!("{view}:{}{keys}", input.feature)),
         };
-        vec![input.name.clone(), input.value.clone(), status.to_owned(), next]
+        vec![input.name.clone(), input.value.clone(), status.to_owned(), explain_next]
     });
     section(&["input", "value", "status", "explain"], inputs);
 
+    // In a source with a row key, records replace each other, and the current rows are listed instead of events.
     let has_rows = reply.events.iter().any(|event| !event.row_key.is_empty());
     let events = reply.events.iter().map(|event| {
         let partition = event.partition.map_or_else(|| "import".to_owned(), |partition| partition.to_string());
@@ -77,12 +80,14 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         if has_rows {
             cells.push(event.row_key.join(", "));
         }
+        // A mark flags a looked-up value that is approximate or was found late.
         cells.extend(event.lookups.iter().map(|lookup| match lookup.mark.as_str() {
             "" => lookup.value.clone(),
             mark => format!("{} ({mark})", lookup.value),
         }));
         cells
     });
+    // All events have the same lookups, so the first one provides the column names.
     let lookups = reply.events.iter().take(1).flat_map(|event| &event.lookups).map(|lookup| lookup.name.as_str());
     let heading = ["event", "partition/offset", "value", "outcome"].into_iter().chain(has_rows.then_some("row_key"));
     section(&Vec::from_iter(heading.chain(lookups)), events);

@@ -28,7 +28,8 @@ impl<'a> ReadTarget<'a> {
     /// `words` are the positional arguments.
     pub(super) fn parse(words: &[&'a str], selection: &'a SelectionArguments) -> anyhow::Result<Self> {
         // Without --service and --features, the first word names the view or the features.
-        let (first, pairs) = words.split_at(usize::from(selection.is_empty()));
+        let name_words = if selection.is_empty() { 1 } else { 0 };
+        let (first, pairs) = words.split_at(name_words);
         let names = match (first, &selection.service) {
             ([list], _) if list.contains([':', ',']) => {
                 RequestedNames::Features(list.split(',').map(str::to_owned).collect())
@@ -70,6 +71,7 @@ impl<'a> ReadTarget<'a> {
             RequestedNames::Features(features) => features,
         };
 
+        // Each entry is VIEW or VIEW:FEATURE.
         for view in entries.iter().filter_map(|entry| entry.split(':').next()) {
             for name in join_keys(description, view).unwrap_or_default() {
                 ensure!(self.keys.iter().any(|key| key.name == *name), "`{view}` needs an entity; add {name}=VALUE");
@@ -81,6 +83,7 @@ impl<'a> ReadTarget<'a> {
     /// Sorts the keys into the order of the view's join keys. If the names do not match, keys are assigned by position.
     fn order_keys(&mut self, view: &str, join_keys: &[String]) -> anyhow::Result<()> {
         if self.keys.len() != join_keys.len() {
+            // Any other wrong number of keys is left for the node to report.
             ensure!(!self.keys.is_empty(), "`{view}` needs an entity; add {}=VALUE", join_keys.join("=VALUE "));
         } else if join_keys.iter().all(|name| self.keys.iter().any(|key| key.name == *name)) {
             self.keys.sort_by_key(|key| join_keys.iter().position(|name| *name == key.name));
@@ -94,7 +97,8 @@ impl<'a> ReadTarget<'a> {
         Ok(())
     }
 
-    /// A whole view is requested in the form that nodes of every release accept.
+    /// Builds the request. A whole view is requested with positional keys, which nodes of every release accept. Other
+    /// reads name their keys.
     pub(super) fn request(&self) -> GetFeaturesRequest {
         let mut request = GetFeaturesRequest::default();
         match &self.names {

@@ -78,6 +78,7 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
     for batch in prepared.batches() {
         let mut batch = batch?;
         let skipped = to_skip.min(batch.len());
+        // Warn in the batch that contains the last skipped event.
         if skipped == to_skip
             && let Some(FileEvent { place, .. }) = batch[..skipped].last()
         {
@@ -158,6 +159,7 @@ async fn send(
     source: &str,
     batch: &[FileEvent],
 ) -> Result<PushManyResponse, Status> {
+    // `admit` exempts an event from the lateness check, and is sent as a header.
     let event = |FileEvent { payload, key, headers, admit, .. }: &FileEvent| PushedEvent {
         payload: payload.clone(),
         key: key.clone(),
@@ -178,22 +180,23 @@ async fn send(
             Err(status) => status,
         };
 
+        // Only a rejection by the rate limit has `retry-after`. Without it, or if the pause is too long, fail.
         let seconds = status.metadata().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
         let pause = seconds.map(Duration::from_secs).filter(|pause| *pause <= BATCH_DEADLINE);
         tokio::time::sleep(pause.ok_or(status)?).await;
     }
 }
 
-/// The error for a failed batch of `batch` events that followed `done` events, with advice on how to continue.
-fn failure(status: Status, done: u64, batch: u64, output: OutputFormat) -> anyhow::Error {
+/// The error for a failed batch of `batch_len` events that followed `done` events, with advice on how to continue.
+fn failure(status: Status, done: u64, batch_len: u64, output: OutputFormat) -> anyhow::Error {
     let outcome = PushOutcome::of(&status);
     let cause: ClassifiedError = needing("`push --events`")(status);
     if outcome == PushOutcome::NotAppended && done == 0 {
         return anyhow!(cause).context("no event was appended");
     }
 
-    let done = if outcome == PushOutcome::Appended { done + batch } else { done };
-    let in_doubt = if outcome == PushOutcome::Unknown { batch } else { 0 };
+    let done = if outcome == PushOutcome::Appended { done + batch_len } else { done };
+    let in_doubt = if outcome == PushOutcome::Unknown { batch_len } else { 0 };
     if output == OutputFormat::Json {
         say!("{}", json!({"error": {"reason": "partly_pushed", "done": done, "in_doubt": in_doubt}}));
     }

@@ -43,9 +43,12 @@ impl ProblemTally {
 #[derive(Default)]
 pub(super) struct PushTally {
     pub(super) appended: u64,
+    /// The events that were not appended. The three tallies below are subsets of `appended`.
     invalid: ProblemTally,
     late: ProblemTally,
+    /// The events whose lateness depends on how they interleave with those of another producer.
     maybe_late: ProblemTally,
+    /// The events with values that were rounded or unusable.
     partly_used: ProblemTally,
     /// The fields that no appended event has contained. `None` before the first appended event.
     missing_fields: Option<Vec<String>>,

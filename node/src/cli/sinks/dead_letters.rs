@@ -57,6 +57,7 @@ pub(in crate::cli) async fn replay(
 ) -> anyhow::Result<(u64, u64)> {
     let mut client = client::sinks(address).await?;
     if dry_run {
+        // Only undelivered records can be replayed. Skipped ranges have an empty id.
         let mut records = 0;
         for_each(&mut client, filter, u64::MAX, |dead| records += u64::from(!dead.id.is_empty())).await?;
         return Ok((records, 0));

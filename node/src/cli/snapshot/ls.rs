@@ -1,4 +1,7 @@
 //! `featuregrid snapshot ls`: prints the latest snapshot of each range.
+//!
+//! A range is a part of the key hash space, and its manifest lists the parts of its snapshot. In the output, `epoch`
+//! counts the range's owners, `index` is the version of the definitions, and `v` has the next offset of each partition.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -47,7 +50,7 @@ fn kind(index: usize) -> &'static str {
 
 fn as_json(stored: &RangeInventory) -> serde_json::Value {
     let manifest = &stored.manifest;
-    // Partition ids as in tokens: for the first source, the id is the partition number.
+    // A partition id combines a source and a partition number. For the first source, it equals the number.
     let offsets: BTreeMap<String, u64> =
         stored.offsets().0.into_iter().map(|(partition, next)| (partition.0.to_string(), next)).collect();
     let parts = manifest.parts.iter().enumerate();

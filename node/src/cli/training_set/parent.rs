@@ -77,6 +77,8 @@ fn print_progress(progress: &Weak<TrainingProgress>) {
     }
 }
 
+/// Describes an error as JSON. The code `incomplete_history` covers spine rows that are newer than the event history
+/// (`IncompleteRows`), or older than the first load of a source (`UnversionedRows`).
 pub(super) fn error_report(error: &anyhow::Error) -> Json {
     let message = format!("{error:#}");
     match error.downcast_ref::<IncompleteRows>() {

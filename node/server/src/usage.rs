@@ -34,29 +34,33 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct UsageTracker {
     services: Arc<NodeServices>,
     period: AtomicU64,
-    /// The reads that are not in `own` yet. Results are identified by index, because names would slow down reads.
+    /// The reads that are not in `own` yet. A `ServiceResult` identifies a feature by its position in the compiled
+    /// definitions, because names would slow down reads.
     notes: Mutex<BTreeMap<NoteKey, BTreeMap<ServiceResult, Timestamp>>>,
     /// The reads of this process.
     own: Mutex<UsageRecord>,
-    /// The stored record as of the last write, plus the local reads that were truncated from that write.
+    /// The stored record as of the last write. A write truncates the record to a size limit, but this copy includes all
+    /// local reads up to that write, so that the dropped ones do not cause another flush.
     stored: Mutex<UsageRecord>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct NoteKey {
+    /// The version of the definitions that answered the read.
     index: ControlIndex,
     identity: Arc<str>,
     service: String,
 }
 
-/// Who has read one list of names in the current period.
+/// The callers that have requested one particular list of features in the current period.
 #[derive(Debug, Default)]
 pub(crate) struct RecentReaders(RwLock<PeriodReaders>);
 
 #[derive(Debug, Default)]
 struct PeriodReaders {
     period: u64,
-    /// Sorted by address, which is cheaper to compare. Two copies of one name only cost a second note.
+    /// Sorted by pointer address, which is cheaper to compare than text. Two copies of one name only cost a second
+    /// note.
     identities: Vec<Arc<str>>,
 }
 
@@ -136,7 +140,7 @@ impl UsageTracker {
         self.own.lock().clone().truncated()
     }
 
-    /// Whether the cluster's format level allows nodes to exchange and store their usage.
+    /// Whether nodes may exchange and store their usage. At a lower format level, some may run a release without it.
     pub(crate) fn is_shared(&self) -> bool {
         self.services.plans.format_level() >= FormatLevel::USAGE_RECORDS
     }
@@ -184,6 +188,7 @@ impl UsageTracker {
                 }
                 tracker.add_notes();
 
+                // Flush new readers immediately, and mere timestamps rarely. Only a node with a valid lease may write.
                 let has_news = tracker.own.lock().has_news_for(&tracker.stored.lock());
                 if (has_news || tick % STORE_TICKS == 0) && tracker.services.ownership.is_leased() {
                     tracker.flush().await;

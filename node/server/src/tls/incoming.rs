@@ -79,6 +79,7 @@ async fn handshake(
 ) -> Option<TlsStream<TcpStream>> {
     // Without TCP_NODELAY, each reply waits 40 ms for the peer's delayed acknowledgement.
     let _ = stream.set_nodelay(true);
+    // `server` has one configuration for each variant of `ClientCertificates`, or is `None` without a certificate.
     let acceptor = TlsAcceptor::from(Arc::clone(&tls.configs().server?[certificates as usize]));
     match acceptor.accept(stream).into_fallible().await {
         Ok(stream) => Some(stream),

@@ -42,6 +42,7 @@ enum MemberSource<'a> {
 impl<'a> RowConverter<'a> {
     pub fn new(file: &'a InputFile, source: &'a SourcePlan) -> Self {
         let mut constants = BTreeMap::new();
+        // If a name repeats, its last occurrence wins.
         for (name, value) in file.constants.iter().rev() {
             let cell = value.as_deref().map_or(TableCell::Null, |value| TableCell::Text(value.into()));
             constants.entry(folded_name(name).collect()).or_insert(cell);
@@ -57,8 +58,9 @@ impl<'a> RowConverter<'a> {
         )
     }
 
-    /// Passes each row to `take`. The notation in the table's definition takes precedence over `flags`. An error means
-    /// that the file is damaged, and may come after any number of rows.
+    /// Passes each row to `take`, and returns the file's shape: its missing columns and signs of damage. `flags` is the
+    /// notation of numbers and dates from the command line; the table's definition takes precedence over it. An error
+    /// means that the file is damaged, and may come after any number of rows.
     pub fn read(&self, rows: FileRows, flags: &TableNotation, take: &mut TakeRow<'_>) -> anyhow::Result<FileShape> {
         let path = || self.file.path.display().to_string();
         // While reading, the text readers record signs of damage in this shared value.
@@ -73,6 +75,7 @@ impl<'a> RowConverter<'a> {
             FileRows::Csv(mut table) => {
                 let names = self.folded(table.names.iter()).with_context(path)?;
                 let kinds = names.iter().enumerate().filter_map(|(at, name)| Some((at, self.kind(name)?)));
+                // Have the reader convert locale-specific numbers and dates in these columns.
                 table.rewrite(kinds, &self.notation(flags));
                 self.read_batches(&names, table, take)
             }
@@ -131,6 +134,7 @@ impl<'a> RowConverter<'a> {
         let mut members: BTreeMap<_, _> =
             self.constants.iter().map(|(name, cell)| (name, MemberSource::Constant(cell))).collect();
         members.extend(names.iter().enumerate().map(|(at, name)| {
+            // Every kind other than a number is a time.
             let is_time = self.kind(name).is_some_and(|kind| kind != ColumnKind::Number);
             (name, MemberSource::Column { at, is_time, dimension: self.dimension(name) })
         }));
@@ -181,6 +185,7 @@ impl<'a> RowConverter<'a> {
         TableNotation {
             decimal_mark: decimal_mark.or(flags.decimal_mark),
             date_order: date_order.or(flags.date_order),
+            // Error messages must not suggest command-line flags.
             lacks_flags: true,
             ..flags.clone()
         }
@@ -197,6 +202,7 @@ impl<'a> RowConverter<'a> {
     /// How the cells of a column are interpreted, or `None` if they must stay as they are written.
     fn kind(&self, column: &str) -> Option<ColumnKind> {
         self.of_all_fields(column, |field| match field.kind? {
+            // A field with its own pattern parses the original text.
             _ if field.rules.pattern.is_some() => None,
             FieldKind::Number(_) | FieldKind::WideDecimal(_) | FieldKind::Float => Some(ColumnKind::Number),
             FieldKind::Timestamp if field.rules.zone.is_some() => Some(ColumnKind::Time),

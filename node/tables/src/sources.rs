@@ -42,9 +42,11 @@ impl TableSources {
     fn open_topic(&self, plan: &Plan, table: SourceId) -> Result<(Arc<dyn EventLog>, SourceId), LogError> {
         let Some(cluster) = &self.kafka else {
             let log = (self.embedded)(plan)?;
+            // The holder is the source in whose partitions the embedded log stores the table's records.
             let holder = LocalTopics::of(&*log)?.holder(plan, table);
             return Ok((log, holder));
         };
+        // This log has only one topic, which is therefore its source 0.
         let topic = SourceTopics::one(&plan.sources[table].topic);
         Ok((Arc::new(KafkaLog::new(cluster, topic)?), SourceId(0)))
     }
@@ -76,6 +78,7 @@ impl TableSources {
 
         let Some(cluster) = &self.kafka else { return Ok(()) };
         let state = TopicSource::open(self, plan, table.source).and_then(|mut topic| topic.state());
+        // A missing topic is a permanent refusal. Any other failure may be transient.
         state.map(drop).map_err(|error| match require_topic(cluster, &source.topic) {
             Err(missing) if missing.kind() == ErrorKind::Refused => ClassifiedError::refused(error),
             _ => ClassifiedError::unavailable(error),

@@ -1,4 +1,6 @@
 //! Lists and reads the files of a table, on a local disk or in a bucket.
+//!
+//! A load fails in one of two ways: after `Waiting` the loader retries, while `Refused` means that the files are wrong.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -62,6 +64,7 @@ impl FileSource {
         }
     }
 
+    /// Checks that the files of a table exist and can be listed.
     pub(super) fn check(&self, source: &SourcePlan) -> Result<(), ClassifiedError> {
         let origin = source.origin();
         match self.try_list() {
@@ -73,6 +76,7 @@ impl FileSource {
             },
             Err(ListingError::Refused(why)) => Err(ClassifiedError::refused(format!("{origin}: {why}"))),
             Err(ListingError::Unavailable(why)) => Err(ClassifiedError::unavailable(why)),
+            // `Absent`: a bucket has no objects at the path. `Missing`: the path is wrong or may not be read.
             Err(ListingError::Absent(why) | ListingError::Missing(why)) => Err(ClassifiedError::refused(why)),
         }
     }
@@ -80,14 +84,15 @@ impl FileSource {
     pub fn list(&self, source: &SourcePlan) -> Result<FolderListing, LoadError> {
         let is_dated = source.table().is_some_and(|table| table.dated.is_some());
         match self.try_list() {
-            // Treat an absent prefix like an empty folder, so that the rows of its former files can be pruned.
+            // A dated table, whose rows have their own times, keeps the rows of deleted files. Treat its absent prefix
+            // like an empty folder, so that these rows can be pruned.
             Err(ListingError::Absent(_)) if is_dated => Ok(FolderListing::default()),
             Err(ListingError::Refused(why)) => Err(LoadError::Refused(format!("{}: {why}", source.origin()).into())),
             listed => listed.map_err(waiting),
         }
     }
 
-    /// See [`BucketTree::ambiguity`].
+    /// A warning if the path names both a folder and an object of the bucket.
     #[must_use]
     pub fn ambiguity(&self, listing: &FolderListing) -> Option<String> {
         match &self.place {
@@ -119,6 +124,7 @@ impl FileSource {
 
         let input = InputFile::new(path, &file.name);
         let mut converter = RowConverter::new(&input, source);
+        // Nodes can only read binary vectors from this format level on.
         converter.has_binary_vectors = source.level >= FormatLevel::BINARY_VECTORS;
         let read = || converter.read(converter.open()?, &TableNotation::default(), &mut |_, row| Ok(take(row)?));
         // The Parquet library panics on some damaged files.
@@ -136,6 +142,7 @@ impl FileSource {
             let rest = why.strip_prefix(&shown).map_or_else(|| format!(": {why}"), str::to_owned);
             LoadError::Refused(QuotingMessage::new(&shown, &rest.into()))
         };
+        // An error from `take` is already a `LoadError`.
         read.map_err(|error| error.downcast().unwrap_or_else(classify))
     }
 }

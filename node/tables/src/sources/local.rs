@@ -2,6 +2,9 @@
 //!
 //! The embedded log has partitions for each source, not for each topic. The *holder* of a table is the source whose
 //! partitions it reads and appends to. An append never changes a holder; only a change of the definitions can.
+//!
+//! In this file, a table is any source with `has_table_log`: a declared table, or a source with `row_key`, whose
+//! records replace each other by key. Other sources with a topic are event sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,11 +30,16 @@ impl LocalTopics {
         self.filled.contains(&holder)
     }
 
-    /// An event source is its own holder. A table without records of its own, such as a renamed one, shares those of
-    /// another table of its topic. If none has any, and one has `row_key`, they all share those of the event source.
+    /// An event source is its own holder, and so is a table that has records. An empty table, such as a renamed one,
+    /// uses the first that exists among these sources with the same topic:
+    ///
+    /// 1. the last table that has records;
+    /// 2. the event source, if one of the tables has `row_key`;
+    /// 3. the first table.
     #[must_use]
     pub fn holder(&self, plan: &Plan, source: SourceId) -> SourceId {
         let declared = &plan.sources[source];
+        // Below this format level, sources never share their records.
         if !declared.has_table_log() || declared.level < FormatLevel::SHARED_LOCAL_TOPICS || self.has_records(source) {
             return source;
         }
@@ -70,6 +78,7 @@ impl LocalTopics {
     #[must_use]
     pub fn unshared(&self, plan: &Plan) -> BTreeSet<String> {
         let mut sources = Vec::from_iter(plan.sources.with_ids());
+        // A pending source belongs to a change of definitions that is not served yet.
         sources.retain(|(_, source)| source.has_topic() && !source.past.is_pending);
 
         let mut warnings = BTreeSet::new();

@@ -26,9 +26,11 @@ pub struct TopicSource {
     /// The cached retention settings of the Kafka topic, and when they were fetched.
     cleanup: Option<(Instant, TopicCleanup)>,
     consumer: Option<Box<dyn LogConsumer>>,
+    /// Held during a read, to block compaction of the embedded log.
     reading: Arc<RwLock<()>>,
 }
 
+/// An error that halts a partition means that the read cannot continue at its offsets. All others are retried.
 fn failed(error: LogError) -> LoadError {
     if error.halted().is_some() { LoadError::RecordsLost } else { waiting(error) }
 }
@@ -53,6 +55,7 @@ impl TopicSource {
     pub fn state(&mut self) -> Result<TopicState, LoadError> {
         let partitions = self.partitions()?;
         let ends = self.log.ends(&partitions).map_err(failed)?;
+        // `current` is the topic's identity at the brokers, and `id` the one that the log has cached.
         let current = self.log.identities().map_err(failed)?.pop();
         let first = partitions.first().copied().unwrap_or_default();
         let id = self.log.topic(first);
@@ -86,6 +89,7 @@ impl TopicSource {
     }
 
     pub fn earliest_offsets(&mut self) -> Result<TopicOffsets, LoadError> {
+        // Make the next `state` fetch the retention settings again.
         self.cleanup = None;
         let earliest =
             |partition: PartitionId| Ok((partition.number(), self.log.bounds(partition).map_err(failed)?.earliest));
@@ -121,6 +125,7 @@ impl TopicSource {
         consumer.assign_after(&from, &last.collect()).map_err(failed)?;
 
         let mut progressed = Instant::now();
+        // The first error of `take`, which the poll callback cannot return.
         let mut taken = Ok(());
         while !unfinished.is_empty() && taken.is_ok() {
             check()?;

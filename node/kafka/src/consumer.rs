@@ -6,6 +6,9 @@
 //!
 //! A new fetch starts at the last record that was already delivered. If that record has changed, the log was truncated
 //! or replaced, and the partition halts.
+//!
+//! Each partition has a *cursor*, which holds the next offset and the *fingerprint* (offset, leader epoch and checksum)
+//! of the last delivered record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
@@ -143,6 +146,7 @@ impl LogConsumer for KafkaConsumer {
 
     fn assign_after(&mut self, from: &[(PartitionId, Offset)], last: &LastRecords) -> Result<(), LogError> {
         let wanted: BTreeMap<PartitionId, Offset> = from.iter().copied().collect();
+        // A fetch continues only if its partition is still wanted, and at the position that the fetch has reached.
         let is_interrupted = |partition: &PartitionId, fetch: &mut PartitionFetch| {
             wanted.get(partition).is_none_or(|next| !fetch.cursor.is_at(*next, last.get(partition).copied()))
         };
@@ -166,6 +170,7 @@ impl LogConsumer for KafkaConsumer {
         self.update_client()
     }
 
+    /// Counts the partitions whose start could not be checked since the last call, because the last record is gone.
     fn take_unverified(&mut self) -> u64 {
         self.fetches.values_mut().map(|fetch| u64::from(fetch.cursor.take_unverified())).sum()
     }
@@ -220,11 +225,11 @@ impl PollHandler for PollState<'_, '_> {
             self.verify_unidentified();
         }
 
-        let Some(TopicIdChange { topic, is }) = identity::parse_id_change(text) else { return };
+        let Some(TopicIdChange { topic, is: new_id }) = identity::parse_id_change(text) else { return };
         let Some(source) = self.topics.source(topic) else { return };
-        let Some(was) = self.identities.get(&source).filter(|was| **was != is) else { return };
+        let Some(old_id) = self.identities.get(&source).filter(|old_id| **old_id != new_id) else { return };
         for (partition, fetch) in self.fetches.iter_mut().filter(|(partition, _)| partition.source() == source) {
-            fetch.halt(LogError::recreated(topic, *partition, *was, is));
+            fetch.halt(LogError::recreated(topic, *partition, *old_id, new_id));
         }
     }
 
@@ -240,7 +245,8 @@ impl PollHandler for PollState<'_, '_> {
             // A record that was delivered before is only compared with its earlier fingerprint.
             Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
                 // Without a topic id, only the timestamp reveals a topic that was re-created and refilled with the same
-                // records.
+                // records. Fingerprints of format level 3 always cover the timestamp, whereas newer ones also have a
+                // checksum without it.
                 let level = if self.identities.contains_key(&partition.source()) {
                     FormatLevel::NEWEST
                 } else {
@@ -254,6 +260,7 @@ impl PollHandler for PollState<'_, '_> {
             Ok(message) => {
                 fetch.cursor.advance_to(message.offset as Offset + 1);
                 let record = record(&message);
+                // Of a partition's consecutive records in the batch, only the last one needs a fingerprint.
                 if message.ends_run
                     && let Some(last) = record.fingerprint(FormatLevel::NEWEST)
                 {
@@ -276,7 +283,8 @@ impl PollHandler for PollState<'_, '_> {
 
 /// A message as a record; payload bytes stay where librdkafka has them.
 fn record<'m>(message: &'m KafkaMessage<'_>) -> RawRecord<'m> {
-    // A producer may leave the timestamp out. The wall clock cannot replace it, because replays must agree.
+    // A producer may leave the timestamp out, which `Timestamp::MAX` denotes. The wall clock cannot replace the
+    // timestamp, because replays must agree.
     let log_timestamp = message.timestamp.map_or(Timestamp::MAX, |ms| Timestamp(ms.saturating_mul(1000)));
     let KafkaMessage { offset, payload, admit, key, .. } = *message;
     let headers = RecordHeaders::new(&message.headers);

@@ -27,6 +27,7 @@ enum Phase {
 pub(super) struct PartitionFetch {
     topic: String,
     partition: PartitionId,
+    /// The next offset, and the last delivered record, against which the log is checked for changes.
     pub(super) cursor: PartitionCursor,
     phase: Phase,
     /// The pauses between retries. Present from an error until the next progress.
@@ -62,6 +63,7 @@ impl PartitionFetch {
 
     pub(super) fn on_error(&mut self, code: Code, reason: &str) {
         match (code, truncation_offset(reason)) {
+            // Offset resets are disabled, so the client reports a rejected offset with this error code.
             (Code::AutoOffsetReset, Some(end)) => self.conclude(self.cursor.check_truncation(end)),
             (Code::AutoOffsetReset, None) => self.phase = Phase::OutOfRange(None),
             // Every error needs a new fetch. After a wrong CRC the client would continue with the next batch, and after
@@ -121,6 +123,7 @@ impl PartitionFetch {
         self.error = Some(error);
     }
 
+    /// Reports a transient error, and schedules a retry.
     fn fail(&mut self, error: LogError) {
         self.error = Some(error);
         self.delay();

@@ -85,8 +85,8 @@ pub struct KafkaLog {
     group: Option<ConsumerGroup>,
 }
 
-/// The topic of each source; empty for a table. No two sources share a topic. Clones see the sources that are added
-/// later.
+/// The topic of each source, indexed by source id. The name is empty for a source that is read from segments in the
+/// object store, such as a table. No two sources share a topic. Clones see the sources that are added later.
 #[derive(Clone, Debug)]
 pub struct SourceTopics(Arc<[OnceLock<String>; SOURCES_MAX]>);
 
@@ -219,6 +219,7 @@ impl EventLog for KafkaLog {
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         let names: Vec<&str> = self.topics.iter().map(|(_, name)| name).collect();
+        // librdkafka's mock cluster answers no admin requests.
         if names.is_empty() || self.cluster.is_mock {
             return Ok(Vec::new());
         }
@@ -230,7 +231,8 @@ impl EventLog for KafkaLog {
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
         for (source, name) in self.topics.iter() {
-            // Consumers detect a deleted topic. Brokers before 2.8 have no topic ids.
+            // Skip a deleted topic, which the consumers detect, and the default id, which means that the brokers are
+            // older than 2.8 and have no topic ids.
             let reported = found.get(name).copied().flatten().filter(|topic| topic.id != TopicId::default());
             if let Some(DescribedTopic { id, partitions }) = reported {
                 known.entry(source).or_insert(id);

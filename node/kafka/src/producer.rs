@@ -129,6 +129,7 @@ pub(super) fn append_while(
     records: &[OutgoingRecord<'_>],
     is_allowed: &dyn Fn() -> bool,
 ) -> Vec<RecordDelivery> {
+    // A record whose delivery report never arrives retains this initial value.
     let reports = vec![Report::Unknown(RDKafkaErrorCode::MessageTimedOut); records.len()];
     let call =
         Arc::new(PendingAppend { state: Mutex::new(State { reports, open: records.len() }), changed: Condvar::new() });
@@ -138,6 +139,7 @@ pub(super) fn append_while(
         let sent = if is_allowed() {
             send(producer, topic, record, tag).map_err(|error| code_of(&error))
         } else {
+            // librdkafka's code for a record that was discarded before it was sent.
             Err(RDKafkaErrorCode::PurgeQueue)
         };
         if let Err(code) = sent {

@@ -44,6 +44,7 @@ pub enum KafkaSettingsError {
     Refused { why: String },
 }
 
+// The reasons for which settings are reserved, as shown in the error.
 const OWN_BROKERS: &str = "use --brokers";
 const OWN_OFFSETS: &str = "featuregrid stores offsets with its state; it does not use committed offsets, and halts a partition instead of resetting it";
 const OWN_GROUP: &str = "partitions are assigned without a consumer group";
@@ -145,7 +146,7 @@ impl KafkaSettings {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// The settings for librdkafka.
+    /// The settings for librdkafka, which exclude the OAuth settings that featuregrid handles itself.
     fn native(&self) -> impl Iterator<Item = (&String, &String)> {
         self.0.iter().filter(|(name, _)| !SIGN_IN_SETTINGS.contains(&name.as_str()))
     }

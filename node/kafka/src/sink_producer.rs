@@ -10,8 +10,9 @@ use super::KafkaCluster;
 use super::client::{ProducerClient, not_created};
 use super::producer::{OutgoingRecord, append_while};
 
-/// How long a record may stay queued. The next owner of a range waits at least this long after this node's right to
-/// send has ended. So a process that was frozen with queued records drops them (trace S2).
+/// How long a record may stay queued. When another node takes over a range of keys, that node waits at least this long
+/// after this node's right to send has ended. So a frozen process drops its queued records when it wakes up, instead of
+/// sending them after newer ones (trace S2 in docs/internals/protocols.md).
 const MESSAGE_TIMEOUT_MS: &str = "1500";
 /// Consumers of committed records wait for a dead node's transaction until this timeout, or until the node's successor
 /// fences it.
@@ -31,11 +32,13 @@ impl SinkProducer {
     /// transactions.
     pub fn new(cluster: &KafkaCluster, transactional_id: Option<&str>) -> Result<Self, LogError> {
         let mut config = cluster.producer();
+        // `delivery.timeout.ms` is an alias of `message.timeout.ms`, and could override it.
         config
             .set("partitioner", "murmur2")
             .remove("delivery.timeout.ms")
             .set("message.timeout.ms", MESSAGE_TIMEOUT_MS);
         if let Some(id) = transactional_id {
+            // Without a message timeout, librdkafka uses the transaction timeout.
             config
                 .set("transactional.id", id)
                 .set("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS)

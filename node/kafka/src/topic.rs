@@ -57,6 +57,7 @@ pub fn create_if_missing(
 
     let what = format!("the creation of topic `{topic}` at {}", cluster.brokers());
     let admin = cluster.admin_client().map_err(not_created)?;
+    // A replication factor of -1 selects the brokers' default.
     let new =
         NewTopic { config: config.to_vec(), ..NewTopic::new(topic, partitions as i32, TopicReplication::Fixed(-1)) };
     let options = AdminOptions::new().operation_timeout(Some(Duration::from_secs(30)));

@@ -74,6 +74,7 @@ pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> Result<TopicCleanup
 
 impl TopicCleanup {
     fn of(settings: &TopicConfig) -> Self {
+        // An unknown policy is assumed to both compact and delete. Kafka retains tombstones for one day by default.
         let has = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
         let millis: i64 = settings.get("delete.retention.ms").and_then(|text| text.parse().ok()).unwrap_or(86_400_000);
         Self {

@@ -16,7 +16,8 @@ pub fn read_topic(cluster: &KafkaCluster, topic: &str, take: impl FnMut(u32, &Ra
     read_newest(cluster, topic, u64::MAX, take)
 }
 
-/// Like [`read_topic`], for the last `offsets` of the topic, of which each partition has an equal share.
+/// Like [`read_topic`], but reads only the newest records. `offsets` is the number of offsets to read, divided equally
+/// among the partitions; `u64::MAX` reads everything.
 pub fn read_newest(
     cluster: &KafkaCluster,
     topic: &str,

@@ -51,6 +51,7 @@ impl OidcIssuer {
             form.push(("scope", scope));
         }
 
+        // Which settings are required depends on the grant, so each arm applies `?` only to those that it needs.
         let client_id = required(settings, "sasl.oauthbearer.client.id");
         let credential = match (grant, required(settings, "sasl.oauthbearer.assertion.file")) {
             (JWT_BEARER, file) => ClientCredential::Assertion { field: "assertion", file: file?.into() },
@@ -67,6 +68,7 @@ impl OidcIssuer {
             _ => bail!("sasl.oauthbearer.grant.type must be {CLIENT_CREDENTIALS} or {JWT_BEARER}"),
         };
 
+        // `probe` is librdkafka's value for the default certificate authorities.
         let authorities = settings.get("https.ca.location").filter(|path| *path != "probe").map(Path::new);
         let client = HttpClient::new(authorities, None).context("https.ca.location")?;
         let form = form.into_iter().map(|(name, value)| (name, value.to_owned())).collect();

@@ -51,6 +51,7 @@ pub async fn list_page(
 /// Divides a folder into its subfolders and files without listing their content. Every object below `folder` belongs to
 /// exactly one of the returned prefixes, which are in ascending order. A subfolder may be empty.
 pub async fn children(store: &dyn ObjectStore, folder: &ObjectPrefix) -> Result<Vec<ObjectPrefix>, StoreTimeoutError> {
+    // A prefix that is not a folder cannot be divided.
     if *folder != ObjectPrefix::All && !folder.path().ends_with('/') {
         return Ok(vec![folder.clone()]);
     }

@@ -1,6 +1,9 @@
 //! A store wrapper with [`crash`] points for recovery tests: during the upload of a snapshot part, before and after the
 //! manifest write that commits it, before a range is released, and after the control entry of an erasure. Only builds
 //! with mutations (deliberate bugs for testing) use the wrapper.
+//!
+//! A *part* is one file of the snapshot of a key range. The range's *manifest* names its owner and its parts, and is
+//! replaced by compare-and-swap (CAS). An owner *releases* a range by naming the next owner in the manifest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +30,7 @@ const POLLS_BEFORE_CRASH: u32 = 8;
 #[derive(Debug)]
 pub struct CrashingStore {
     inner: Arc<dyn ObjectStore>,
-    /// Ranges with an uploaded part, which their next manifest commits. Manifests of other ranges are claims.
+    /// Ranges with an uploaded part, which their next manifest commits. Manifests of other ranges only claim ownership.
     uploaded: Mutex<BTreeSet<RangeId>>,
 }
 
@@ -70,7 +73,7 @@ impl ObjectStore for CrashingStore {
 
         // Tests look for writes that were sent after a simulated freeze of the process. This is checked at send time:
         // an earlier request may have completed before the freeze, even if its reply is read after it.
-        let is_after_freeze = crash::has_frozen() && !is_question(&request);
+        let is_after_freeze = crash::has_frozen() && !is_liveness_probe(&request);
         let is_erasure = is_erasure(&request);
         let answer = self.inner.perform_within(request, timeout);
 
@@ -135,7 +138,7 @@ fn is_erasure(request: &StoreRequest) -> bool {
 }
 
 /// Whether a request asks another node for a sign of life, which needs no lease.
-fn is_question(request: &StoreRequest) -> bool {
+fn is_liveness_probe(request: &StoreRequest) -> bool {
     matches!(request, StoreRequest::Put { key: ObjectKey::Lease(_), body, .. }
         if codec::decode::<Lease>(body).is_ok_and(|lease| lease.state == LeaseState::Asked))
 }

@@ -4,7 +4,8 @@
 //! A write goes to a temporary file, which is synced and renamed, so an object is complete or absent after any crash.
 //! Processes on one machine may share a folder; one that is suspended during a write blocks the writes of all.
 //!
-//! An etag is the hash of the content, which contains a nonce to distinguish otherwise equal writes. Data objects are
+//! The etag of a small object, such as a lease or a manifest, is the hash of its content. Writers include a nonce in
+//! the content to distinguish otherwise equal writes. *Data objects*, such as snapshot parts and history files, are
 //! large and rarely replaced; their etag comes from file metadata, so that a range read need not read the whole file.
 
 mod list;
@@ -91,6 +92,7 @@ impl ObjectStore for LocalStore {
         let unanswered = request.unanswered();
         Box::pin(async move {
             let done = async {
+                // A lease write needs no permit, so that a renewal does not queue for one behind other writes.
                 let _permit = match request {
                     StoreRequest::Get { key: ObjectKey::Manifest(_), .. } => self.0.manifest_reads.acquire().await.ok(),
                     StoreRequest::Get { .. }
@@ -144,11 +146,11 @@ impl StoreFolder {
         let path = self.root.join(key.path());
         let written = self.locked(|| {
             let found = version(&path, key)?;
-            let holds = match (condition, found) {
+            let is_condition_met = match (condition, found) {
                 (PutCondition::Absent, found) => found.is_none(),
                 (PutCondition::Matches(etag), found) => found.is_some_and(|found| found == *etag),
             };
-            if !holds {
+            if !is_condition_met {
                 return Ok(PutOutcome::Lost);
             }
 
@@ -177,7 +179,8 @@ impl StoreFolder {
         let path = self.root.join(key.path());
         let remove = || {
             fs::remove_file(&path)?;
-            // Empty folders of days, hours and imports would pile up. The call fails while the folder has other files.
+            // Empty folders of days, hours and imports would pile up, unlike those of snapshot parts. The call fails
+            // while the folder has other files.
             if key.is_data()
                 && !matches!(key, ObjectKey::Part(..))
                 && let Some(folder) = path.parent()

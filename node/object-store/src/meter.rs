@@ -57,6 +57,7 @@ pub struct StoreMeter {
     billed_reads: AtomicU64,
     /// The totals at the last two marks, the older one first.
     marks: Mutex<[UsageCounts; 2]>,
+    /// The estimate of how far the server's clock is ahead of the local one.
     clock_ahead: Mutex<Option<Span>>,
 }
 
@@ -184,7 +185,7 @@ impl StoreMeter {
 
         self.outcomes[answer].fetch_add(1, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.marked(self.total());
+        self.rotate_marks(self.total());
     }
 
     fn total(&self) -> UsageCounts {
@@ -199,7 +200,7 @@ impl StoreMeter {
     }
 
     /// Sets a new mark if one is due, and returns the older mark.
-    fn marked(&self, total: UsageCounts) -> UsageCounts {
+    fn rotate_marks(&self, total: UsageCounts) -> UsageCounts {
         let mut marks = self.marks.lock();
         let [older, newer] = &mut *marks;
         if total.time.saturating_sub(newer.time) >= MARK_EVERY {
@@ -214,7 +215,7 @@ impl StoreMeter {
         let total = self.total();
         StoreUsage {
             total,
-            recent: total.since(self.marked(total)),
+            recent: total.since(self.rotate_marks(total)),
             prices: self.prices,
             outcomes: self.outcomes.each_ref().map(load),
             bytes_read: load(&self.bytes_read),
@@ -243,6 +244,7 @@ impl MeteredStore {
         self.outages.record(&*self.inner, reply);
     }
 
+    /// Counts a bulk listing as one `List` request. Only the outcome matters, so the reply is a placeholder.
     fn record_listing<T>(&self, listed: Option<T>) -> Option<T> {
         let outcome = if listed.is_some() { ListOutcome::Objects(Vec::new()) } else { ListOutcome::Unavailable };
         self.record(&StoreReply::List { id: request_ids().next_id(), outcome });

@@ -22,8 +22,8 @@ pub trait ObjectStore: Send + Sync + Debug {
         self.perform_within(request, Duration::ZERO)
     }
 
-    /// Like [`Self::perform`], but extends the request's deadline to at least `timeout`. Only for requests that no
-    /// lease depends on.
+    /// Like [`Self::perform`], but extends the request's deadline to at least `timeout`. Not for the requests that a
+    /// node's lease (its time-limited right to write) depends on, which need their short default deadlines.
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply>;
 
     /// The store's bulk operations, or `None` if it has nothing faster than [`Self::perform`] for many objects.
@@ -63,5 +63,6 @@ pub fn request_timeout(request: &StoreRequest, at_least: Duration) -> Duration {
 /// A request id allocator for a caller that awaits each reply, so that no reply has to be routed to a state machine.
 #[must_use]
 pub fn request_ids() -> RequestIdAllocator {
+    // The arguments are the ids of an engine and of one of its state machines. A random engine id avoids collisions.
     RequestIdAllocator::new(entropy::number(), 0)
 }

@@ -16,8 +16,8 @@ use super::object::{ObjectStore, request_ids};
 
 /// How long a call is retried, which is long enough for the store to restart.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The minimum timeout of one attempt in a call with retries. With the short default deadline that leases need, many
-/// concurrent requests on a slow link or a busy machine would all time out repeatedly.
+/// The minimum timeout of one attempt in a call with retries. The default deadline of a request is short, to suit lease
+/// renewals. On a slow link or a busy machine, many concurrent requests would all miss that deadline repeatedly.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub(super) fn timed_out(store: &dyn ObjectStore, what: impl ToString, timeout: Duration) -> StoreTimeoutError {
@@ -33,6 +33,7 @@ pub async fn try_get(
     get_within(store, key, bytes, Duration::ZERO).await
 }
 
+/// `timeout` can only extend the request's default deadline, so `Duration::ZERO` selects the default.
 async fn get_within(
     store: &dyn ObjectStore,
     key: &ObjectKey,

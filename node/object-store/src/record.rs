@@ -52,6 +52,7 @@ pub async fn get_or_create<T: StoredRecord + Clone>(
     let body = codec::encode(record).map_err(damaged)?.into();
     match create(store, &key, body, CREATE_TIMEOUT).await {
         Ok(WriteVerdict::Done { .. }) => Ok(record.clone()),
+        // `Lost` means that the write's condition failed, and `found` is the object that is stored instead.
         Ok(WriteVerdict::Lost { found: Some(object) }) => codec::decode(&object.bytes).map_err(damaged),
         Ok(WriteVerdict::Lost { found: None }) | Err(_) => Err(RecordError::Undecided(key.clone(), store.location())),
     }
@@ -90,8 +91,8 @@ pub async fn update<T: StoredRecord + Clone>(
     }
 }
 
-/// Like [`update`], for a record whose content can be measured again. A damaged one is replaced, and nothing is written
-/// if `change` has no effect.
+/// Like [`update`], for a record whose content can be collected again if it is lost. A missing or damaged record starts
+/// from the default value. Nothing is written if the result equals the stored record.
 pub async fn amend<T: StoredRecord + Clone + Default + PartialEq>(
     store: &dyn ObjectStore,
     key: &ObjectKey,

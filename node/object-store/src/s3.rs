@@ -62,7 +62,8 @@ impl S3Store {
         format!("{}{key}", self.prefix)
     }
 
-    /// Performs a request within `timeout`, unless a data object or a listing is still arriving.
+    /// Performs a request within `timeout`. The download of a large object may take longer while bytes keep arriving,
+    /// and a listing has `timeout` for each page.
     async fn execute(&self, request: &StoreRequest, timeout: Duration) -> Result<StoreReply, S3Failure> {
         let until = Instant::now() + timeout;
         Ok(match request {

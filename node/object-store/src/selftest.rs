@@ -152,8 +152,8 @@ pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
 ///
 /// # Errors
 /// [`SelftestError::Timeout`].
-pub async fn run(store: &Arc<dyn ObjectStore>, trial: SelftestSettings) -> Result<SelftestReport, SelftestError> {
-    let mut selftest = SelftestRun { store: Arc::clone(store), trial, nonce: entropy::number(), left: Vec::new() };
+pub async fn run(store: &Arc<dyn ObjectStore>, settings: SelftestSettings) -> Result<SelftestReport, SelftestError> {
+    let mut selftest = SelftestRun { store: Arc::clone(store), settings, nonce: entropy::number(), left: Vec::new() };
     let found = selftest.run_rounds().await;
     while let Some(key) = selftest.left.pop() {
         selftest.remove(&key).await;
@@ -161,7 +161,8 @@ pub async fn run(store: &Arc<dyn ObjectStore>, trial: SelftestSettings) -> Resul
     found.ok_or_else(|| SelftestError::Timeout { place: store.location() })
 }
 
-/// The key of a test object: a part that no manifest references.
+/// The key of a test object. The object is named like a snapshot file (a part) that no snapshot references, so garbage
+/// collection deletes any leftover.
 pub(super) fn trial(name: &str) -> ObjectKey {
     ObjectKey::Part(RangeId::WHOLE, name.to_owned())
 }
@@ -174,7 +175,7 @@ pub fn is_trial(key: &ObjectKey) -> bool {
 
 struct SelftestRun {
     store: Arc<dyn ObjectStore>,
-    trial: SelftestSettings,
+    settings: SelftestSettings,
     /// Makes the object names unique.
     nonce: u64,
     /// Objects that may still need deleting.
@@ -188,7 +189,7 @@ impl SelftestRun {
     /// Runs the create rounds and then the replace rounds. Returns `None` if the store times out.
     async fn run_rounds(&mut self) -> Option<SelftestReport> {
         let mut findings = SelftestReport::default();
-        for round in 0..self.trial.rounds {
+        for round in 0..self.settings.rounds {
             let key = self.key(&round.to_string());
             let winners = self.race(&key, &PutCondition::Absent, round).await?;
             let found = get(&*self.store, &key, None).await.ok()?;
@@ -199,7 +200,7 @@ impl SelftestRun {
 
         let key = self.key("etag");
         create(&*self.store, &key, b"begin"[..].into(), ROUND_TIMEOUT).await.ok()?;
-        for round in 0..self.trial.rounds {
+        for round in 0..self.settings.rounds {
             // Read the current version: a faulty store may have had no winner, or several.
             let condition = match get(&*self.store, &key, None).await.ok()? {
                 Some(found) => PutCondition::Matches(found.etag),
@@ -227,8 +228,8 @@ impl SelftestRun {
     /// Starts the writers simultaneously and returns the winners, or `None` if an outcome is unknown.
     async fn race(&self, key: &ObjectKey, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
         let mut writers = JoinSet::new();
-        let begin = Arc::new(Barrier::new(self.trial.writers as usize));
-        for writer in 0..self.trial.writers {
+        let begin = Arc::new(Barrier::new(self.settings.writers as usize));
+        for writer in 0..self.settings.writers {
             let body: Arc<[u8]> = format!("{:016x} {round} {writer}", self.nonce).into_bytes().into();
             let key = key.clone();
             let condition = condition.clone();
@@ -245,6 +246,7 @@ impl SelftestRun {
 
         let mut winners = Vec::new();
         while let Some(done) = writers.join_next().await {
+            // A panic or a timeout of any writer leaves the round without a result.
             if let Some(winner) = done.ok()?? {
                 winners.push(winner);
             }

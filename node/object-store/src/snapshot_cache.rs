@@ -1,5 +1,5 @@
-//! A local disk cache of snapshot parts, so that a restarting node need not download them. `file` manages the cache
-//! file and `pieces` defines its format.
+//! A local disk cache of snapshot *parts* (the objects that make up a snapshot), so that a restarting node need not
+//! download them. `file` manages the cache file and `pieces` defines its format.
 //!
 //! Parts are immutable and randomly named, so a cached part is never stale. A background thread writes the cache after
 //! the reply. The store remains the source of truth: a cache failure costs only a request. Parts that are damaged in
@@ -97,6 +97,7 @@ impl SnapshotCache {
     fn enqueue(&self, key: ObjectKey, body: Arc<[u8]>, is_own: bool) {
         let bytes = body.len() as u64;
         let waiting_bytes = self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        // The queue may use 1/32 of the memory limit, up to `WAITING_BYTES_MAX`.
         let has_room = waiting_bytes <= memory::share(32, WAITING_BYTES_MAX) as u64;
 
         let is_queued = match &self.queue {
@@ -111,6 +112,7 @@ impl SnapshotCache {
     /// Serves the read of a part from the cache. Returns `None` on a miss.
     async fn read(&self, request: &StoreRequest) -> Option<StoreReply> {
         let StoreRequest::Get { id, key: key @ ObjectKey::Part(_, name), bytes } = request else { return None };
+        // A part never changes, so its name can serve as its etag.
         let etag = ObjectEtag(name.clone());
         let id = *id;
 
@@ -139,6 +141,7 @@ impl Drop for SnapshotCache {
 impl ObjectStore for SnapshotCache {
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
         match &request {
+            // The objects of the store's self-test are named like parts but are overwritten, so they bypass the cache.
             StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } if is_trial(key) => {
                 self.inner.perform_within(request, timeout)
             }

@@ -43,6 +43,7 @@ pub async fn put(
         if let Some(verdict) = write.verdict() {
             return Ok(verdict.clone());
         } else if let Some(request) = write.poll(clock::monotonic(), &mut requests) {
+            // One attempt asks for at most half of the remaining time, which leaves room for another.
             let remaining = timeout.saturating_sub(began.elapsed());
             let reply = store.perform_within(request, ATTEMPT_TIMEOUT.min(remaining / 2)).await;
             write.accept(clock::monotonic(), &reply);

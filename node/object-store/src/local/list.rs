@@ -90,6 +90,7 @@ impl FolderScan {
 
     /// The entries of one folder whose paths begin with `prefix`. The path of a subfolder ends with a slash.
     fn entries(&self, prefix: &str) -> io::Result<Vec<(String, DirEntry)>> {
+        // For example, the prefix `a/b/c` lies in the folder `a/b/`. The root is the empty string.
         let folder = prefix.trim_end_matches(|character| character != '/');
         let entries = match fs::read_dir(self.store.root.join(folder)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -103,7 +104,7 @@ impl FolderScan {
             let Ok(name) = entry.file_name().into_string() else { continue };
             let kind = entry.file_type()?;
             // Symbolic links to folders are followed only in the root.
-            let is_folder = kind.is_dir() || folder.is_empty() && kind.is_symlink() && entry.path().is_dir();
+            let is_folder = kind.is_dir() || (folder.is_empty() && kind.is_symlink() && entry.path().is_dir());
             let path = format!("{folder}{name}{}", if is_folder { "/" } else { "" });
             // The root of a file system has a folder `lost+found`, which only its administrator can read.
             if path.starts_with(prefix) && path != "lost+found/" {
@@ -135,9 +136,9 @@ impl FolderScan {
         Ok(())
     }
 
-    /// Removes a temporary file. One that exists between two writes is left over from a crash, and may contain records
-    /// that were erased since. Listings of leases and other fixed prefixes skip this, so that they never wait for the
-    /// write lock.
+    /// Removes a temporary file under the write lock. No write is in progress then, so the file is left over from a
+    /// crash, and may contain records that were erased since. Listings of leases and other fixed prefixes skip the
+    /// removal, so that they never wait for the lock.
     fn remove_leftover(&self, file: &DirEntry) {
         if matches!(self.prefix, ObjectPrefix::All | ObjectPrefix::Path(_)) {
             // A reader may lack the permission.

@@ -24,7 +24,7 @@ use crate::open::OpenStoreError;
 use crate::selftest::trial;
 use crate::settings::{S3Options, StoreLocation};
 
-/// A slower connection would miss a lease deadline anyway; a new attempt may not.
+/// Short, so that a lease renewal can abandon a slow connection attempt and still make another in time.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 /// Below the idle timeout of S3 and common proxies: a write on a closed connection has an unknown outcome.
 const IDLE_MAX: Duration = Duration::from_secs(15);
@@ -138,6 +138,7 @@ impl S3Store {
     /// Lists, creates and deletes once, so that missing permissions are reported at startup.
     async fn probe(&self, timeout: Duration) -> Result<(), S3Failure> {
         let deadline = Instant::now() + timeout;
+        // List at most one object, from the top of the store.
         retry::until(deadline, || self.page("", None, 1)).await?;
 
         let key = trial(&format!("probe-{}", ObjectKey::part_name(Nonce(entropy::number()))));

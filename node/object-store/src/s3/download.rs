@@ -90,6 +90,8 @@ impl UserBucket {
         match retry::until(Instant::now() + REQUEST_TIMEOUT, head).await {
             Ok(object) => Ok(vec![bucket_file(key, object.content_length(), object.last_modified(), object.e_tag())]),
             Err(refusal) if refusal.is_absent() => Err(listing_error),
+            // Both requests have failed. Report the HEAD failure if a retry may help, or if the listing was merely
+            // empty. Otherwise report the refusal of the listing.
             Err(other) if other.is_transient() || matches!(listing_error, DownloadError::Absent(_)) => {
                 Err(self.failed(key, &other))
             }
@@ -170,6 +172,7 @@ impl UserBucket {
     /// The server refuses or does not answer.
     pub async fn upload(&self, key: &str, content: Vec<u8>) -> Result<(), DownloadError> {
         let body = bytes::Bytes::from(content);
+        // Allow one more timeout for each `PIECE_BYTES` of the body.
         let until = Instant::now() + REQUEST_TIMEOUT * (1 + (body.len() as u64 / PIECE_BYTES) as u32);
         let failed = |why: String| DownloadError::Upload(self.url(key), why);
 

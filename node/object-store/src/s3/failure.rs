@@ -60,6 +60,7 @@ impl S3Failure {
 
     /// A failure that a retry cannot fix, such as an object that is too large.
     pub(super) fn permanent(message: impl Into<String>) -> Self {
+        // The status is a placeholder, because a failure without one would be classified as transient.
         Self { was_sent: true, status: Some(200), code: "TooLarge".to_owned(), message: message.into() }
     }
 
@@ -77,7 +78,7 @@ impl S3Failure {
 
     fn is_busy(&self) -> bool {
         // 409 is a concurrent request; 501 is an unsupported operation, which is permanent.
-        self.status.is_none_or(|status| matches!(status, 408 | 409 | 429) || status >= 500 && status != 501)
+        self.status.is_none_or(|status| matches!(status, 408 | 409 | 429) || (status >= 500 && status != 501))
     }
 
     /// Whether the object does not exist, as opposed to its bucket or upload.
@@ -92,6 +93,8 @@ impl S3Failure {
 
     /// The outcome of a conditional write that failed this way. Completing an upload can fail with status 200 and only
     /// an error code.
+    ///
+    /// `Retry` means that the write had no effect and may be sent again, and `Lost` that its condition did not hold.
     pub(super) fn write_outcome(&self, condition: &PutCondition) -> PutOutcome {
         match (self.status, self.code.as_str()) {
             _ if !self.was_sent || self.is_throttled() => PutOutcome::Retry,

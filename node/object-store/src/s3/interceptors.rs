@@ -40,6 +40,7 @@ fn billed(method: &str, uri: &str) -> BillingClass {
     match method {
         "DELETE" => BillingClass::Free,
         "POST" if uri.contains("?delete") => BillingClass::Free,
+        // S3 bills a listing at the price of a write.
         "GET" if uri.contains("list-type=") => BillingClass::Write,
         "GET" | "HEAD" => BillingClass::Read,
         _ => BillingClass::Write,

@@ -105,11 +105,12 @@ impl MultipartUpload {
     }
 
     async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<ObjectEtag, S3Failure> {
-        let (absent, matches) =
+        let (if_none_match, if_match) =
             self.condition.as_ref().map(|condition| self.store.headers(condition)).unwrap_or_default();
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
         let request = self.store.client.complete_multipart_upload().bucket(&self.store.bucket).key(&self.name);
-        let request = request.upload_id(id).multipart_upload(parts).set_if_none_match(absent).set_if_match(matches);
+        let request =
+            request.upload_id(id).multipart_upload(parts).set_if_none_match(if_none_match).set_if_match(if_match);
         etag(request.send().await?.e_tag())
     }
 

@@ -31,7 +31,8 @@ impl S3Store {
         until: Instant,
     ) -> Result<GetOutcome, S3Failure> {
         let read = retry::download(until, |idle_timeout| self.get_once(key, bytes, idle_timeout));
-        // A large data object may overrun the deadline while it is arriving. Leases and decisions rely on the deadline.
+        // A data object, such as a snapshot part, can be large, and may overrun the deadline while it is arriving.
+        // Other objects, such as leases, coordinate the cluster, which relies on the deadline.
         if key.is_data() { read.await } else { tokio::time::timeout_at(until, read).await? }
     }
 
@@ -42,6 +43,7 @@ impl S3Store {
         bytes: Option<&Range<u64>>,
         idle_timeout: Duration,
     ) -> Result<GetOutcome, S3Failure> {
+        // HTTP cannot express an empty range. Such a read, like one beyond the end, returns only the etag.
         if bytes.is_some_and(Range::is_empty) {
             return tokio::time::timeout(idle_timeout, self.head(key)).await?;
         }

@@ -95,6 +95,8 @@ impl S3Store {
 
         match outcome {
             PutOutcome::Done(_) => _ = self.etag_form.set(EtagForm::Quoted),
+            // The server reports a failed condition. If the ETag does match, the quotes were the cause, and the caller
+            // must retry without them.
             PutOutcome::Lost => match retry::until(until, || self.head(key)).await {
                 Ok(GetOutcome::Found(found)) if found.etag == *expected => {
                     let _ = self.etag_form.set(EtagForm::Bare);
@@ -162,10 +164,10 @@ impl S3Store {
         body: Bytes,
         condition: &PutCondition,
     ) -> Result<ObjectEtag, S3Failure> {
-        let (absent, matches) = self.headers(condition);
+        let (if_none_match, if_match) = self.headers(condition);
         let (encryption, kms) = self.encryption.header();
         let request = self.client.put_object().bucket(&self.bucket).key(self.name(key));
-        let request = request.set_if_none_match(absent).set_if_match(matches).body(ByteStream::from(body));
+        let request = request.set_if_none_match(if_none_match).set_if_match(if_match).body(ByteStream::from(body));
         let request = request.set_server_side_encryption(encryption).set_ssekms_key_id(kms).customize();
         let request = request.interceptor(ServerTime::new(&self.meter));
         let request = if self.is_tls { request.disable_payload_signing() } else { request };

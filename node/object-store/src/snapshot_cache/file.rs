@@ -1,4 +1,5 @@
-//! The size-bounded file of the snapshot cache. The oldest parts are evicted first.
+//! The size-bounded file of the snapshot cache, a redb database of *parts* (the objects that make up a snapshot). The
+//! oldest parts are evicted first.
 //!
 //! On any damage (a wrong checksum, a redb error or panic) the file is replaced by an empty one, and reads fall back to
 //! the store. A full disk only suspends caching.
@@ -51,8 +52,8 @@ struct State {
     forgotten: Vec<CacheEntry>,
     /// The time of the last failed write. A successful write clears it.
     failed: Option<MonotonicTime>,
-    /// The latest erasure. Older parts may still be queued, and must not be cached because they may contain erased
-    /// entities.
+    /// The number of the latest erasure (a requested deletion of all data of some keys). Older parts may still be
+    /// queued, and must not be cached because they may contain erased entities.
     erasure: ControlIndex,
 }
 
@@ -95,6 +96,7 @@ impl PartFile {
         self.read_state().held.keys().cloned().collect()
     }
 
+    /// Replaces the file with an empty one, and from now on rejects parts that predate `erasure`.
     pub(super) fn clear(&self, erasure: ControlIndex) -> Result<(), String> {
         let mut state = self.write_state();
         state.erasure = state.erasure.max(erasure);
@@ -246,6 +248,7 @@ impl State {
         let mut added_bytes = 0;
         for (key, body) in parts {
             let bytes = body.len() as u64;
+            // A part's name ends with the number of the last erasure that was applied to it.
             let predates_erasure =
                 matches!(key, ObjectKey::Part(_, name) if SnapshotPart::erasure_in(name) < self.erasure);
             if added_bytes + bytes <= budget && !predates_erasure && !self.held.contains_key(key) {
@@ -263,6 +266,7 @@ impl State {
         new
     }
 
+    /// Adds a part to the index.
     fn hold(&mut self, key: ObjectKey, held: CacheEntry) {
         self.forget(&key);
         self.next = self.next.max(held.number + 1);
@@ -283,6 +287,7 @@ impl State {
 /// that follows.
 pub(super) fn builder() -> Builder {
     let mut builder = Builder::new();
+    // 1/256 of the memory limit, up to `CACHE_BYTES_MAX`.
     builder.set_cache_size(memory::share(256, CACHE_BYTES_MAX)).set_check_integrity_on_open(true);
     builder
 }

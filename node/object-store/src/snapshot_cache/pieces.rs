@@ -1,4 +1,5 @@
-//! The format of the snapshot cache: parts are stored in a redb file as checksummed pieces.
+//! The format of the snapshot cache. Each *part* (one object of a snapshot) is cut into checksummed *pieces*, which are
+//! stored in a redb file with two tables:
 //!
 //! ```text
 //! parts    number -> bytes u64, path, checksum       numbers ascend: the smallest is the oldest
@@ -19,7 +20,8 @@ const PIECES: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("pie
 /// With its checksum and redb's overhead, a piece fills one 256 KiB allocation.
 const PIECE_BYTES: u64 = (256 << 10) - 128;
 const CHECKSUM_BYTES: usize = size_of::<u32>();
-/// The piece number used in the checksum of a row of `parts`.
+/// The piece number used in the checksum of a row of `parts`. Such a row contains the path itself, so the path argument
+/// of its checksum is empty.
 const NO_PIECE: u32 = u32::MAX;
 
 #[derive(Debug, Error)]

@@ -1,4 +1,7 @@
 //! The aggregate of one measure over a set of rows, unpacked into full-width integers.
+//!
+//! A *measure* is a filter and an optional input value, and a *column* is the set of statistics that is tracked for a
+//! measure. Decimals are *unscaled*: 1.50 at scale 2 is 150.
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::row::Position;
@@ -25,11 +28,12 @@ pub struct MeasureAccumulator {
     pub first: Timestamp,
     /// Time of the last row counted in `n`; [`Timestamp::MIN`] while `n` is 0.
     pub last: Timestamp,
-    /// The first row in the total order.
+    /// The first row by event time, then by position in the source.
     pub first_row: Option<PositionedNumber>,
-    /// The last row in the total order.
+    /// The last row in the same order.
     pub last_row: Option<PositionedNumber>,
-    /// Sum of the rows' decay weights, each relative to its half-life period.
+    /// Sum of the rows' exponential decay weights. Time is divided into periods of one half-life, and a weight is
+    /// relative to the start of its row's period.
     pub weights: I256,
     /// Weighted sum of the numbers.
     pub weighted: I256,

@@ -1,4 +1,8 @@
-//! Computes a feature's value and status from an accumulator.
+//! Computes a feature's *reading* (its value, status and flags) from the aggregated rows of a window.
+//!
+//! The *accumulator* holds fixed-size statistics of the feature's *measure* (a filter and an input value). There, `n`
+//! counts the valid rows, and `bad` the rows whose number is out of range. Some operators also need a *collection*:
+//! variable-size state, such as a list or a sketch. A *word* is a value encoded in 64 bits.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::number::NumericDomain;
@@ -24,6 +28,7 @@ pub struct AnswerSpec {
     pub decay: Option<ExponentialDecay>,
     /// Replaces a null result.
     pub default: Option<Value>,
+    /// How many distinct values the sketches count exactly.
     pub limits: ExactLimits,
     /// For a sequence feature, the field to extract from each record.
     pub field: Option<SequenceField>,
@@ -49,6 +54,7 @@ impl AnswerSpec {
 
     /// The collection that the operator is computed from, if it needs one.
     pub(crate) fn collection(&self) -> Option<CollectionKind> {
+        // Only anomaly operators have a baseline. Outliers are counted in the distribution of the window's numbers.
         match self.operator.baseline() {
             Some(_) => Some(CollectionKind::Quantiles),
             None => CollectionKind::of(self.operator.accumulators(self.items), self.limits).next(),
@@ -60,6 +66,7 @@ impl AnswerSpec {
         let rows = MeasureAccumulator::default();
         match self.collection().map(CollectionKind::empty) {
             Some(empty) if self.operator.baseline().is_some() => compare_with_baseline(self, &rows, &empty, &rows),
+            // Without rows, the evaluation time does not affect the result.
             empty => answer(self, &rows, empty.as_ref(), Timestamp(0)),
         }
     }
@@ -81,8 +88,8 @@ pub(crate) fn answer(
     }
 }
 
-/// A fast path of [`answer`] that sets no flags, for operators with [`super::BasicSlots`]. Returns `None` if the result
-/// is the feature's default or does not fit into a word.
+/// A fast path of [`answer`] for count, sum, mean, min, max, any and all. The caller sets the reading's flags. Returns
+/// `None` if the result is the feature's default or does not fit into a word.
 #[inline(always)]
 pub(crate) fn basic_answer(spec: &AnswerSpec, rows: BasicStatistics) -> Option<PackedReading> {
     let number = |unscaled| match spec.items.domain() {
@@ -95,6 +102,7 @@ pub(crate) fn basic_answer(spec: &AnswerSpec, rows: BasicStatistics) -> Option<P
         Operator::Sum => return rows.sum.try_into().ok().map(number),
         _ if rows.n == 0 => return spec.default.is_none().then_some(PackedReading::NULL),
         Operator::Mean => return Some(PackedReading::float(mean(rows.sum, rows.n, spec.items.domain()))),
+        // Booleans are stored as 0 and 1, so `all` is the minimum and `any` is the maximum.
         Operator::Min | Operator::All => rows.min,
         _ => rows.max,
     };

@@ -1,8 +1,8 @@
 //! Packs the fixed-size statistics of a tile (the aggregate of one time slice) into 64-bit words.
 //!
-//! A *cell* holds the statistics of one column. The narrow form saves memory, and the wide form is for counts and sums
-//! that could overflow it. `layout` assigns the words, `count` adds rows, `merge` combines tiles and `basic` reads a
-//! single statistic.
+//! A *column* is one aggregated input, and a *cell* holds the statistics of one column in one tile. The narrow form
+//! saves memory, and the wide form is for counts and sums that could overflow it. `layout` assigns the words, `count`
+//! adds rows, `merge` combines tiles and `basic` reads a single statistic.
 //!
 //! Words with the same merge operation are adjacent, so a merge is a few simple loops over two tiles:
 //!
@@ -18,7 +18,10 @@
 //! rows       last; first mirrored: time, partition, offset, number       the later in the total order
 //! ```
 //!
-//! An empty cell is all zeros. A page's form never affects values or the canonical encoding.
+//! `n` counts the valid rows and `bad` the invalid ones. A *mirrored* value is encoded in reverse order, so that the
+//! larger word is the minimum. The *total order* sorts rows by event time, partition and offset.
+//!
+//! An empty cell is all zeros. The form never affects feature values or snapshots.
 
 mod basic;
 mod count;
@@ -52,7 +55,7 @@ pub(crate) struct CellSpec {
     pub(crate) keeps: AccumulatorSet,
 }
 
-/// The layout of a ladder's columns within the cells of a tile, in both forms.
+/// The layout of all columns within a tile, in both forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CellShape {
     cell_spec: Vec<CellSpec>,
@@ -152,7 +155,7 @@ impl CellShape {
     }
 
     /// Writes the fields of `value` that the column tracks. In narrow form the caller guarantees that counts and sums
-    /// fit (see weight and magnitude in `page`).
+    /// fit.
     pub(crate) fn store(&self, cells: &mut [u64], form: CellForm, column: usize, value: &MeasureAccumulator) {
         let place = &self.layout(form).places[column];
         place.n.write(cells, value.n);
@@ -242,6 +245,7 @@ fn weight_words(sum: I256) -> [u64; WEIGHT_WORDS] {
 /// Encodes a row so that the words sort in the total order, or in reverse if `is_first`. An empty cell sorts first.
 #[inline]
 fn row_words(PositionedNumber { ts, position, number }: PositionedNumber, is_first: bool) -> [u64; ROW_WORDS] {
+    // The partition is stored plus one, so that a last row is never all zeros like an empty cell.
     let place = [bias(ts.0), u64::from(position.partition.0) + 1, position.offset];
     let [time, partition, offset] = if is_first { place.map(|word| !word) } else { place };
     [time, partition, offset, number as u64]
@@ -256,6 +260,7 @@ fn decode_row(words: &[u64], is_first: bool) -> PositionedNumber {
 /// Replaces `row` if `other` sorts after it.
 #[inline]
 fn keep_later(row: &mut [u64], other: &[u64; ROW_WORDS]) {
+    // The last word is the row's number, which is not part of the sort key.
     if other[..ROW_WORDS - 1] > row[..ROW_WORDS - 1] {
         row[..ROW_WORDS].copy_from_slice(other);
     }

@@ -1,5 +1,9 @@
 //! Computes a feature's value from a collection: the variable-size state of a window, such as a list of rows or a
 //! sketch.
+//!
+//! A collected value is a 64-bit *word* (a number, a boolean or a text's hash, which `item` decodes) and an optional
+//! text. The text also carries values that do not fit into a word: a *wide decimal* (up to 38 digits), or the packed
+//! fields of one event of a sequence feature.
 
 use ethnum::U256;
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -38,6 +42,7 @@ pub(super) fn value(
             });
             Ok(match operator.list_length() {
                 None => values.next().unwrap_or(Value::Null),
+                // A deliberate bug that only tests enable.
                 Some(length) if enabled(Mutation::Q1NullLosesPlace) => {
                     Value::List(values.take(length.into()).filter(|value| *value != Value::Null).collect())
                 }
@@ -47,6 +52,7 @@ pub(super) fn value(
         ValueCollection::WideTotals(totals) => wide(operator, items.domain().scale(), n, totals),
         ValueCollection::Distinct(distinct) => Ok(Value::Int(distinct.count().into())),
         ValueCollection::Quantiles(quantiles) => {
+            // The other operator that reaches this arm is the median.
             let percent = if let Operator::Percentile(percent) = operator { percent } else { Operator::HALF };
             Ok(quantiles.at_rank(percent.rank(n)).filter(|_| n > 0).map_or(Value::Null, |number| item(number, items)))
         }
@@ -78,15 +84,16 @@ fn wide(operator: Operator, scale: u8, n: u64, totals: &WideTotals) -> Result<Va
     })
 }
 
-/// The value of a measure in a row, if it has a valid one.
+/// The value of a measure (an aggregated input of the view) in a row, if it has a valid one.
 pub(crate) fn row_value(
     view: &ViewPlan,
     measure: usize,
     field: Option<&SequenceField>,
     row: &Row<'_>,
 ) -> Option<Value> {
-    let has_value =
-        |at: &usize| (row.head.present & !row.head.bad) >> at & 1 == 1 && view.measures[*at].value.is_some();
+    // Both masks have one bit per measure. `bad` marks the values that are out of range.
+    let valid_mask = row.head.present & !row.head.bad;
+    let has_value = |at: &usize| (valid_mask >> at) & 1 == 1 && view.measures[*at].value.is_some();
     let measure_plan = &view.measures[measure];
     if !has_value(&measure) {
         return None;
@@ -128,6 +135,8 @@ pub(super) fn anomalies(operator: Operator, n: u64, collected: &ValueCollection,
     }
 }
 
+/// Applies a frequency operator. `categories.other` counts the rows whose values did not fit into the sketch. If there
+/// are any, only a histogram has a partial result.
 fn categorical(
     operator: Operator,
     n: u64,

@@ -1,4 +1,4 @@
-//! Variable-size state of a column in a tile: `rows`, `distinct` values, `quantiles`, `categories` and `wide_totals`.
+//! *Collections*: the variable-size state of one aggregated input (a column) in one time slice (a tile). The kinds are `rows`, `distinct` values, `quantiles`, `categories` and `wide_totals` (of decimals with up to 38 digits).
 //!
 //! Invariant: a collection is a function of the multiset of its items. Its size limit depends only on its content, and
 //! an item dropped from a part would also be dropped from the whole. So merging bounded collections equals bounding
@@ -23,12 +23,12 @@ use self::rows::CollectedRows;
 pub(crate) use self::wide_totals::WideTotals;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
-/// One value of a column and its place in the total order.
+/// One value of a column, with its event time and its position in the source.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CollectionItem<'a> {
     pub(crate) ts: Timestamp,
     pub(crate) position: Position,
-    /// The value encoded as a word.
+    /// The value in 64 bits: an unscaled number, a boolean or the hash of a text.
     pub(crate) word: i64,
     /// The value, if it is a text.
     pub(crate) text: Option<&'a str>,
@@ -59,16 +59,16 @@ pub(crate) enum CollectionKind {
 impl CollectionKind {
     /// The collections that `keeps` requires, in a fixed order.
     pub(crate) fn of(keeps: AccumulatorSet, limits: ExactLimits) -> impl Iterator<Item = Self> {
+        // `keeps.rows()` returns the row limit of each list in this order. A limit of 0 means that the list is unused.
         let lists = [Self::FirstRows, Self::LastRows, Self::LastDistinct, Self::LeastRows, Self::GreatestRows];
-        let rows =
-            keeps.rows().into_iter().zip(lists).filter(|(most, _)| *most > 0).map(|(most, collects)| collects(most));
+        let rows = keeps.rows().into_iter().zip(lists).filter(|(limit, _)| *limit > 0).map(|(limit, kind)| kind(limit));
         let others = [
             (AccumulatorSet::DISTINCT, Self::Distinct(limits.distinct)),
             (AccumulatorSet::QUANTILES, Self::Quantiles),
             (AccumulatorSet::CATEGORIES, Self::Categories(limits.categories)),
             (AccumulatorSet::WIDE_TOTALS, Self::WideTotals),
         ];
-        rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, collects)| collects))
+        rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, kind)| kind))
     }
 
     pub(crate) fn empty(self) -> ValueCollection {
@@ -96,7 +96,7 @@ impl CollectionKind {
 pub(crate) struct TileCollections(Vec<ValueCollection>);
 
 impl TileCollections {
-    /// For a ladder without collections.
+    /// For tiles whose columns need no collections.
     pub(crate) const NONE: Self = Self(Vec::new());
 
     pub(crate) fn of(collections: Vec<ValueCollection>) -> Self {
@@ -228,24 +228,26 @@ fn merge_sorted<T, K: Ord + Copy, V>(
     /// The step of the coarse search. A short run skips most items, so the search first advances in strides.
     const STRIDE: usize = 8;
 
-    let known = items.len();
+    let old_len = items.len();
     let mut at = 0;
     for (wanted, value) in run {
-        while at + STRIDE < known && key(&items[at + STRIDE]) <= wanted {
+        while at + STRIDE < old_len && key(&items[at + STRIDE]) <= wanted {
             at += STRIDE;
         }
-        while at < known && key(&items[at]) < wanted {
+        while at < old_len && key(&items[at]) < wanted {
             at += 1;
         }
 
-        let (old, appended) = items.split_at_mut(known);
+        // New keys are appended, and sorted in at the end. The run may repeat a key, so the last appended item can
+        // match too.
+        let (old, appended) = items.split_at_mut(old_len);
         match old.get_mut(at).into_iter().chain(appended.last_mut()).find(|item| key(item) == wanted) {
             Some(item) => add(item, value),
             None => items.push(new(wanted, value)),
         }
     }
 
-    if known > 0 && items.len() > known {
+    if old_len > 0 && items.len() > old_len {
         // The stable sort finds the two runs and merges them.
         items.sort_by_key(key);
     }

@@ -1,10 +1,11 @@
 //! Exponential decay: row weights, and the values computed from weighted sums.
 //!
-//! All arithmetic is integral up to one final division. A row's weight depends only on its own time, so cells can be
-//! added in any order. Weights are halved only per whole half-life, and exactly, by scaling to the oldest retained one.
+//! Time is divided into periods of one half-life. Instead of shrinking old weights, newer rows get larger ones: within
+//! a period, the weight grows from 1 to 2. A read adds the sums of the periods, doubling them for each newer period,
+//! and divides by the weight of the evaluation time.
 //!
-//! Time is divided into periods of one half-life. Within a period, the weight grows from 1 to 2. A read adds the sums
-//! of the periods, doubling them for each newer period, and divides by the weight of the evaluation time.
+//! A row's weight depends only on its own time, and all arithmetic is integral up to the final division. The result is
+//! therefore the same for any order of rows.
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
@@ -25,7 +26,8 @@ const NIBBLES: usize = STEP_BITS as usize / 4;
 /// The age of the oldest retained row, in half-lives.
 const HALVINGS: u32 = DECAY_PERIODS_MAX as u32 - 1;
 
-/// `2^(digit x 16^nibble / 2^20)`, each at most a few units too small.
+/// `POWERS[nibble][digit]` is `2^(digit x 16^nibble / 2^20)` in fixed point, rounded down by a few units in the last
+/// place.
 const POWERS: [[u64; 16]; NIBBLES] = powers();
 
 const fn powers() -> [[u64; 16]; NIBBLES] {
@@ -36,6 +38,7 @@ const fn powers() -> [[u64; 16]; NIBBLES] {
     while bit > 0 {
         bit -= 1;
         root = (root << POWER_BITS).isqrt();
+        // Multiply this bit's root into every entry whose digit has the bit set.
         let mut digit = 0;
         while digit < 16 {
             if digit >> (bit % 4) & 1 == 1 {
@@ -53,7 +56,7 @@ const fn times(left: u64, right: u64) -> u64 {
     ((left as u128 * right as u128) >> POWER_BITS) as u64
 }
 
-/// `2^(step / 2^20)`, less than 2^9 units too small.
+/// `2^(step / 2^20)` in fixed point, rounded down by less than 2^9 units in the last place.
 fn power(step: u64) -> u64 {
     (1..NIBBLES).fold(POWERS[0][(step & 15) as usize], |product, nibble| {
         times(product, POWERS[nibble][(step >> (4 * nibble) & 15) as usize])
@@ -83,14 +86,14 @@ impl DecayedColumn {
 
 /// Adds the sums of the period `halvings` half-lives before the current one to `total`.
 pub(crate) fn add(total: &mut MeasureAccumulator, cell: &MeasureAccumulator, halvings: u32) {
-    // A weight has 25 bits and a number 64: 200 bits with 2^64 rows and all halvings. A square has 127, which leaves
-    // room for 2^57 rows.
     total.n = total.n.saturating_add(cell.n);
     total.bad = total.bad.saturating_add(cell.bad);
     if cell.n == 0 {
         return;
     }
 
+    // The first two sums fit into 200 bits: 25 for a weight, 64 for a number, 64 for the row count, and the shift. A
+    // square has 127 bits, so the sum of squares can saturate beyond 2^57 rows.
     total.weights += cell.weights << (HALVINGS - halvings);
     total.weighted += cell.weighted << (HALVINGS - halvings);
     let fits = cell.weighted_squares.leading_zeros() >= HALVINGS - halvings;

@@ -42,8 +42,8 @@ impl WeightedMoments {
         Self { rows: total.n, weight, sum: total.weighted, squares: total.weighted_squares }
     }
 
-    /// `weight x squares - sum^2`: the square of the weight times the variance. Weights stay below 2^136, sums below
-    /// 2^199 (`decay`), so that this stays below 2^392; and it is never negative (Cauchy and Schwarz).
+    /// Computes `weight x squares - sum^2`, which equals `weight^2 x variance` and so is never negative. The weight is
+    /// below 2^136 and `squares` below 2^256, so the result fits into 512 bits.
     pub(super) fn spread(self) -> WideUint {
         let sum = self.sum.unsigned_abs();
         WideUint::product(self.weight, self.squares).minus(WideUint::product(sum, sum))

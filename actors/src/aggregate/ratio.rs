@@ -37,8 +37,8 @@ pub(crate) fn wide(numerator: U256, denominator: U256) -> f64 {
 fn divide_words(numerator: u128, denominator: u64) -> f64 {
     // The quotient gets at least two bits more than a mantissa, and a sticky last bit for the remainder, so it rounds
     // like the exact ratio. The shift is at most 55 bits plus the denominator's length.
-    let wanted = QUOTIENT_BITS + 1 + (u64::BITS - denominator.leading_zeros());
-    let shift = wanted.saturating_sub(u128::BITS - numerator.leading_zeros());
+    let numerator_bits_needed = QUOTIENT_BITS + 1 + (u64::BITS - denominator.leading_zeros());
+    let shift = numerator_bits_needed.saturating_sub(u128::BITS - numerator.leading_zeros());
     let numerator = numerator << shift;
 
     let quotient = numerator / u128::from(denominator);
@@ -49,6 +49,7 @@ fn divide_words(numerator: u128, denominator: u64) -> f64 {
 /// Like [`wide()`], for magnitudes below 2^511 that differ by a factor of less than 2^510.
 #[must_use]
 pub(super) fn widest(numerator: WideUint, denominator: WideUint) -> f64 {
+    // `wide` accepts only operands below 2^255.
     let short = |number: WideUint| number.narrow().filter(|number| number.leading_zeros() > 0);
     match short(numerator).zip(short(denominator)) {
         Some((numerator, denominator)) => wide(numerator, denominator),
@@ -143,6 +144,7 @@ fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
 /// is the sticky bit.
 fn round(quotient: u64, has_more: bool, exponent: i32) -> f64 {
     let mut mantissa = quotient >> 1;
+    // The guard bit is half a unit: round down below it, up above it, and to even on a tie.
     mantissa += match (quotient & 1, has_more) {
         (0, _) => 0,
         (_, true) => 1,

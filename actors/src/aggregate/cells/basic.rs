@@ -1,7 +1,8 @@
 //! The fast read path for basic operators: count, sum, mean, min, max, any and all.
 //!
-//! Such an operator needs the row counts and at most one other statistic from a tile's packed cells. The word offsets
-//! are computed once per plan, so a read does not have to unpack the whole cell.
+//! A *cell* is the statistics of one aggregated input (a column), packed into 64-bit words. A sum takes one word in the
+//! narrow form and two in the wide form. A basic operator needs the row counts and at most one other statistic. The
+//! word offsets are computed once per plan, so a read does not have to unpack the whole cell.
 
 use featuregrid_protocol::plan::Operator;
 
@@ -15,7 +16,9 @@ pub(crate) struct BasicSlots([FormSlots; 2]);
 
 #[derive(Clone, Copy, Debug)]
 struct FormSlots {
+    /// The count of valid rows.
     n: CountSlot,
+    /// The count of rows whose number is out of range.
     bad: CountSlot,
     /// The offset of the sum, the minimum or the maximum. A count ignores this word.
     value: usize,
@@ -23,12 +26,12 @@ struct FormSlots {
 }
 
 impl CellShape {
-    /// Locates the statistics of `column` in a buffer with several consecutive sets of cells, where `row` is the index
-    /// of the set. Returns `None` if the operator is not basic or the column does not track what it needs.
-    pub(crate) fn basic_slots(&self, row: usize, column: usize, operator: Operator) -> Option<BasicSlots> {
+    /// Locates the statistics of `column` in set number `cell_set` of a buffer with several consecutive sets of cells.
+    /// Returns `None` if the operator is not basic or the column does not track what it needs.
+    pub(crate) fn basic_slots(&self, cell_set: usize, column: usize, operator: Operator) -> Option<BasicSlots> {
         let of_form = |form| {
             let place = &self.layout(form).places[column];
-            let first = row * self.words(form);
+            let first = cell_set * self.words(form);
             let (value, is_sum) = match operator {
                 Operator::Count => (0, false),
                 Operator::Sum | Operator::Mean => (place.sum?, true),
@@ -60,6 +63,7 @@ impl BasicSlots {
         } else {
             (word as i64).into()
         };
+        // `unmirror` and `unbias` undo the unsigned encodings in which minima and maxima are stored.
         BasicStatistics { n: n.read(words), bad: bad.read(words), sum, min: unmirror(word), max: unbias(word) }
     }
 }

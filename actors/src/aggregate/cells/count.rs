@@ -1,5 +1,10 @@
-//! Adds rows to a cell, which is the packed statistics of one column in a tile. A single loop computes the common
-//! statistics (counts, sum, min and max), and each rarer statistic has a loop of its own.
+//! Adds rows to a cell: the statistics of one aggregated input (a column) in one time slice, packed into 64-bit words.
+//! A single loop computes the common statistics (counts, sum, min and max), and each rarer statistic has a loop of its
+//! own.
+//!
+//! `ColumnOffsets` has the word offset of each statistic, or `None` if the column does not track it. `bias` encodes a
+//! maximum in order, and `mirror` encodes a minimum in reverse order. In both cases the larger word wins, and 0 means
+//! empty.
 
 use ethnum::I256;
 use featuregrid_protocol::plan::ExponentialDecay;
@@ -46,6 +51,7 @@ impl CellShape {
     ) {
         let place = &self.layout(form).places[column];
         match place.bad {
+            // Only a column with an input value counts bad rows. Without an input, there are no numbers to add.
             None => place.n.add(cells, rows.clone().map(|row| u64::from(row.is_taken)).sum()),
             Some(bad) => {
                 let numbers = BatchTotals::of(rows.clone());
@@ -113,6 +119,7 @@ impl BatchTotals {
         if let Some(at) = place.sum {
             let [low, high] = halves(self.sum as u128);
             match form {
+                // Wrapping addition is signed addition in two's complement. The caller ensures that the sum fits.
                 CellForm::Narrow => cells[at] = cells[at].wrapping_add(low),
                 CellForm::Wide => add_words(&mut cells[at..], &[low, high]),
             }
@@ -146,6 +153,7 @@ fn update_first_and_last_row(
 ) {
     for (at, is_first) in [(place.first_row, true), (place.last_row, false)] {
         if let Some(at) = at {
+            // `row_words` inverts the sort key of a first row, so `keep_later` then retains the earlier row.
             keep_later(&mut cells[at..], &row_words(PositionedNumber { ts, position, number }, is_first));
         }
     }

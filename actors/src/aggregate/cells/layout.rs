@@ -1,4 +1,7 @@
-//! Assigns each accumulator of each column to words of a tile, for one cell form.
+//! Assigns each statistic of each column (aggregated input) to the 64-bit words of a tile (one time slice).
+//!
+//! In the narrow form, a count takes half a word, a sum one word and a sum of squares two. In the wide form they take
+//! one, two and three words.
 //!
 //! The words are grouped into sections by how they are merged: counts, one-word sums, two-word sums (pairs), three-word
 //! sums (triples), decay weights, extremes, and first or last rows.
@@ -36,12 +39,15 @@ pub(super) struct CellLayout {
 /// The offset, in words, of each accumulator of one column; `None` if the column does not track it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ColumnOffsets {
+    /// The count of valid rows.
     pub(super) n: CountSlot,
+    /// The count of rows whose number is out of range. Only a column with an input value has this count.
     pub(super) bad: Option<CountSlot>,
     pub(super) sum: Option<usize>,
     pub(super) squares: Option<usize>,
     pub(super) min: Option<usize>,
     pub(super) max: Option<usize>,
+    /// `first` and `last` hold only an event time, while `first_row` and `last_row` also hold the row's number.
     pub(super) first: Option<usize>,
     pub(super) last: Option<usize>,
     pub(super) first_row: Option<usize>,
@@ -82,14 +88,14 @@ impl CountSlot {
 
     #[inline]
     pub(super) fn read(self, cells: &[u64]) -> u64 {
-        cells[self.word] >> self.shift & self.mask
+        (cells[self.word] >> self.shift) & self.mask
     }
 
     #[inline]
     pub(super) fn write(self, cells: &mut [u64], count: u64) {
         debug_assert!(count <= self.mask, "narrow counts fit");
         let word = &mut cells[self.word];
-        *word = *word & !(self.mask << self.shift) | count << self.shift;
+        *word = (*word & !(self.mask << self.shift)) | (count << self.shift);
     }
 
     #[inline]
@@ -106,19 +112,19 @@ impl CellLayout {
         let squares = columns_with(AccumulatorSet::SQUARES);
 
         // Section sizes, in layout order.
-        let [counts, sums_words, pairs, triples] = match form {
+        let [count_words, sum_words, pair_words, triple_words] = match form {
             CellForm::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
             CellForm::Wide => [counts, 0, 2 * sums, 3 * squares],
         };
-        let first_sum = counts;
-        let first_pair = first_sum + sums_words;
-        let first_triple = first_pair + pairs;
-        let first_weight = first_triple + triples;
-        let weights = [AccumulatorSet::WEIGHTS, AccumulatorSet::WEIGHTED, AccumulatorSet::WEIGHTED_SQUARES]
+        let first_sum = count_words;
+        let first_pair = first_sum + sum_words;
+        let first_triple = first_pair + pair_words;
+        let first_weight = first_triple + triple_words;
+        let weight_count = [AccumulatorSet::WEIGHTS, AccumulatorSet::WEIGHTED, AccumulatorSet::WEIGHTED_SQUARES]
             .into_iter()
             .map(columns_with)
             .sum::<usize>();
-        let extremes = first_weight + WEIGHT_WORDS * weights;
+        let extremes = first_weight + WEIGHT_WORDS * weight_count;
 
         // The mutable variables hold the next free position in each section.
         let [mut sum, mut square] = match form {
@@ -169,6 +175,7 @@ impl CellLayout {
             });
         }
 
+        // The rows are the last section, so their end is the total size.
         Self { places, pairs: first_pair, triples: first_triple, weights: first_weight, extremes, rows, words: row }
     }
 

@@ -1,5 +1,10 @@
 //! Merges the cells of consecutive tiles. Each small group of words gets its own pass over the tiles, so that the
 //! running result stays in registers.
+//!
+//! A *tile* aggregates one time slice, and its *cells* are its statistics, packed into 64-bit words. The words form
+//! sections, whose start offsets are the fields of `CellLayout`: counts and one-word sums (from 0), two-word sums
+//! (`pairs`), three-word sums (`triples`), decay `weights`, `extremes`, and first or last `rows`. Minima and first rows
+//! are encoded in reverse order, so the larger encoding always wins.
 
 use std::ops::Range;
 
@@ -13,6 +18,7 @@ impl CellLayout {
     /// Merges `tiles` into `cells`. A tile has `stride` words and ends with its cells.
     pub(super) fn merge(&self, cells: &mut [u64], stride: usize, tiles: &[u64]) {
         let first = stride - self.words();
+        // A chunk must hold whole tiles. Input that fits into one chunk needs no rounding.
         let chunk_words = if tiles.len() <= CHUNK_WORDS { CHUNK_WORDS } else { (CHUNK_WORDS / stride).max(1) * stride };
         for words in tiles.chunks(chunk_words) {
             self.merge_chunk(cells, TileChunk { words, stride, first });
@@ -20,7 +26,7 @@ impl CellLayout {
     }
 
     fn merge_chunk(&self, cells: &mut [u64], tiles: TileChunk<'_>) {
-        // Two narrow counts share a word. One addition covers both, because neither half can overflow.
+        // Two 32-bit counts may share a word. One addition covers both, because neither half can overflow.
         tiles.add_up(cells, 0..self.pairs);
         for at in (self.pairs..self.triples).step_by(2) {
             tiles.merge(cells, at, |sum, other| add_words::<2>(sum, other));

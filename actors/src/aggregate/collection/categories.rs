@@ -13,7 +13,7 @@ use super::{CollectionItem, merge_sorted, mix, put_value, take_value};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CategoryCount {
     hash: u64,
-    /// The value encoded as a word.
+    /// The value in 64 bits: an unscaled number, a boolean or the hash of a text.
     pub(crate) word: i64,
     /// The value, if it is a text.
     pub(crate) text: Option<Box<str>>,
@@ -54,6 +54,7 @@ impl CategorySketch {
         let hash = hash_of(word, text);
         match self.counted.binary_search_by_key(&hash, |category| category.hash) {
             Ok(at) => self.counted[at].add(text, 1),
+            // The sketch is full, and the hash is larger than all counted ones.
             Err(at) if at == limit => self.other += 1,
             Err(at) => {
                 if self.counted.len() == limit {
@@ -65,11 +66,12 @@ impl CategorySketch {
         }
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(super) fn merge(&mut self, incoming: &Self) {
         let limit = usize::from(self.limit);
+        // If this sketch is full, no value above its largest hash can be counted individually.
         let largest = self.counted.get(limit - 1).map_or(u64::MAX, |last| last.hash);
         let (within, beyond) =
-            other.counted.split_at(other.counted.partition_point(|category| category.hash <= largest));
+            incoming.counted.split_at(incoming.counted.partition_point(|category| category.hash <= largest));
         merge_sorted(
             &mut self.counted,
             within.iter().map(|category| (category.hash, category)),
@@ -82,8 +84,9 @@ impl CategorySketch {
         self.other += dropped.chain(beyond).map(|category| category.n).sum::<u64>();
         self.counted.truncate(limit);
         self.counted.shrink_to(limit);
+        // The mutation is a deliberate bug that only tests enable.
         if !mutations::enabled(Mutation::OtherForgotten) {
-            self.other += other.other;
+            self.other += incoming.other;
         }
     }
 
@@ -118,6 +121,7 @@ impl CategorySketch {
         }
     }
 
+    /// Decodes the format that `put` writes.
     pub(super) fn take(limit: u16, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let other = input.small()?;
         let mut counted: Vec<CategoryCount> = Vec::new();
@@ -131,6 +135,7 @@ impl CategorySketch {
             counted.push(CategoryCount { hash, word, text, n });
         }
 
+        // Rows are only counted in `other` when the sketch is full.
         if counted.len() > limit.into() || (other > 0 && counted.len() < limit.into()) {
             return Err(CorruptState("the number of categories is out of range"));
         }

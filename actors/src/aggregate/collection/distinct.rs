@@ -9,7 +9,7 @@ use featuregrid_protocol::varint::{ByteReader, CorruptState, put};
 /// Bits of a hash that choose a register.
 const INDEX_BITS: u32 = 10;
 const REGISTERS: usize = 1 << INDEX_BITS;
-/// Bits of a hash that are left for the rank.
+/// Bits of a hash that are left for the rank, which is the number of their leading zeros plus one.
 const RANK_BITS: u32 = u64::BITS - INDEX_BITS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +63,7 @@ impl DistinctSketch {
                 self.merge(&smaller);
             }
             (SketchForm::Exact(hashes), SketchForm::Exact(others)) => {
+                // A set union: a hash is its own key, and there is nothing to combine for a duplicate.
                 merge_sorted(hashes, others.iter().map(|hash| (*hash, ())), |hash| *hash, |hash, ()| hash, |_, ()| {});
                 if hashes.len() > self.limit as usize {
                     self.form = Self::approximate(hashes.iter());
@@ -98,6 +99,7 @@ impl DistinctSketch {
         }
     }
 
+    /// Whether this sketch can result from `n` rows.
     pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
         match &self.form {
             SketchForm::Exact(hashes) => hashes.len() as u64 <= n && hashes.is_empty() == (n == 0),
@@ -129,6 +131,7 @@ impl DistinctSketch {
         }
     }
 
+    /// Decodes the format that `put` writes.
     pub(super) fn take(limit: u32, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         match input.take(1)? {
             [0] => {
@@ -183,6 +186,7 @@ fn estimate(registers: &[u8; REGISTERS]) -> f64 {
     ALPHA * register_count * register_count / sum
 }
 
+/// Ertl's correction for the share `x` of empty registers. Sums the series until it stops changing.
 fn sigma(mut x: f64) -> f64 {
     if x >= 1.0 {
         return f64::INFINITY;
@@ -200,6 +204,7 @@ fn sigma(mut x: f64) -> f64 {
     }
 }
 
+/// Ertl's correction for saturated registers, where `x` is the share of the others.
 fn tau(mut x: f64) -> f64 {
     if x <= 0.0 || x >= 1.0 {
         return 0.0;

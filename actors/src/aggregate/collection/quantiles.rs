@@ -60,6 +60,7 @@ impl QuantileSketch {
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
+        // Merging the smaller sketch into a copy of the larger one is cheaper.
         if 2 * self.buckets.len() < other.buckets.len() {
             let smaller = std::mem::replace(self, other.clone());
             return self.merge(&smaller);
@@ -70,6 +71,7 @@ impl QuantileSketch {
         }
         let precision = self.precision;
         let run = other.buckets.iter().map(|(low, n)| (bucket(*low, precision), *n));
+        // Match buckets by their bound: insert the new ones, and add up the counts of the others.
         merge_sorted(&mut self.buckets, run, |(low, _)| *low, |low, n| (low, n), |(_, sum), n| *sum += n);
         self.bound();
     }
@@ -124,10 +126,11 @@ impl QuantileSketch {
         below.iter().chain(above).map(|(_, n)| n).sum()
     }
 
+    /// The midpoint of the bucket whose bound nearest to zero is `low`.
     fn middle(&self, low: i64) -> i64 {
         let width = 1u64 << shift(low.unsigned_abs(), self.precision);
-        let middle = i64::try_from((width - 1) / 2).unwrap_or(i64::MAX);
-        if low < 0 { low.saturating_sub(middle) } else { low.saturating_add(middle) }
+        let half_width = i64::try_from((width - 1) / 2).unwrap_or(i64::MAX);
+        if low < 0 { low.saturating_sub(half_width) } else { low.saturating_add(half_width) }
     }
 
     /// The total count; `None` on overflow.
@@ -149,6 +152,7 @@ impl QuantileSketch {
         }
     }
 
+    /// Decodes the format that `put` writes.
     pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let [precision] = input.array()?;
         let mut buckets = Vec::new();

@@ -1,7 +1,11 @@
 //! A bounded list of rows: the first or last in the total order, the least or greatest by value, or the latest row of
 //! each recent distinct value.
 //!
-//! The total order sorts rows by event time, then by their position in the source.
+//! The total order sorts rows by event time, then by their position in the source. The *best* row is the one that the
+//! list would drop last. In a *ranked* list (`min_by`, `max_by`), a row's word is the *rank* to sort by, and its text
+//! is the *label* to return.
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +23,7 @@ use super::{CollectionItem, CollectionKind, put_text, put_value, take_text, take
 pub(crate) struct CollectedRow {
     pub(crate) ts: Timestamp,
     position: Position,
-    /// The value encoded as a word.
+    /// The value in 64 bits: an unscaled number, a boolean or the hash of a text.
     pub(crate) word: i64,
     /// The value, if it is a text.
     pub(crate) text: Option<Box<str>>,
@@ -85,6 +89,7 @@ impl CollectedRows {
 
     /// Iterates from the best row to the worst: ascending if the list keeps the first rows, otherwise descending.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &CollectedRow> {
+        // One slice is empty. Chaining both yields the same iterator type for either direction.
         let (first, last) = if self.is_first() { (&self.rows[..], &[][..]) } else { (&[][..], &self.rows[..]) };
         first.iter().chain(last.iter().rev())
     }
@@ -114,7 +119,8 @@ impl CollectedRows {
             return;
         }
 
-        // A full list drops its worst row to make room.
+        // A full list drops its worst row to make room: the front row if it keeps the last rows, otherwise the back
+        // row.
         if len >= limit && !self.is_first() {
             self.rows[..at].rotate_left(1);
             self.rows[at - 1] = CollectedRow::of(item);
@@ -129,11 +135,11 @@ impl CollectedRows {
         &self.rows[self.rows.len().saturating_sub(n)..]
     }
 
-    /// Whether `row` takes precedence over `other`, which comes from another tile.
+    /// Whether `row` is better than `other`, which comes from the list being merged in.
     fn prefers(&self, row: &CollectedRow, other: &CollectedRow) -> bool {
         let is_tie = if self.is_ranked() { row.word == other.word } else { row.ts == other.ts };
-        mutations::enabled(Mutation::Q3TiesByTile) && is_tie
-            || (self.order_of(row) < self.order_of(other)) == self.is_first()
+        let is_better = (self.order_of(row) < self.order_of(other)) == self.is_first();
+        (mutations::enabled(Mutation::Q3TiesByTile) && is_tie) || is_better
     }
 
     /// Merges `other` into this list in one pass over both. Only the rows that are retained are cloned.
@@ -190,6 +196,7 @@ impl CollectedRows {
         }
     }
 
+    /// Whether this list can result from adding `n` rows.
     pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
         let len = self.rows.len() as u64;
         match self.collects {

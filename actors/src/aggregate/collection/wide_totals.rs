@@ -6,8 +6,8 @@ use featuregrid_protocol::varint::{ByteReader, CorruptState, put_signed};
 
 use super::CollectionItem;
 
-/// Totals of unscaled numbers. The sum of 2^64 of them fits, so a sum that exceeds 38 digits is exact again when
-/// numbers of the other sign arrive or large ones leave the window.
+/// Totals of unscaled numbers (1.50 at scale 2 is 150). The 256-bit sum cannot overflow, so it stays exact even while
+/// it temporarily exceeds 38 digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WideTotals {
     pub(crate) sum: I256,
@@ -30,6 +30,7 @@ impl WideTotals {
         self.max = self.max.max(other.max);
     }
 
+    /// Whether these totals can result from `n` numbers of at most 38 digits.
     pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
         if n == 0 {
             return *self == Self::EMPTY;

@@ -3,6 +3,10 @@
 //! A derived source enriches the events of its parent with values that are looked up in tables or views. A *fill* is
 //! the first stage of a backfill, and computes these values for past events. Throughout this file, `served` is the plan
 //! in force and `target` is the plan after the change.
+//!
+//! A *dated* table has a timestamp field, and so has past versions of its rows. An *import* supplies past events from
+//! files. A view's aggregates are *columns*, grouped in *ladders*, and a column's `since` is the number of the
+//! definition change that added it.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +22,7 @@ use super::needed_from;
 /// may outdate further ones.
 #[must_use]
 pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -> BTreeSet<String> {
+    // An import that only adds events replaces no lookups.
     if request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition) {
         return BTreeSet::new();
     }
@@ -28,10 +33,12 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
         else {
             return false;
         };
+        // `from` is the oldest event time that the view's windows need, given the source's maximum event time.
         let clock = request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock);
         let from = needed_from(target.source_of(view), view.ladders.iter(), clock);
         let is_replaced = |input: &LookupInput| {
             let times = fills.get(&view.source).and_then(|fill| fill.recomputed.get(&input.id));
+            // A repair is an automatic backfill that corrects approximate lookups.
             let reads_repaired_view =
                 !request.fill.repair.is_empty() && request.rebuild.contains(&derived.lookups[input.lookup].view);
             let is_recomputed = before.has_input(input.id) && times.is_some_and(|times| from < times.end);
@@ -51,6 +58,8 @@ pub fn loses_events(served: &Plan, target: &Plan, view: &ViewPlan, now: Timestam
     view.uses_lookups()
         && view.features.iter().any(|feature| {
             let since = view.ladders[feature.ladder].columns[feature.column].since;
+            // The rebuilt feature would lack newer events than the served one, and its window has not yet moved past
+            // them.
             missing > served.feature_coverage().newest_missing(view.source, since) && feature.whole_after(missing) > now
         })
 }
@@ -97,6 +106,7 @@ pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPl
         .find_map(|id| {
             let is_dropped =
                 |view: &&ViewPlan| target.derivations().looked_up(id).all(|other| other.source != view.source);
+            // Continue only if the source has stopped looking up some table.
             served
                 .derivations()
                 .looked_up(id)
@@ -107,11 +117,13 @@ pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPl
         })
 }
 
-/// Whether a view began without its past, or has counted events that the new `event_id` makes duplicates.
+/// Whether a view's state differs from a replay of its history: a column was added without a backfill and lacks earlier
+/// events, or has counted events that a changed `event_id` would make duplicates.
 fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
     let source = target.source_of(view);
     let has_other_ids = served.source(view.source).is_some_and(|before| before.event_id != source.event_id);
     let lacks_past = |since| {
+        // No backfill filled the column, and it lacks newer events than the source itself does.
         !served.backfills.has_switched(since)
             && target.feature_coverage().newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
     };

@@ -1,5 +1,8 @@
 //! Measures a node's progress in a backfill, which reads past events into hidden (prepared) views. The coordinator
 //! collects the progress of all nodes to decide when these views can be served.
+//!
+//! A *replica* is the node's state for one range of keys. Each replica reads the past until it reaches its live offset,
+//! and then continues with live ingest.
 
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -54,6 +57,8 @@ impl BackfillProgress {
 
         for (partition, read) in &backfill.partitions {
             let left_and_done = |at: &PartitionPositions| {
+                // `end` is `None` until live ingest reaches the offset at which the backfill began (`backfill.at`).
+                // `cursor` is `None` when the replica has finished the past.
                 let end = backfill.end(*partition, at).unwrap_or(backfill.at.offsets.get(*partition));
                 let next = backfill.cursor(*partition, at).map_or(end, |cursor| cursor.next);
                 (end.saturating_sub(next), next.saturating_sub(read.start.next))
@@ -63,7 +68,8 @@ impl BackfillProgress {
             progress.done += done;
         }
 
-        // The live feed must also reach the ends that the request names, and be close to the current end of each log.
+        // Partitions of new sources are read by live ingest, which must reach their ends at the time of the request,
+        // and be close to their current ends.
         let live =
             |partition: &PartitionId, at: &PartitionPositions| at.get(partition).map_or(0, |position| position.next);
         for (partition, planned_end) in &backfill.request.ends.0 {

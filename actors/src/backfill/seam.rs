@@ -4,6 +4,9 @@
 //! in that interval that are older or newer than everything in the files, the import would drop them. The caller scans
 //! the topic in up to two passes, gives each event time to `ImportSeam::observe`, and then asks for the gap or the
 //! refusal.
+//!
+//! A *full* import replaces all earlier imports. Any other import replaces only its own interval. `Span::TICK` is one
+//! microsecond, and converts between inclusive and exclusive bounds.
 
 use std::ops::{ControlFlow, Range};
 
@@ -42,6 +45,7 @@ impl ImportProposal {
         let is_imported = past.interval_at(self.from).is_some_and(|interval| {
             (interval.id, interval.from, interval.until, interval.rows()) == (self.id, self.from, self.until, self.rows)
         });
+        // Declaring the past complete is a change too, unless `Timestamp::MIN` already records that nothing is missing.
         is_imported && (!self.is_complete || past.missing_before == Timestamp::MIN)
     }
 }
@@ -51,7 +55,7 @@ impl ImportProposal {
 pub enum SeamPass {
     /// Looks for an event before the files of a first import.
     Beginning,
-    /// Reads the end of an import that replaces all earlier ones, or else the whole compared interval.
+    /// Reads the whole compared interval, or only its end for a full import.
     End,
 }
 
@@ -61,7 +65,8 @@ pub struct ImportSeam {
     proposal: ImportProposal,
     /// Whether the source has no earlier import.
     is_first: bool,
-    /// The time from which the import replaces topic events that are currently in use.
+    /// The end of the earlier imports that remain, or `Timestamp::MIN` if none does. Topic events are currently in use
+    /// from this time on.
     replaces_from: Timestamp,
     /// The start of the comparison. The files must also cover the gaps that earlier imports left in the interval, which
     /// lie between `compared_from` and `gaps_end`.
@@ -82,9 +87,12 @@ pub struct ImportSeam {
 impl ImportSeam {
     #[must_use]
     pub fn new(proposal: ImportProposal, earlier: Option<&ImportedPast>, newest_missing: Timestamp) -> Self {
-        let staying = earlier.filter(|_| !proposal.replaces_all());
-        let replaces_from = staying.map_or(Timestamp::MIN, ImportedPast::until);
-        let gaps = staying.into_iter().flat_map(ImportedPast::intervals).filter_map(|interval| interval.gap.as_ref());
+        let remaining_imports = earlier.filter(|_| !proposal.replaces_all());
+        let replaces_from = remaining_imports.map_or(Timestamp::MIN, ImportedPast::until);
+        let gaps = remaining_imports
+            .into_iter()
+            .flat_map(ImportedPast::intervals)
+            .filter_map(|interval| interval.gap.as_ref());
         let gaps: Vec<_> = gaps.filter(|gap| gap.start < proposal.until && proposal.from < gap.end).collect();
 
         Self {
@@ -107,6 +115,7 @@ impl ImportSeam {
         let ImportProposal { until, newest_in_files, is_complete, .. } = self.proposal;
         match pass {
             SeamPass::Beginning => (self.is_first && !is_complete).then_some(Timestamp::MIN),
+            // Covers both the events after the files and the last hour, which is counted.
             SeamPass::End if self.proposal.replaces_all() => Some(newest_in_files.min(until - HOUR)),
             SeamPass::End => (self.compared_from < until).then_some(self.compared_from),
         }
@@ -165,11 +174,12 @@ impl ImportSeam {
             && self.newest_missing < from
     }
 
-    /// The time before which the source's events are missing after this import, apart from what an interval import
-    /// fills. An import that replaces all earlier ones can only move that time back, unless it drops older events.
+    /// The time before which the source's events are missing after this import, or `Timestamp::MIN` if none are. Only a
+    /// full import or `is_complete` changes that time.
     #[must_use]
     pub fn missing_before(&self, earlier: Option<&ImportedPast>) -> Timestamp {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
+        // Whether the topic (for a first import) or the earlier imports have events from before these files.
         let drops_older = earlier.map_or(self.newest_before_files.is_some(), |earlier| {
             earlier.oldest.is_some_and(|earlier_oldest| earlier_oldest < oldest)
         });

@@ -27,6 +27,7 @@ pub fn needed_from<'p>(
     ladders: impl Iterator<Item = &'p LadderPlan>,
     clock: Timestamp,
 ) -> Timestamp {
+    // `reach` is the maximum age of a relevant event, and is `None` for lifetime windows.
     let from = |ladder: &LadderPlan| ladder.reach().map_or(Timestamp::MIN, |reach| clock - source.slack - reach);
     ladders.map(from).fold(Timestamp::MAX, Timestamp::min)
 }
@@ -70,8 +71,8 @@ pub struct PartitionPast {
 }
 
 impl PartitionPast {
-    /// Like [`Self::find`], but for a derived source, which reads only records that are in the event history or are
-    /// about to be written to it.
+    /// Like [`Self::find`], but for a derived source (events enriched by lookups), which reads only records that are in
+    /// the event history or are about to be written to it.
     ///
     /// `bookmark` is the position at which the history ends. `newest` is an upper bound on all event times so far.
     #[must_use]
@@ -91,8 +92,8 @@ impl PartitionPast {
         let (next, newest_missing) = match bookmark {
             Some(history_end) if log.earliest <= history_end.next => (history_end.next, history_end.max),
             None if log.earliest <= log.begin => (log.begin, Timestamp::MIN),
-            // The log has deleted the records that the history needs next. The history will continue at a snapshot,
-            // which may be the newest one, so any event so far may be missing.
+            // The log has deleted the records that the history needs next, so the history will resume at an unknown
+            // later offset. Read nothing (`Offset::MAX`), and assume that any event so far may be missing.
             _ => (Offset::MAX, newest),
         };
         Self { read: PartitionBackfill::from_offset(next), newest_missing }

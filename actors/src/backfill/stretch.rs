@@ -1,7 +1,8 @@
 //! Chooses the next *stretch* of past records that a node reads for a backfill, and decodes it into frames of rows.
 //!
-//! The stretch depends only on the positions of the node's replicas. A reader therefore keeps no state, and if a range
-//! ignores a frame, the records are simply read again.
+//! A *frame* is a batch with all rows of an interval of offsets. Each *range* of keys on the node tracks its own
+//! backfill position, and the stretch depends only on those positions. A reader therefore keeps no state, and if a
+//! range ignores a frame, the records are simply read again.
 
 use std::sync::Arc;
 
@@ -40,6 +41,8 @@ impl BackfillStretch {
     pub fn next(history: &ActivationHistory, partition: PartitionId, ranges: &RangePositions) -> Option<Self> {
         let backfill = history.latest().plan.backfill()?;
         let read = backfill.partitions.get(&partition)?;
+        // A range has no cursor when it has finished, and no end while its live ingest is before the start of the
+        // backfill.
         let unread = ranges.values().filter_map(|at| backfill.cursor(partition, at).zip(backfill.end(partition, at)));
         let (from, end) = unread.min()?;
 
@@ -49,8 +52,9 @@ impl BackfillStretch {
             (StretchOrigin::History, read.history_end)
         } else {
             let first = from.next.max(read.log_start);
-            let switch = history.next_switch(partition, first).map_or(Offset::MAX, |(at, _)| at);
-            (StretchOrigin::Log, end.min(switch).min(first + BACKFILL_TURN_OFFSETS_MAX).max(first))
+            let next_plan_change = history.next_switch(partition, first).map_or(Offset::MAX, |(at, _)| at);
+            // Stop at the range's live offset, at a change of definitions, or at the size limit of one stretch.
+            (StretchOrigin::Log, end.min(next_plan_change).min(first + BACKFILL_TURN_OFFSETS_MAX).max(first))
         };
         Some(Self { partition, origin, from, until })
     }
@@ -72,6 +76,8 @@ impl BackfillStretch {
     #[must_use]
     pub fn decoder(&self, history: &ActivationHistory, backfill: &BackfillPlan, begin: Offset) -> BackfillDecoder {
         let Self { partition, origin, from, until } = *self;
+        // Files hold only accepted events, which go straight to the views being built (the prepared views). Log records
+        // are first checked under the plan that was in force at their offset.
         let records = match origin {
             StretchOrigin::Import => {
                 RecordDecoder::of_prepared_views(backfill, &backfill.target, partition, from.into())
@@ -118,12 +124,13 @@ impl BackfillDecoder {
     /// have reached their live offset switch to live frames.
     pub fn frame(&mut self) -> Frame {
         self.rejected_rows += self.records.take_rejected_rows();
+        // Doubts count the events that an approximate lookup may have assigned to the wrong entity.
         let deltas = self.records.take_past_doubts();
-        let cut = self.records.cut();
+        let decoded = self.records.cut();
         let to = self.next_offset();
         let max_after = self.records.position().max;
         let (from, max_before, rows) =
-            cut.map_or((to, max_after, RowBatch::default()), |chunk| (chunk.from, chunk.max_before, chunk.rows));
+            decoded.map_or((to, max_after, RowBatch::default()), |chunk| (chunk.from, chunk.max_before, chunk.rows));
 
         let chunk = DecodedChunk {
             index: self.index,
@@ -136,6 +143,7 @@ impl BackfillDecoder {
             deltas,
             rows,
         };
+        // Backfill frames use a separate partition id, so that they do not move the live positions.
         chunk.into_local_frame(self.records.partition().backfill())
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! A node is ready when its replicas have read all past events and staged loads, and its snapshots include them. A
 //! *staged load* reloads a table under the new definitions.
+//!
+//! A *replica* is a node's state for one range of keys, and the range's *owner* writes its snapshots. `Mutation`
+//! branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::manifest::Manifest;
@@ -25,12 +28,13 @@ const SNAPSHOT_REQUEST_INTERVAL: Span = Span::seconds(1);
 pub struct BackfillEnvironment<'a> {
     pub now: MonotonicTime,
     pub served: &'a Plan,
-    /// See [`ReplicaView::has_started`].
+    /// Whether the node has restored its first replicas. Logs are read only after that.
     pub has_started: bool,
-    /// See [`ReplicaView::wanted`].
+    /// The ranges that the node has or is restoring, and will keep.
     pub replicas: &'a RangeSet,
     /// The positions of the replicas that are loaded in the node's shards.
     pub positions: &'a RangePositions,
+    /// The latest snapshot manifest of each range that the node owns.
     pub owned: Vec<&'a Manifest>,
     /// The end offsets of the partitions that the node reads.
     pub log_ends: &'a OffsetVector,
@@ -111,6 +115,7 @@ impl BackfillTracker {
 fn loading_table<'b>(backfill: &'b BackfillPlan, node: &BackfillEnvironment<'_>) -> Option<&'b ViewPlan> {
     let mut staged = backfill.target.tables().filter(|table| TableStaging::of(node.served, &table.name).is_some());
     staged.find(|table| {
+        // While the load is running, no replica can have reached its end.
         let end = (node.load_end)(table).unwrap_or(Offset::MAX);
         let partition = PartitionId::of_table(table.source);
         node.positions.values().any(|at| at.get(&partition).is_none_or(|position| position.next < end))

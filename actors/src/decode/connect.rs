@@ -1,5 +1,8 @@
 //! Decodes the base64 decimals in Kafka Connect's JSON with `schemas.enable=true`. The scale is read from the `schema`
 //! of each record, because it changes when a column is widened.
+//!
+//! A *slot* is the index of a field in a record's list of extracted values. New decoding rules apply only from a given
+//! *format level* (a cluster-wide version), so that all nodes agree during an upgrade.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -81,6 +84,7 @@ pub(super) fn apply_scale(value: &mut DecodedField<'_>, scale: i32) {
 /// Follows `path` through a Connect schema, and returns the scale if the path ends at a decimal.
 fn scale(schema: &Value, path: &[PathStep]) -> Option<i32> {
     match (schema["type"].as_str()?, path) {
+        // Without an index, the path refers to the items of the array.
         ("array", [PathStep::Index(_), rest @ ..]) | ("array", rest) => scale(&schema["items"], rest),
         ("map", [_, rest @ ..]) => scale(&schema["values"], rest),
         ("struct", [PathStep::Name(name), rest @ ..]) => {

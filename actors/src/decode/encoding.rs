@@ -56,11 +56,13 @@ pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<Deco
 
 /// Formats 16 bytes as a UUID. A UUID that is already text, as in an event file, is accepted too.
 fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
+    // The path is empty for a whole key, and is only the name for a whole header.
     // A whole key or header is raw bytes, which arrive as text if they happen to be valid UTF-8.
     let is_raw = matches!((field.from, field.path.len()), (RecordPart::Key, 0) | (RecordPart::Headers, 1));
     let bytes = match value {
         DecodedField::Missing | DecodedField::Null | DecodedField::Invalid(_) => return None,
         DecodedField::Bytes(bytes) => (*bytes).try_into().ok(),
+        // The schema id parser is reused because it reads the text form of a UUID.
         DecodedField::Text(text) => match SchemaId::parse(text) {
             Some(SchemaId::Guid(bytes)) => Some(bytes),
             _ => text.as_bytes().try_into().ok().filter(|_| is_raw),
@@ -81,6 +83,7 @@ pub(super) fn bytes_of(text: &str, encoding: FieldEncoding) -> Option<Cow<'_, [u
         FieldEncoding::Base64 => BASE64.iter().find_map(|engine| engine.decode(text).ok()).map(Cow::Owned),
         FieldEncoding::Hex => {
             let digits = text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text);
+            // Pair the digits from the right, so that an odd count gets an implicit leading zero.
             let pairs = digits.as_bytes().rchunks(2).rev();
             let bytes = pairs.map(|pair| {
                 pair.iter().try_fold(0u8, |high, digit| Some(high << 4 | char::from(*digit).to_digit(16)? as u8))

@@ -2,6 +2,9 @@
 //!
 //! `value` describes bad values, `search` looks for what a missing path may have meant, and `report` summarizes many
 //! records. `renames` compares the schemas in use. None of this affects the outcome of a record.
+//!
+//! A *slot* is the index of a field in a record's list of extracted values. `explode` is the setting that splits a
+//! record into one event (row) per list element.
 
 mod renames;
 mod report;
@@ -33,7 +36,7 @@ const FAULTS_MAX: usize = 3;
 pub struct RecordExplainer<'d> {
     reader: &'d RecordReader,
     faults: &'d [FieldFault],
-    /// The event time that the most recent time check used.
+    /// The event time that the most recent time check used, or `Timestamp::MIN` before the first event.
     event_time: Timestamp,
     /// The partition's maximum event time.
     max_event_time: Timestamp,
@@ -113,6 +116,7 @@ impl RecordExplainer<'_> {
                     Some(decoder) => decoder.explain(record, reason),
                 }
             }
+            // The guarded arms above cover large payloads. The remaining cause is the output of `explode`.
             RecordOutcome::Dead(DeadReason::TooLarge) => format!(
                 "explode: the record has more than {RECORD_ROWS_MAX} rows, or they take more than {} MiB in all views; send smaller batches",
                 RECORD_ROW_BYTES_MAX >> 20
@@ -126,7 +130,7 @@ impl RecordExplainer<'_> {
                 format!("explode: {} is missing or empty{}", list.location(), search::advice(&list, None, record))
             }
             _ if !self.faults.is_empty() => {
-                // The fault that made a view reject the record is the last one of that view.
+                // Report the last faults first: a view stops at the fault that makes it reject the record.
                 let faults = self.faults.iter().rev().take(FAULTS_MAX);
                 faults.map(|fault| self.explain_fault(record, fault)).collect::<Vec<_>>().join("; ")
             }
@@ -203,6 +207,8 @@ impl RecordExplainer<'_> {
             (time - zero).0.checked_div((one - zero).0).unwrap_or(time.0.saturating_mul(1_000))
         };
 
+        // Find the unit that the decoder applied: the declared one, milliseconds with `reading: 1`, or else the one
+        // inferred from the number's size.
         let fixed_unit = field.rules.unit.or((field.rules.reading == ReadingVersion::One).then_some(TimeUnit::Millis));
         let was_used = |unit: &TimeUnit| *unit == fixed_unit.unwrap_or(TimeUnit::of_size(count_in(*unit).into()));
 
@@ -210,13 +216,14 @@ impl RecordExplainer<'_> {
         Some(format!("{{ {}, {settings} }}", field.place_settings()))
     }
 
-    /// Describes why the event time is implausible, if it is. Undated tables are exempt, because their rows may be
-    /// valid from 1970 on.
+    /// Describes why the event time is implausible, if it is. Tables without a timestamp field are exempt, because
+    /// their rows may be valid from 1970 on.
     fn implausibility(&self) -> Option<&'static str> {
         epoch::implausibility(self.event_time).filter(|_| self.reader.source_plan().has_own_times())
     }
 
-    /// Returns a warning that tombstones delete nothing, if a feature looks like the current value of a profile.
+    /// Returns a warning that tombstones delete nothing, if the source has a `last` feature with a lifetime window.
+    /// Users may expect a tombstone to clear such a value.
     #[must_use]
     pub fn explain_tombstone(&self) -> Option<String> {
         let (view, feature) = self.reader.plan.lifetime_last(self.reader.partition.source())?;
@@ -228,6 +235,7 @@ impl RecordExplainer<'_> {
 }
 
 fn undecodable_json(payload: &[u8]) -> String {
+    // Whether the lenient parser (`reading: 2`) would accept the payload.
     let is_repairable = JsonDecoder::new([], ReadingVersion::Two).decode(payload, &mut Vec::new());
     let problem = match payload.trim_ascii_start() {
         [] => return "the payload is empty".to_owned(),
@@ -241,6 +249,7 @@ fn undecodable_json(payload: &[u8]) -> String {
         _ => &match (std::str::from_utf8(payload), serde_json::from_slice::<IgnoredAny>(payload)) {
             (Err(error), _) => format!("is not UTF-8 at byte {}", error.valid_up_to()),
             (_, Err(error)) => format!("is not JSON: {error}").replace("line 1 column", "column"),
+            // The decoder rejects an otherwise valid object only for an unpaired surrogate.
             (Ok(text), _) if text.trim_start().starts_with('{') => "has half of a surrogate pair (\\ud800)".to_owned(),
             _ => "is not a JSON object".to_owned(),
         },

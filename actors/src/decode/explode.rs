@@ -55,7 +55,7 @@ pub(super) struct JsonExploder {
     /// Outermost first. Level 0 has the whole payload as its only element, and the elements of the last are the rows.
     levels: Vec<ListLevel>,
     slots: usize,
-    /// Reads the JSON inside a text, with `reading: 2`.
+    /// Parses JSON that is embedded in a string. Present only with the lenient setting `reading: 2`.
     inner_text: Option<JsonDecoder>,
 }
 
@@ -70,6 +70,8 @@ impl JsonExploder {
     /// Returns `None` if the source has no `explode`.
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
         let path = source.explode.as_deref()?;
+        // Each level is identified by a prefix of the path. For `orders.items` these are: empty (level 0), empty again
+        // (the payload itself may be a list), `orders` and `orders.items`.
         let lists = (0..=path.len()).filter(|depth| !matches!(path.get(*depth), Some(PathStep::Index(_))));
         let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(lists).map(|depth| &path[..depth]).collect();
 
@@ -96,6 +98,7 @@ impl JsonExploder {
             return None;
         }
 
+        // Index 0 is the shared value of all slots that are not filled.
         let mut rows = ExplodedRows { values: vec![DecodedField::Missing], cells: Vec::new(), slots: self.slots };
         self.add_element(0, &mut found, |field| field, &mut rows);
         Some(rows)
@@ -112,7 +115,9 @@ impl JsonExploder {
     ) {
         let slots = &self.levels[level].slots;
         let first = rows.cells.len();
+        // The extra field after the slots is the list of the next level.
         match self.json_of(std::mem::take(&mut found[slots.len()])) {
+            // An element of the last level is a row. All its cells start at index 0, which is `Missing`.
             _ if level + 1 == self.levels.len() => rows.cells.resize(first + self.slots, 0),
             Some(Cow::Borrowed(list)) => self.add_list(level + 1, list, keep, rows),
             Some(Cow::Owned(list)) => self.add_list(level + 1, &list, |field| field.into_owned(), rows),

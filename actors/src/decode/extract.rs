@@ -28,6 +28,7 @@ pub struct FieldExtractor {
     rewritten: Vec<(FieldSlot, FieldPlan)>,
     /// The slots of the fields that declare `nulls`, a list of values to read as null.
     with_nulls: Vec<(FieldSlot, FieldPlan)>,
+    /// The fields of the payload and of the key that may be Kafka Connect's base64 decimals.
     payload_decimals: Option<Box<ConnectDecimals>>,
     key_decimals: Option<Box<ConnectDecimals>>,
 }
@@ -51,7 +52,8 @@ impl FieldExtractor {
         let outside = slots().filter_map(|(slot, field)| Some((slot, OutsideValue::of(field, partition)?)));
         let rewritten = slots().filter(|(_, field)| {
             let may_be_text = matches!(field.kind, None | Some(FieldKind::Text));
-            field.rules.encoding.is_some() || may_be_text && source.reading == ReadingVersion::Two
+            // With the lenient `reading: 2`, a number or time may be used as text, so it is printed in advance.
+            field.rules.encoding.is_some() || (may_be_text && source.reading == ReadingVersion::Two)
         });
         let with_nulls = slots().filter(|(_, field)| !field.rules.nulls.is_empty());
 
@@ -91,7 +93,7 @@ impl FieldExtractor {
         self.exploder.is_some()
     }
 
-    /// Like [`Self::payload`], for a source with `explode`.
+    /// Like [`Self::payload`], for a source with `explode`, which yields one row per list element.
     pub(super) fn rows<'a>(&self, record: &RawRecord<'a>) -> Result<ExplodedRows<'a>, DeadReason> {
         let payload = record.payload.unwrap_or_default();
         let Some(format) = &self.format else {
@@ -113,6 +115,7 @@ impl FieldExtractor {
         for (slot, value) in &self.outside {
             fields[*slot] = value.read(record);
         }
+        // An Avro or Protobuf key with a schema id overrides what was just read from the key.
         if let Some(FormatDecoder::Binary(decoder)) = &self.format {
             decoder.read_key(record, fields);
         }
@@ -187,6 +190,7 @@ impl OutsideValue {
             Self::Partition(number) => DecodedField::Int((*number).into()),
             Self::Offset => DecodedField::Int(record.offset as i64),
             Self::Timestamp => match replayed_timestamp(record).unwrap_or(record.log_timestamp) {
+                // `Timestamp::MAX` marks a record without a timestamp.
                 Timestamp::MAX => DecodedField::Missing,
                 Timestamp(count) => DecodedField::Time { count, unit: TimeUnit::Micros },
             },
@@ -201,7 +205,7 @@ fn read_key_or_header<'a>(bytes: Option<&'a [u8]>, decoder: Option<&JsonDecoder>
     if decoder.decode(bytes, &mut fields) { fields.pop().unwrap_or_default() } else { DecodedField::invalid(bytes) }
 }
 
-/// The original log timestamp of a replayed dead letter.
+/// The original log timestamp of a replayed dead letter. Replays have `admit` set.
 fn replayed_timestamp(record: &RawRecord<'_>) -> Option<Timestamp> {
     if record.admit { record.headers.first_timestamp() } else { None }
 }

@@ -1,6 +1,9 @@
 //! The value of one field of one record, in any format, and its conversions.
 //!
 //! A typed value of a binary format converts like its JSON text, so the format never changes a feature.
+//!
+//! A source's `reading` setting selects strict (version 1) or lenient (version 2) conversions. An *unscaled* number is
+//! a decimal without its point: 1.50 at scale 2 is 150.
 
 use std::borrow::Cow;
 
@@ -127,6 +130,8 @@ impl<'a> DecodedField<'a> {
         })
     }
 
+    /// Whether the field's `nulls` setting lists this value. The flag of `lists_as_null` also matches other spellings
+    /// of a number, such as `-1.0` for `-1`.
     pub(super) fn is_listed_as_null(&self, field: &FieldPlan) -> bool {
         let FieldPlan { rules, kind, .. } = field;
         // Most lists have only words, and printing a number costs more than the rest of its decoding.
@@ -171,6 +176,7 @@ impl<'a> DecodedField<'a> {
         };
         match *self {
             Self::Int(number) | Self::Time { count: number, .. } => scaled(number, domain.scale()),
+            // The fast path: the bytes fit into an `i64`, and no rounding is needed. The first byte carries the sign.
             Self::Decimal { unscaled: [first, rest @ ..], scale } if rest.len() < 8 && scale <= domain.scale() => {
                 let number = rest.iter().fold(i64::from(*first as i8), |high, byte| high << 8 | i64::from(*byte));
                 scaled(number, domain.scale() - scale)
@@ -201,6 +207,7 @@ impl<'a> DecodedField<'a> {
         }
 
         let text = self.text().filter(|_| rules.reading == ReadingVersion::Two)?;
+        // Normalize numbers, so that `1.0` matches `1`.
         let text = rules.reading.number_key(&text);
         let is_among = |words: [&str; 5]| words.iter().any(|word| word.eq_ignore_ascii_case(&text));
         if is_among(TRUE_WORDS) { Some(true) } else { is_among(FALSE_WORDS).then_some(false) }
@@ -211,6 +218,7 @@ impl<'a> DecodedField<'a> {
     pub fn key(&self, field: &FieldPlan) -> Option<Cow<'_, str>> {
         let reading = field.rules.reading;
         match self {
+            // In a numeric field, an empty text can mean null. `text_key` and `number_key` normalize the spelling.
             Self::Text(_) if field.scale().is_some() && self.is_null(&field.rules) => None,
             Self::Text(text) => Some(field.text_key(text)),
             Self::Bytes(bytes) => Some(field.text_key(std::str::from_utf8(bytes).ok()?)),
@@ -245,6 +253,7 @@ impl<'a> DecodedField<'a> {
         time.filter(|time| *time <= Timestamp::LATEST_OF_LEVEL_THREE || level >= FormatLevel::LATEST_TIMESTAMPS)
     }
 
+    /// Parses a time with a space before its zone, as data warehouses export it.
     #[cold]
     fn exported_time(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
         civil::parse_exported(&self.text().filter(|_| level >= FormatLevel::EXPORTED_TIMES && rules.pattern.is_none())?)
@@ -255,6 +264,7 @@ impl<'a> DecodedField<'a> {
     fn time(&self, rules: &FieldRules, has_unit: bool) -> Option<Timestamp> {
         let zone = || rules.zone.as_ref().map(|zone| zone.name());
         if rules.unit == Some(TimeUnit::Excel) {
+            // Excel's day numbers are local times. A value that is not such a number is parsed as ordinary text.
             let Some(time) = epoch::parse(&self.text()?, rules.unit) else {
                 return DecodedField::Text(self.text()?).time(&FieldRules { unit: None, ..rules.clone() }, false);
             };
@@ -273,6 +283,7 @@ impl<'a> DecodedField<'a> {
                 rules.unit.unwrap_or(TimeUnit::of_size((*count).into())).timestamp(*count)
             }
             _ if has_unit => epoch::parse(&self.text()?, rules.unit),
+            // Without a unit, `reading: 2` refuses a number, while `reading: 1` assumes milliseconds.
             _ if rules.reading == ReadingVersion::Two => None,
             (Self::Number(text), _) => Timestamp::from_millis(text.parse().ok()?),
             (Self::Int(count), _) => Timestamp::from_millis(*count),
@@ -301,6 +312,7 @@ pub(super) fn excerpt(bytes: &[u8]) -> String {
 /// Formats a big-endian two's complement number. A number of more than 256 bits fits no type, and becomes `Infinity`.
 pub(super) fn decimal_text(unscaled: &[u8], scale: u8) -> String {
     let is_negative = unscaled.first().is_some_and(|first| *first >= 0x80);
+    // Starting from -1 sign-extends a negative number.
     let number = unscaled.iter().try_fold(-I256::from(u8::from(is_negative)), |high, byte| {
         high.checked_mul(I256::new(256))?.checked_add(I256::from(*byte))
     });

@@ -2,6 +2,9 @@
 //!
 //! A payload is first validated as a whole, so the declared fields never decide whether a record is decodable. Then
 //! `selection` extracts those fields. `framing` finds the schema id of a record, and `by_schema` its schema.
+//!
+//! A *slot* is the index of a field in a record's list of extracted values. A source's `reading` setting selects strict
+//! (version 1) or lenient (version 2) conversions.
 
 mod avro;
 mod binary;
@@ -47,8 +50,9 @@ impl FormatDecoder {
         })
     }
 
-    /// Fills the payload's slots in `fields`, which has one missing field for each slot. See
-    /// [`PathTree::extract`] for the result.
+    /// Fills the payload's slots in `fields`, which has one missing field for each slot. The result is empty unless the
+    /// source uses `explode` to split a record into rows. In that case it has an index into `fields` for each row and
+    /// slot.
     pub(super) fn decode<'a>(
         &self,
         payload: &'a [u8],
@@ -91,6 +95,7 @@ pub(super) struct TextDecoder {
 
 impl TextDecoder {
     fn new(source: &SourcePlan, mut tree: PathTree, csv: Option<CsvFormat>) -> Self {
+        // Resolve the declared paths against the column names.
         tree.bind(csv.as_ref().map_or(&[RecordFormat::TEXT_PATH.to_owned()], |csv| csv.columns.as_slice()));
 
         // The slot after the declared fields is the event timestamp.

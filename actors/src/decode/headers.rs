@@ -2,6 +2,10 @@
 //! client and are parsed only on demand.
 //!
 //! Most of the names belong to *table logs*: the copies of a table's source that a loader writes to the object store.
+//!
+//! A *dated* table has a timestamp field. In a source with `row_key`, each record replaces the earlier one with its
+//! key. The *remains* of an erased record are its offset and times, without content. A *dead letter* is a refused
+//! record, which a user can replay.
 
 use std::fmt;
 
@@ -44,10 +48,10 @@ impl<'a> RecordHeaders<'a> {
     pub const REPLACES: &'static str = "featuregrid-replaces";
     /// In the log of a dated table, the name of the file of a row.
     pub const FILE: &'static str = "featuregrid-file";
-    /// In the log of a dated table, the timestamp of a row that is withdrawn, in microseconds. The record is the
-    /// earlier row that is in force again, or else a deletion.
+    /// In the log of a dated table, the timestamp (in microseconds) of a row that its file no longer contains. The
+    /// record holds the earlier row that is in force again, or else a deletion.
     pub const WITHDRAWS: &'static str = "featuregrid-withdraws";
-    /// In a table log, the control index of the backfill for which a record was loaded.
+    /// In a table log, the number of the definition change whose backfill loaded the record.
     pub const STAGE: &'static str = "featuregrid-stage";
     /// Marks the remains of an erased record. The value holds the times of the record's oldest and newest event, if
     /// any, in microseconds.
@@ -55,7 +59,7 @@ impl<'a> RecordHeaders<'a> {
     /// A prefix that is followed by the name of a source with `row_key`. On the remains of an erased record in the
     /// embedded log, the header holds the canonical key of the row.
     pub const ERASED_ROW_PREFIX: &'static str = "featuregrid-erased-row-";
-    /// In a segment, marks a record that produced different rows for other entities before an erasure rewrote it.
+    /// Marks a stored record whose rewriting by an erasure also changed what it contributes to other entities.
     pub const REWRITTEN: &'static str = "featuregrid-erased-rewritten";
     /// A prefix that is followed by a column name. In the log of a file-based table, the header holds that column's
     /// vector as little-endian floats.

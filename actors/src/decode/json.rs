@@ -4,6 +4,9 @@
 //! record advances the partition's maximum event time, and definitions must never change which records are late. Only
 //! declared paths are extracted, as slices of the payload, so a number stays text and never passes through a float. If
 //! a key is repeated, the last value wins.
+//!
+//! A *slot* is the index of a field in a record's list of extracted values. A source's `reading` setting selects strict
+//! (version 1) or lenient (version 2) conversions.
 
 pub(super) mod lenient;
 mod scanner;
@@ -29,7 +32,9 @@ pub struct JsonDecoder {
 
 #[derive(Clone, Debug, Default)]
 struct PathNode {
+    /// The object members on declared paths, by name.
     children: Vec<(String, PathNode)>,
+    /// The list elements on declared paths, by index. A negative index counts from the end.
     elements: Vec<(i32, PathNode)>,
     /// The slots of the paths that end here.
     leaves: Vec<usize>,
@@ -128,6 +133,7 @@ impl PathNode {
     /// JSON, if a number beyond the float range appears where an object was expected.
     #[cold]
     fn retry<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
+        // `is_slow` reads each value as raw text first, so numbers are never parsed. The repair may add escapes.
         let mode = ParseMode { is_slow: true, has_escapes: true, ..mode };
         let Some(repaired) = mode.is_lenient.then(|| lenient::quote_non_finite(text)).flatten() else {
             self.clear_below(fields);

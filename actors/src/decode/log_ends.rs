@@ -53,6 +53,7 @@ impl LogEndHistory {
     fn drop_least_useful(&mut self) {
         let Some(newest) = self.samples.last().map(|sample| sample.at) else { return };
         let age = |at: usize| i128::from((newest - self.samples[at].at).0.max(1));
+        // Minimize the ratio of the neighbours' ages, computed with 32 fractional bits.
         let least_useful = (1..self.samples.len() - 1).min_by_key(|at| (age(at - 1) << 32) / age(at + 1));
         if let Some(at) = least_useful {
             self.samples.remove(at);

@@ -6,6 +6,9 @@
 //! A record matches a view if the view's `where` holds. The view rejects it if a filter field has the wrong type, or if
 //! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 //! With `on_error: ignore`, a wrong type in a measure only marks that measure as bad.
+//!
+//! A *slot* is the index of a raw field, and a *cell* is a field converted to the type that an expression needs. The
+//! *canonical key* is the byte encoding of an entity's join keys.
 
 mod erasure;
 mod list;
@@ -73,6 +76,7 @@ pub(super) struct ProjectionInput<'a> {
 pub(super) struct ViewProjector {
     pub(super) index: u16,
     id: ViewId,
+    /// Which offsets the view's latest backfill has read, if it had one.
     pub(super) backfilled: Option<ViewBackfill>,
     /// The inputs of the view's expressions. Each is read once per record.
     inputs: ExpressionInputs,
@@ -86,6 +90,7 @@ pub(super) struct ViewProjector {
     /// The canonical key of the most recent row. This field and the following ones are buffers that each record reuses.
     pub(super) key: Vec<u8>,
     filter_results: Vec<Option<bool>>,
+    /// One number for each measure with a valid value. A text is represented by its hash, and is stored in `texts`.
     row: Vec<i64>,
     texts: TextBuffer,
 }
@@ -108,11 +113,11 @@ struct CompiledMeasure {
     /// Index in [`ViewProjector::filters`].
     filter: Option<usize>,
     value: Option<(RequiredCells, CompiledExpression)>,
-    /// The expression that ranks the rows.
+    /// For `min_by` and `max_by`, the number to sort by. The value is then stored as text, called the label.
     rank: Option<(RequiredCells, CompiledExpression)>,
     text_bytes_max: usize,
-    /// Whether the value is a sequence record. Such a value is bad if any of its fields has the wrong type, which would
-    /// otherwise look like null.
+    /// Whether the value packs several fields of an event, for a sequence feature. Such a value is bad if any of its
+    /// fields has the wrong type, which would otherwise look like null.
     is_record: bool,
 }
 
@@ -134,7 +139,7 @@ impl Condition {
 }
 
 impl ViewProjector {
-    /// Compiles all views of a source, except its hidden row view.
+    /// Compiles all views of a source, except the hidden view that stores its raw records for change data capture.
     pub(super) fn all(plan: &Plan, source: SourceId) -> Vec<Self> {
         let source_views =
             plan.views.iter().enumerate().filter(|(_, view)| view.source == source && !view.is_row_view());
@@ -225,6 +230,7 @@ impl ViewProjector {
 
         let hash = KeyHash::of(&self.key);
         let ProjectionInput { ts, place, .. } = *event;
+        // `push` sets the two lengths.
         let head = RowHead { hash, ts, place, present, bad, view: self.index, key_len: 0, number_len: 0 };
         rows.push(head, &self.key, &self.row);
         rows.set_texts(self.texts.texts());
@@ -290,6 +296,7 @@ impl ViewProjector {
             let texts = &mut self.texts;
             // `None` means null, `Some(false)` an invalid value, and `Some(true)` that the value was appended.
             let is_good = match &measure.rank {
+                // `lacks_input` is set, so the measure is marked as bad below.
                 _ if is_bad_record => None,
                 None => program.run(&cells.row(event.ts), |cell| match cell {
                     ExpressionCell::Number(number) => {
@@ -314,6 +321,7 @@ impl ViewProjector {
                 }),
                 Some((_, rank)) => {
                     let cells = cells.row(event.ts);
+                    // As in `label`, `None` is null and `Some(None)` is a bad value.
                     let rank = rank.run(&cells, |cell| match cell {
                         ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
                         ExpressionCell::Bad => Some(None),
@@ -332,7 +340,7 @@ impl ViewProjector {
             };
 
             match is_good {
-                // A comparison turns a bad input into null.
+                // The null may stem from an input of the wrong type, so it is counted as bad.
                 None if lacks_input => bad |= 1 << at,
                 None => continue,
                 Some(true) => {}
@@ -370,6 +378,7 @@ fn encode_key<'r>(
         match part {
             CompiledKeyPart::Field(slot) => {
                 let encoded = match (&event.fields[*slot], event.source.reading) {
+                    // With `reading: 1`, keys are used exactly as written.
                     (DecodedField::Text(text) | DecodedField::Number(text), ReadingVersion::One) => encode(text),
                     (field, _) => {
                         field.key(&event.source.fields[*slot]).map_or(Err(WrongType::REJECTS), |key| encode(&key))

@@ -43,6 +43,7 @@ impl RawRecord<'_> {
         ParsedRecord { offset: self.offset, log_timestamp: self.log_timestamp, admit: self.admit, event_time, fields }
     }
 
+    /// A summary by which a replaced record is detected later. `None` for logs without leader epochs.
     #[must_use]
     pub fn fingerprint(&self, level: FormatLevel) -> Option<RecordFingerprint> {
         Some(RecordFingerprint::new(

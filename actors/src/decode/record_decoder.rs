@@ -9,6 +9,10 @@
 //!
 //! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. It
 //! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
+//!
+//! An erased record is replaced by its *remains*: its offset and times. A *derived* source adds looked-up values to the
+//! events of a parent source. In a source with `row_key`, each record replaces an earlier one, and the hidden *row
+//! view* stores the newest record of each key.
 
 mod backfill;
 mod chunk_builder;
@@ -57,7 +61,7 @@ pub struct RecordDecoder {
     kind: KindState,
     erasures: ErasureState,
     pub(crate) chunk: ChunkBuilder,
-    /// Adds the rows of the prepared views while a backfill runs.
+    /// While a backfill runs, a second decoder that adds the rows of the views being built.
     prepared: Option<Box<Self>>,
 }
 
@@ -117,6 +121,7 @@ impl RecordDecoder {
         let max_before = self.chunk.position.max;
         let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
 
+        // Remember the record, to detect later if Kafka has replaced it. Older storage formats have no place for that.
         if let Some(epoch) = record.leader_epoch
             && self.reader.source_plan().level >= FormatLevel::RECORD_FINGERPRINTS
         {
@@ -131,6 +136,7 @@ impl RecordDecoder {
     /// Like [`Self::record`], for a record that was read from columns instead of a payload. For a derived source,
     /// `event` contains the fields of the parent source.
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
+        // Only a replayed dead letter has an offset at which it was rejected.
         self.chunk.rejected_at = None;
         self.process(event.offset, |this| {
             if this.has_erasures()
@@ -163,6 +169,7 @@ impl RecordDecoder {
         self.chunk.faults.list.clear();
         self.erasures.last_remains = None;
         if let Some(lookups) = self.kind.lookups() {
+            // At its first offset, a derived source inherits the parent's maximum event time.
             lookups.pass_start(offset, &mut self.chunk.position);
         }
 
@@ -180,6 +187,7 @@ impl RecordDecoder {
     }
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
+        // A record without a payload may already be the remains of an erased one.
         if (self.has_erasures() || record.payload.is_none())
             && let Some(outcome) = self.skip_record(record, &mut inspect)
         {
@@ -252,7 +260,7 @@ impl RecordDecoder {
         self.chunk.last_record.leader_epoch().or(self.chunk.position.last.map(|last| last.leader_epoch))
     }
 
-    /// Whether the open chunk has reached the size of a frame.
+    /// Whether the open chunk has reached the size limit of a frame, the batch in which rows are sent to shards.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.chunk.open.rows.len() >= FRAME_ROWS_MAX
@@ -277,7 +285,7 @@ impl RecordDecoder {
         std::mem::take(&mut self.chunk.faults.rounding)
     }
 
-    /// The slots whose path has not occurred in any event under the active plan.
+    /// The indexes of the declared fields whose path has not occurred in any event under the active plan.
     #[must_use]
     pub fn unseen_slots(&self) -> &[FieldSlot] {
         &self.chunk.unseen
@@ -304,6 +312,7 @@ impl RecordDecoder {
     pub(crate) fn last_row_key(&self) -> Option<&[u8]> {
         match &self.kind {
             KindState::Table => {
+                // A table has one projector, whose key buffer is empty if the record had no usable key.
                 self.chunk.projectors.first().map(|projector| &projector.key[..]).filter(|key| !key.is_empty())
             }
             KindState::ChangingRows(row_key) => row_key.changed_row.as_ref().map(|row| &row.key[..]),

@@ -17,9 +17,10 @@ pub(super) struct RecordReader {
     pub(super) plan: Arc<Plan>,
     pub(super) partition: PartitionId,
     pub(super) extractor: FieldExtractor,
-    /// The offsets whose records have the format that `extractor` was built for.
+    /// The offsets whose records have the format that `extractor` was built for. Empty until the first record.
     format_offsets: Range<Offset>,
-    /// Whether the source's `undated` policy applies.
+    /// Whether the records come from a log rather than files. Only then can the `undated` policy reject a record
+    /// without a timestamp.
     pub(super) reads_log: bool,
 }
 
@@ -44,6 +45,7 @@ impl RecordReader {
     #[inline]
     pub(super) fn check_envelope(&self, record: &RawRecord<'_>) -> Result<(), RecordOutcome> {
         let payload = record.payload.ok_or(RecordOutcome::Tombstone)?;
+        // `Timestamp::MAX` marks a record without a timestamp.
         if record.log_timestamp == Timestamp::MAX
             && self.reads_log
             && self.source_plan().undated == UndatedPolicy::Reject
@@ -56,6 +58,7 @@ impl RecordReader {
     #[inline]
     pub(super) fn event_time(&self, fields: &[DecodedField<'_>]) -> Option<Timestamp> {
         let source = self.source_plan();
+        // The event time follows the declared fields.
         fields[source.fields.len()].event_time(&source.event_timestamp.rules, source.level)
     }
 
@@ -70,6 +73,8 @@ impl RecordReader {
 
     #[cold]
     fn change_format(&mut self, offset: Offset) {
+        // The earlier formats are sorted oldest first. A derived source uses those of the topic that it is derived
+        // from.
         let earlier = &source_of(&self.plan, self.plan.sources.root_partition(self.partition)).past.earlier_formats;
         let end = |old: &EarlierFormat| old.ends.get(&self.partition.number()).copied().unwrap_or(0);
         let (passed, remaining) = earlier.split_at(earlier.partition_point(|old| end(old) <= offset));

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 /// Rounding statistics for the numbers of one source that views have used.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RoundingTally {
-    /// The statistics of each field, indexed by slot.
+    /// The statistics of each field, in the order of the source's fields.
     fields: Vec<FieldRounding>,
-    /// The number of the current event, so that a value counts for only one of its views.
+    /// The number of the current event, so that a value is counted once even if several views use it.
     event: u64,
 }
 
@@ -80,6 +80,7 @@ impl RoundingTally {
     pub fn lines(&self, source: &SourcePlan) -> Vec<String> {
         let line = |(field, FieldRounding { values, rounded, to_zero, digits, .. }): (&FieldPlan, &FieldRounding)| {
             let advice = match u8::try_from(*digits) {
+                // Above 12 places, an ordinary 18-digit decimal leaves few digits before the point.
                 Ok(scale @ ..=SCALE_MAX) if field.is_wide() || scale > 12 => format!("decimal(38, {scale}) holds them"),
                 Ok(scale @ ..=SCALE_MAX) => format!("decimal({scale}) holds them"),
                 _ => format!("they have up to {digits} digits after the point, which no type holds"),

@@ -6,6 +6,8 @@
 //! - The only number is the id of a view that accepted the event.
 //! - The texts are the `traceparent` header and then the sink's inputs: empty for null, or else `=` and the value.
 //! - `bad` is set if the texts are too large.
+//!
+//! The *open chunk* is the batch of consecutive records that the decoder is currently filling.
 
 use std::fmt::{Display, Write};
 
@@ -27,7 +29,8 @@ use crate::expression::{CompiledExpression, ExpressionCell, ExpressionInputs};
 /// Twice the length of a W3C `traceparent` header of version 00.
 const TRACEPARENT_BYTES_MAX: usize = 110;
 
-/// How far the maximum event time may advance within one chunk of a source with sinks.
+/// How far the maximum event time may advance within one chunk of a source with sinks. Features can be evaluated only
+/// up to `slack` behind that maximum, and sinks must still be able to evaluate the chunk's first event.
 #[must_use]
 pub fn chunk_span(slack: Span) -> Span {
     Span(slack.0 / 4)
@@ -62,7 +65,9 @@ pub(super) struct TriggerProjector {
 
 #[derive(Debug)]
 struct CompiledInputs {
-    row_view: u16,
+    /// The view index that marks this sink's trigger rows. These indexes follow those of all real views.
+    trigger_view: u16,
+    /// The sink's views, except joined ones. An event triggers the sink if one of them accepts it.
     own_views: Vec<u16>,
     inputs: Vec<CompiledInput>,
 }
@@ -84,8 +89,9 @@ impl TriggerProjector {
             .iter()
             .zip(plan.first_trigger()..)
             .filter(|(sink, _)| sink.source == source && sink.follows_log());
-        let sinks: Vec<_> =
-            source_sinks.map(|(sink, row_view)| CompiledInputs::new(sink, row_view as u16, &mut cells)).collect();
+        let sinks: Vec<_> = source_sinks
+            .map(|(sink, trigger_view)| CompiledInputs::new(sink, trigger_view as u16, &mut cells))
+            .collect();
         let span = chunk_span(plan.source(source).filter(|_| !sinks.is_empty())?.slack);
 
         Some(Box::new(Self {
@@ -121,10 +127,11 @@ impl TriggerProjector {
             let Some(head) = accepted.iter().find(|head| sink.own_views.contains(&head.view)) else { continue };
             let Some(view) = views.iter().find(|view| view.index == head.view) else { continue };
             let texts = self.texts(sink, event, &mut cells);
+            // `admits` checks the size only between records, so a single record may exceed it, up to twice the limit.
             let texts =
                 texts.filter(|buffer| self.rows.bytes() + buffer.texts().packed().len() <= 2 * TRIGGER_BYTES_MAX);
 
-            let head = RowHead { view: sink.row_view, present: 1, bad: texts.is_none().into(), ..*head };
+            let head = RowHead { view: sink.trigger_view, present: 1, bad: texts.is_none().into(), ..*head };
             self.rows.push(head, &view.key, &[view.view_id().0 as i64]);
             self.rows.set_texts(texts.unwrap_or_default().texts());
             if let Ok(Some(id)) = event.id {
@@ -174,6 +181,7 @@ impl TriggerProjector {
                 }
             }
 
+            // The extra byte is the leading `=`.
             if text.len() > 1 + SINK_FIELD_BYTES_MAX {
                 return None;
             }
@@ -198,7 +206,7 @@ impl TriggerProjector {
 }
 
 impl CompiledInputs {
-    fn new(sink: &SinkPlan, row_view: u16, cells: &mut ExpressionInputs) -> Self {
+    fn new(sink: &SinkPlan, trigger_view: u16, cells: &mut ExpressionInputs) -> Self {
         let inputs = sink.inputs.iter().map(|(_, input)| match input {
             EventInput::Key(JoinKey::Field(slot)) => CompiledInput::Key(*slot),
             EventInput::Key(JoinKey::Computed(value)) | EventInput::Value(value) => match value.kind {
@@ -206,6 +214,10 @@ impl CompiledInputs {
                 _ => CompiledInput::Computed(RequiredCells::of(value, cells), CompiledExpression::new(value, cells)),
             },
         });
-        Self { row_view, own_views: sink.own_views().map(|view| view.view as u16).collect(), inputs: inputs.collect() }
+        Self {
+            trigger_view,
+            own_views: sink.own_views().map(|view| view.view as u16).collect(),
+            inputs: inputs.collect(),
+        }
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A field of the wrong type fails an expression regardless of its other operands, so all its fields are converted
 //! before it runs.
+//!
+//! A *slot* is the index of a field in a record's list of extracted values. A *cell* is the value of one slot as one
+//! type. A source's `reading` setting selects strict (version 1) or lenient (version 2) conversions.
 
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -78,6 +81,7 @@ impl<'r> RecordCells<'r> {
                 // The cell stays unread, so that every expression that needs it gets the error.
                 self.cells[*cell] = ExpressionCell::Bad;
                 self.faults.add(slot, FaultKind::WrongType(of), event.fields);
+                // An error that rejects the record takes precedence over one that may be ignored.
                 if result != Err(WrongType::REJECTS) {
                     result = Err(WrongType(event.source.fields[slot].rules.on_error));
                 }
@@ -104,6 +108,7 @@ impl<'r> RecordCells<'r> {
         let plan = &event.source.fields[slot];
         let unscaled = match parsed {
             ParsedNumber::Unscaled(unscaled) => unscaled.into(),
+            // A number beyond 64 bits may still fit a field that is declared as `decimal(38, s)`.
             ParsedNumber::Bad
                 if plan.is_wide()
                     && let Some(unscaled) = field.wide_number(domain.scale()) =>
@@ -117,6 +122,7 @@ impl<'r> RecordCells<'r> {
             ParsedNumber::NotANumber => return field.is_null(&plan.rules).then_some(ExpressionCell::Null),
         };
 
+        // Rounding to a declared type is expected, and only counted. Rounding to the default type is a fault.
         if plan.kind.is_some() {
             self.faults.rounding.count(slot, unscaled, || field.digits_beyond(domain.scale()));
         } else if domain == DEFAULT_DOMAIN && field.digits_beyond(domain.scale()).is_some() {

@@ -29,6 +29,7 @@ impl SchemaComparison {
             decoder.source_plan().slots().filter(|field| field.from == RecordPart::Payload).collect();
         let paths: Vec<_> = fields.iter().map(|field| field.path.as_slice()).collect();
 
+        // `has_path[i]` is whether this record type contains `paths[i]`.
         for (record, has_path) in schema.paths_by_record(&paths) {
             let (first, first_has) = self.first.entry((source, record.clone())).or_insert((id, has_path.clone()));
             for (at, field) in fields.iter().enumerate().filter(|(at, _)| has_path[*at] != first_has[*at]) {

@@ -23,12 +23,16 @@ use crate::decode::record_decoder::RecordDecoder;
 pub struct InputReport {
     /// The problems, in order of first occurrence.
     problems: Vec<RepeatedProblem>,
-    /// The paths that no event of a source had so far, with their messages.
+    /// The declared paths that no event of a source had so far, with their messages. A source gets an entry, possibly
+    /// empty, with its first event.
     unseen: BTreeMap<SourceId, Vec<(FieldSlot, String)>>,
-    /// For each source, why its first records had no rows. Shown only if the source has no events at all.
+    /// For each source, why `explode` found no list in its first records. Shown only if the source has no events at
+    /// all.
     without_rows: BTreeMap<SourceId, String>,
     records: u64,
+    /// The number of records that at least one view accepted.
     routed: u64,
+    /// The number of records that matched no view's filter, or belong to an erased key.
     unmatched: u64,
     /// The number of routed events with an implausible time, and what is wrong with the last one.
     implausible: (u64, Cow<'static, str>),
@@ -62,7 +66,8 @@ impl InputReport {
         outcome: RecordOutcome,
         place: impl Fn() -> String,
     ) {
-        // A derived source may repeat the records of its parent, which the report has already counted.
+        // A derived source (one that adds lookups to a parent source) may repeat the records of its parent, which the
+        // report has already counted.
         let is_repeat = decoder.source_plan().repeats_parent();
         if is_repeat && !outcome.is_accepted() {
             return;
@@ -89,6 +94,7 @@ impl InputReport {
         }
 
         if is_repeat {
+            // The derived source's views may be the only ones that use the record, which `failure` must see.
             self.routed +=
                 u64::from(matches!(outcome, RecordOutcome::Routed(_)) && explainer.implausibility().is_none());
             return;
@@ -115,6 +121,7 @@ impl InputReport {
         }
 
         self.schemas.add(decoder);
+        // The time is `Timestamp::MIN` until the source has had an event.
         if outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN {
             let slots = decoder.unseen_slots();
             let explain_all =
@@ -202,6 +209,7 @@ impl InputReport {
             .collect()
     }
 
+    /// The `without_rows` messages of the sources that never had an event.
     fn missing_lists(&self) -> impl Iterator<Item = &String> {
         self.without_rows.iter().filter(|(source, _)| !self.unseen.contains_key(*source)).map(|(_, message)| message)
     }

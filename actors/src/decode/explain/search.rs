@@ -28,7 +28,8 @@ struct ExistingPath {
 }
 
 impl ExistingPath {
-    /// Rewrites the path as a source with `explode` declares it.
+    /// Removes the indexes of the lists that `explode` splits into events, because declared paths omit them. With
+    /// `explode: items`, `items[0].price` becomes `items.price`.
     fn drop_exploded_indexes(&mut self, explode: &[PathStep]) {
         let is_index = |step: Option<&PathStep>| matches!(step, Some(PathStep::Index(_)));
         for depth in 0..=explode.len() {
@@ -42,10 +43,15 @@ impl ExistingPath {
         }
     }
 
-    /// The list that must be exploded for `wanted` to reach this value.
+    /// If this path equals `wanted` apart from list indexes, returns the innermost list. For `items[0].price` and the
+    /// wanted `items.price`, the result is `items`.
     fn list_on<'w>(&self, wanted: &'w [PathStep]) -> Option<&'w [PathStep]> {
-        let inside = self.steps.iter().rev().position(|step| step.name().is_none())?;
-        self.steps.iter().filter(|step| step.name().is_some()).eq(wanted).then(|| &wanted[..wanted.len() - inside])
+        let steps_after_index = self.steps.iter().rev().position(|step| step.name().is_none())?;
+        self.steps
+            .iter()
+            .filter(|step| step.name().is_some())
+            .eq(wanted)
+            .then(|| &wanted[..wanted.len() - steps_after_index])
     }
 }
 
@@ -87,6 +93,7 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
         |is_meant: &dyn Fn(&str) -> bool| spellings.iter().position(|spelling| is_meant(spelling)).map(|at| &paths[at]);
 
     if let Some(same) = find(&|spelling| spelling == wanted) {
+        // `reading: 1` does not follow paths into strings that contain JSON.
         return Some(match same.text_at.filter(|_| field.rules.reading == ReadingVersion::One) {
             Some(at) => {
                 format!("`{}` is a text that holds JSON; reading: 2 looks inside", PathStep::join(&same.steps[..at]))
@@ -102,8 +109,8 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
     }
 
     let closest = suggest::closest(&wanted, spellings.iter().map(String::as_str));
-    let similar = find(&|spelling| spelling.rsplit('.').next() == wanted.rsplit('.').next());
-    if let Some(similar) = similar.or_else(|| find(&|spelling| Some(spelling) == closest)) {
+    let same_last_name = find(&|spelling| spelling.rsplit('.').next() == wanted.rsplit('.').next());
+    if let Some(similar) = same_last_name.or_else(|| find(&|spelling| Some(spelling) == closest)) {
         return Some(format!("did you mean path: {}?", PathStep::join(&similar.steps)));
     }
 

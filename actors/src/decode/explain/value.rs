@@ -1,4 +1,6 @@
 //! Describes a value that does not have the wanted type, and suggests a setting that would read it.
+//!
+//! A source's `reading` setting selects strict (version 1) or lenient (version 2) conversions.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -18,6 +20,7 @@ use crate::decode::project::UNAVAILABLE;
 
 const UNAVAILABLE_ADVICE: &str = "stands for a value that Debezium lacks; set REPLICA IDENTITY FULL";
 
+/// Quotes the faulty value and states what is wrong with it.
 pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     let value = &fault.value;
     let declared = || field.kind.map_or_else(String::new, |kind| ResultType::from(kind).to_string());
@@ -127,6 +130,7 @@ fn advice(value: &DecodedField<'_>, of: ValueType, rules: &FieldRules) -> Option
         (ValueType::Timestamp, _) => return time_advice(value, rules),
         (ValueType::Decimal(_), DecodedField::Composite(json)) if json.contains("\"scale\"") => DEBEZIUM,
         (_, DecodedField::Composite(_)) => "extend the path to a value inside it",
+        // No setting helps with a float.
         (ValueType::Float, _) => return None,
         (ValueType::Bool, _) => value.truth(&lenient).map(|_| "reading: 2 takes it as one")?,
         (ValueType::Text, _) if rules.reading == ReadingVersion::One => "reading: 2 takes it as text",
@@ -159,6 +163,7 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
     }
 
     let text = value.text().filter(|text| !text.is_empty())?;
+    // The newest format level (the cluster-wide version) accepts slightly later times than level 3.
     Some(if value.timestamp(rules, FormatLevel::NEWEST).is_some_and(|time| time > Timestamp::LATEST_OF_LEVEL_THREE) {
         "the last day of 9999 needs `featuregrid upgrade`".to_owned()
     } else if text.strip_suffix("us").is_some_and(|micros| micros.parse::<i64>().is_ok()) {
@@ -184,6 +189,7 @@ fn fitting_type(value: &DecodedField<'_>) -> Option<String> {
     let scale = fraction.len();
 
     let kind = match whole.len() + scale {
+        // `SCALE_MAX` is both the largest scale and the number of digits that an ordinary 64-bit decimal holds.
         digits if digits > usize::from(WIDE_DIGITS) || scale > SCALE_MAX.into() => "no type".to_owned(),
         digits if digits > SCALE_MAX.into() => format!("type: decimal(38, {scale})"),
         _ => format!("type: decimal({scale})"),

@@ -1,4 +1,7 @@
 //! Validates and navigates Avro's binary encoding, without building values.
+//!
+//! Types refer to each other by their index in `schema.types`, which is what `of: usize` holds. `signed` reads a zigzag
+//! varint, and `index` reads one that must not be negative.
 
 use featuregrid_protocol::limits::{RECORD_BYTES_MAX, RECORD_DEPTH_MAX};
 use featuregrid_protocol::schema::avro::{AvroSchema, AvroType};
@@ -44,6 +47,7 @@ impl<'s, 'a> AvroValue<'s, 'a> {
                 decimal(cursor.bytes(None)?, scale)
             }
             AvroType::BigDecimal => {
+                // A byte string that wraps the unscaled value (length-prefixed) and then the scale.
                 let whole = cursor.bytes(None)?;
                 let mut inner = Cursor { input: whole, ..cursor };
                 let parts = inner.bytes(None).and_then(|unscaled| Some((unscaled, signed(&mut inner.input)?)));
@@ -82,6 +86,7 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
         });
     }
 
+    /// Visits the members for which `node`, a tree of the wanted paths, has a child.
     fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
         let mut cursor = self.cursor;
         match self.of {
@@ -89,6 +94,7 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
                 // Fields are skipped only on the way to a wanted one.
                 let mut passed = 0;
                 for (at, field) in fields.iter().enumerate() {
+                    // `names` covers the field's name and its aliases.
                     for child in field.names.clone().filter_map(|name| node.child_of_field(name)) {
                         let skipped = fields[passed..at].iter().try_for_each(|field| cursor.skip(field.of, 0));
                         let Some(value) = skipped.and_then(|()| cursor.value(field.of)) else { return };

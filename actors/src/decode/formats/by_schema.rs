@@ -2,6 +2,10 @@
 //!
 //! The decoder does no I/O. The caller asks which schema a record is `missing`, fetches that schema, and passes it to
 //! `load` before decoding.
+//!
+//! A *framed* payload or key has a schema id, in a prefix or a header. A *slot* is the index of a field in a record's
+//! list of extracted values. New decoding rules apply only from a given *format level* (a cluster-wide version), so
+//! that all nodes agree during an upgrade.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +33,11 @@ pub(in crate::decode) struct SchemaDecoder {
     level: FormatLevel,
     /// Whether the source is a table, in which case the key of a tombstone is decoded too.
     is_table: bool,
+    /// The Protobuf message type that the definitions name, if any.
     message: Option<String>,
+    /// Whether the id in a prefix is a content id or a global id, if the definitions specify that.
     prefix_id: Option<SchemaIdKind>,
+    /// The declared paths into the payload and into the key, not yet resolved against a schema.
     payload: PathTree,
     key: PathTree,
     key_slots: Vec<FieldSlot>,
@@ -63,6 +70,7 @@ impl SchemaDecoder {
         // A whole key with an `encoding` is plain bytes, even if it begins like a schema id.
         let is_in_key = |field: &FieldPlan| {
             let is_plain = field.path.is_empty() && field.rules.encoding.is_some();
+            // With a fixed schema, records have no ids, so keys are not decoded here.
             field.from == RecordPart::Key && !is_plain && format.schema.is_none()
         };
         let in_key = || source.extracted_fields().enumerate().filter(|(_, field)| is_in_key(field));
@@ -145,6 +153,8 @@ impl SchemaDecoder {
         self.loaded.insert(id, self.bind(schema));
     }
 
+    /// Fills the payload's slots. If `explode` splits the record into rows, returns an index into `fields` for each row
+    /// and slot.
     pub(super) fn decode<'a>(
         &self,
         payload: &'a [u8],
@@ -185,6 +195,7 @@ impl SchemaDecoder {
     pub(in crate::decode) fn read_key<'a>(&self, record: &RawRecord<'a>, fields: &mut [DecodedField<'a>]) {
         let Some((id, mut framed)) = self.framed_key(record) else { return };
         let bound = self.find(id);
+        // The schema is neither Avro nor Protobuf, so keep what the caller has already read from the key.
         if bound.is_some_and(|bound| *bound.schema == ParsedSchema::Other) {
             return;
         }

@@ -42,7 +42,9 @@ impl<'a> CsvValue<'a> {
 
 /// The number of bytes before the next delimiter or line feed.
 fn cell_length(input: &[u8], delimiter: &[u8]) -> usize {
-    let ends_at = |at: &usize| input[*at] == b'\n' || input[*at] == delimiter[0] && input[*at..].starts_with(delimiter);
+    // Comparing the first byte is a cheap pre-check.
+    let ends_at =
+        |at: &usize| input[*at] == b'\n' || (input[*at] == delimiter[0] && input[*at..].starts_with(delimiter));
     (0..input.len()).find(ends_at).unwrap_or(input.len())
 }
 
@@ -50,6 +52,7 @@ fn cell_length(input: &[u8], delimiter: &[u8]) -> usize {
 fn quoted(input: &str) -> Option<(DecodedField<'_>, &str)> {
     let first = input.find('"')?;
     let mut end = first;
+    // A doubled quote is an escaped quote, and does not end the cell.
     while let Some(after) = input[end..].strip_prefix("\"\"") {
         end += 2 + after.find('"')?;
     }

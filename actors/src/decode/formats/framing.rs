@@ -25,6 +25,7 @@ pub(super) struct FramedBytes<'a> {
 enum MessageIndexes<'a> {
     /// The payload has no schema id, so nothing precedes the message.
     Unframed,
+    /// The record has a schema id, but no message indexes.
     Absent,
     BeforeBody,
     InHeader(&'a [u8]),
@@ -39,13 +40,15 @@ impl<'a> FramedBytes<'a> {
         Self { body, indexes: MessageIndexes::Absent }
     }
 
-    /// Separates the schema id from the encoded value. Returns `None` if the id is absent or malformed.
+    /// Separates the schema id from the encoded value. Returns `None` if the id is absent or malformed. Apicurio has
+    /// content ids and global ids, and `prefix_id` overrides which kind a prefix holds.
     pub(super) fn split(
         bytes: &'a [u8],
         headers: RecordHeaders<'a>,
         names: IdHeaders,
         prefix_id: Option<SchemaIdKind>,
     ) -> Option<(SchemaId, Self)> {
+        // An id is a big-endian number of four or eight bytes.
         let number = |value: &[u8]| match *value {
             [a, b, c, d] => Some(u32::from_be_bytes([a, b, c, d]).into()),
             _ => value.try_into().ok().map(u64::from_be_bytes),
@@ -110,6 +113,7 @@ impl<'a> FramedBytes<'a> {
             MessageIndexes::BeforeBody => &mut self.body,
             MessageIndexes::InHeader(header) => header,
         };
+        // A count and then that many varints, which form a path through the schema's nested message types.
         let count = index(input).filter(|count| *count <= RECORD_DEPTH_MAX)?;
         let indexes = (0..count).map(|_| index(input)).collect::<Option<SmallVec<[usize; 4]>>>()?;
         // Apicurio can write a name after the indexes.
@@ -123,6 +127,7 @@ impl<'a> FramedBytes<'a> {
         let mut input = self.body;
         let length = usize::try_from(varint(&mut input)?).ok()?;
         let mut name = input.split_off(..length)?.strip_prefix(&[0x0a])?;
+        // The name's own length prefix must cover exactly the rest of the reference.
         varint(&mut name).filter(|length| *length == name.len() as u64)?;
         let named = schema.message_named(str::from_utf8(name).ok()?, declared)?;
         self.body = input;

@@ -76,6 +76,7 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
             } else if field.oneof.is_some()
                 && field_of(message, value.number).is_some_and(|other| other.oneof == field.oneof)
             {
+                // A later member of the same `oneof` clears this one.
                 member.earlier.clear();
                 member.last = None;
             }
@@ -86,7 +87,7 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
         member
     }
 
-    /// A member of a well-known message or a map entry.
+    /// The field with this number in a well-known message or a map entry. An absent field has its default value.
     fn numbered(&self, number: u32) -> Option<Self> {
         let message = self.message()?;
         let mut found = Occurrences::new();
@@ -140,6 +141,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
         }
     }
 
+    /// The name of the member that is set in a `oneof`, or else of the message type.
     fn name(&self) -> DecodedField<'a> {
         let name = match (self.oneof, self.message()) {
             (Some(member), _) => member.map(|member| &self.schema.field_names[member.name]),
@@ -159,12 +161,14 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
         }
     }
 
+    /// Visits the members for which `node`, a tree of the wanted paths, has a child.
     fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
         let Some(message) = self.message().filter(|_| !self.is_null) else { return };
         if self.is_repeated {
             // A map is a repeated entry with the key in field 1 and the value in field 2.
             return self.items(&mut |entry| {
                 let child = entry.numbered(1).and_then(|key| match key.field() {
+                    // Clusters at the older format level 2 do not match boolean keys, and all nodes must decode alike.
                     DecodedField::Bool(truth) if !self.schema.is_level_two => {
                         node.child_named(truth.to_string().as_bytes())
                     }
@@ -178,6 +182,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
             });
         }
 
+        // Every `oneof` member matters, because it can clear a wanted one.
         let matters = |field: &ProtobufField| field.oneof.is_some() || node.child_of_field(field.name).is_some();
         let mut found = Occurrences::new();
         self.split(|number| field_of(message, number).is_some_and(matters), &mut found);
@@ -193,6 +198,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
                     .iter()
                     .filter_map(|value| field_of(message, value.number))
                     .rfind(|field| field.oneof == Some(oneof));
+                // A `oneof` has no type of its own, so `Bool` is only a placeholder.
                 visit(child, &Self { oneof: Some(set), ..Self::single(self.schema, ProtobufType::Bool, None) });
             }
         }

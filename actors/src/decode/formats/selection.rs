@@ -13,7 +13,7 @@ use crate::decode::{DecodedField, follow_json};
 pub(super) trait EncodedValue<'a>: Sized {
     fn field(&self) -> DecodedField<'a>;
 
-    /// The value of a field with `from: schema`.
+    /// The name of the value's type or `oneof` member, which fields with `from: schema` read.
     fn name(&self) -> DecodedField<'a> {
         DecodedField::Missing
     }
@@ -47,6 +47,7 @@ pub(super) struct PathTree {
 }
 
 impl PathTree {
+    /// Builds the tree. With `follows_json`, paths may continue inside strings that hold JSON.
     pub(super) fn new<'p>(
         fields: impl Iterator<Item = (FieldSlot, &'p FieldPlan)>,
         explode: Option<&[PathStep]>,
@@ -54,6 +55,7 @@ impl PathTree {
     ) -> Self {
         let mut root = Self::default();
         if let Some(explode) = explode {
+            // Every prefix of the path may be a list to explode, unless the next step selects one item.
             for length in 0..=explode.len() {
                 if !matches!(explode.get(length), Some(PathStep::Index(_))) {
                     root.node_at(&explode[..length]).element_slots = Some(Vec::new());
@@ -141,6 +143,8 @@ struct Extraction<'f, 'a> {
 }
 
 impl<'a> Extraction<'_, 'a> {
+    /// Extracts from `value`. On the `explode` path, null has no elements, and any other non-list value is a single
+    /// element.
     fn child(&mut self, node: &PathTree, value: &impl EncodedValue<'a>) {
         match &node.element_slots {
             None => self.value(node, value),
@@ -160,6 +164,7 @@ impl<'a> Extraction<'_, 'a> {
 
         self.value(node, value);
         if node.is_row {
+            // Start a row whose slots have no values yet.
             self.cells.resize(first + width, 0);
         }
         self.share(slots, first);
@@ -241,6 +246,7 @@ fn list_item(item: &DecodedField<'_>) -> String {
     match item {
         DecodedField::Null => "null".to_owned(),
         DecodedField::Bool(truth) => truth.to_string(),
+        // A value without a text form becomes an object, which is not a valid item.
         _ => item.text().map_or_else(|| "{}".to_owned(), |text| serde_json::Value::from(text).to_string()),
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! The scanner gives up on anything invalid or unusual, and the caller falls back to [`PathVisitor`]. So the scanner
 //! only has to be right about what it accepts.
+//!
+//! A `PathNode` is a node in the tree of declared paths. The node's `leaves` are the *slots* (indexes into `fields`)
+//! that receive its whole value.
 
 use wide::u8x16;
 
@@ -42,6 +45,7 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
         while byte == b'"' {
             let name_end = self.string(at)?;
             let name = &self.text.as_bytes()[at + 1..name_end - 1];
+            // An escaped name might equal a declared one after unescaping, which only the fallback does.
             if self.mode.has_escapes && !children.is_empty() && name.contains(&b'\\') {
                 return None;
             }
@@ -65,6 +69,7 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
     /// Scans and extracts a value that lies on a declared path.
     #[inline]
     fn member(&mut self, at: usize, first: u8, node: &PathNode, depth: u8) -> Option<usize> {
+        // If a name is repeated, the last value wins.
         node.clear_below(self.fields);
         if first == b'{' && node.leaves.is_empty() {
             return self.object(at, &node.children, depth);
@@ -124,6 +129,7 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
     fn token(&self, mut at: usize) -> Option<(usize, u8)> {
         loop {
             let byte = *self.text.as_bytes().get(at)?;
+            // The first comparison is a shortcut for the common case.
             if byte > b' ' || !matches!(byte, b' ' | b'\n' | b'\r' | b'\t') {
                 return Some((at, byte));
             }
@@ -148,6 +154,7 @@ fn next_special(bytes: &[u8], mut at: usize) -> Option<usize> {
     Some(at + bytes[at..].iter().position(|byte| matches!(byte, b'"' | b'\\' | ..0x20))?)
 }
 
+/// Skips an escape sequence. Returns `None` for an invalid one or a raw control character.
 #[cold]
 fn escape(bytes: &[u8], at: usize) -> Option<usize> {
     if let [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] = bytes[at..] {

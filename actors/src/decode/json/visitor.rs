@@ -1,5 +1,8 @@
 //! A serde visitor that extracts the declared fields from a JSON text in one pass, by following the tree of their
 //! paths.
+//!
+//! Each field has a *slot*, its index in `fields`. In a node of the tree, `leaves` are the slots of the paths that end
+//! there, and `below` those of the paths that continue.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -15,6 +18,7 @@ use crate::decode::field::DecodedField;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ParseMode {
+    /// Whether common deviations from JSON, such as a bare `NaN`, are accepted.
     pub(super) is_lenient: bool,
     /// How many more nested JSON texts a path may enter.
     pub(super) texts_left: u8,
@@ -35,6 +39,7 @@ impl<'a> DeserializeSeed<'a> for PathVisitor<'_, '_, 'a> {
     type Value = ();
 
     fn deserialize<D: serde::Deserializer<'a>>(self, deserializer: D) -> Result<(), D::Error> {
+        // The raw text is not needed if no path ends here.
         if self.node.leaves.is_empty() && !self.mode.is_slow {
             return deserializer.deserialize_any(self);
         }
@@ -90,6 +95,7 @@ impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
             match at {
                 Some(at) => {
                     let node = &self.node.children[at].1;
+                    // If a key is repeated, the last value wins.
                     node.clear_below(self.fields);
                     map.next_value_seed(self.at(node))?;
                 }
@@ -149,6 +155,7 @@ impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
     }
 
     fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<(), E> {
+        // A path may continue inside a string that holds JSON.
         self.node.enter_text(text, self.fields, self.mode);
         Ok(())
     }
@@ -185,6 +192,7 @@ fn set_leaf<'a>(field: &mut DecodedField<'a>, raw: &'a str, mode: ParseMode) -> 
         [b'"', .., b'"'] if !mode.has_escapes || !raw.contains('\\') => {
             *field = DecodedField::Text(Cow::Borrowed(&raw[1..raw.len() - 1]));
         }
+        // Before parsing, lenient mode replaces a bare `NaN` with this special string.
         [b'"', ..] if mode.is_lenient && raw == BARE_NAN => *field = DecodedField::Float(f64::NAN),
         [b'"', ..] => *field = DecodedField::Text(Cow::Owned(serde_json::from_str(raw)?)),
         [b'n', ..] => *field = DecodedField::Null,

@@ -3,6 +3,10 @@
 //!
 //! The definition of a key can change over time, for example when its path changes. So the filter has the keys as they
 //! are declared now and as they were declared at each erasure, with earlier versions as fallbacks for old records.
+//!
+//! An erasure is identified by its *control index*, its number in the log of definition changes. A *slot* is the index
+//! of a field in a record's list of extracted values. A *lookup* is a value that was read from a table or view to
+//! enrich the event.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -43,6 +47,7 @@ struct KeyVersion {
     /// The earlier source definition that this version belongs to, or `None` for the definition in force.
     former: Option<Arc<SourcePlan>>,
     inputs: ExpressionInputs,
+    /// An array, because `encode_key` takes a slice of parts.
     part: [CompiledKeyPart; 1],
     /// For each slot that the key reads, where a current event has that value.
     origins: Vec<KeyInput>,
@@ -51,6 +56,7 @@ struct KeyVersion {
 #[derive(Debug, PartialEq, Eq)]
 struct KeyInput {
     slot: FieldSlot,
+    /// `None` if the current source has no matching field.
     origin: Option<InputOrigin>,
 }
 
@@ -108,6 +114,7 @@ impl KeyVersion {
         self.origins.iter().any(|input| matches!(input.origin, Some(InputOrigin::Lookup(_))))
     }
 
+    /// Whether both versions compute the same join key from the same inputs.
     fn is_alike(&self, other: &Self) -> bool {
         let has_same_value = match (&self.named.value, &other.named.value) {
             (JoinKey::Field(_), JoinKey::Field(_)) => self.origins[0].origin == other.origins[0].origin,
@@ -129,6 +136,7 @@ impl KeyVersion {
             source: self.former.as_deref().unwrap_or(source),
             fields: arranged.as_deref().unwrap_or(fields),
             ts: event_time.unwrap_or_default(),
+            // The place and the id do not affect a key.
             place: RowPlace::of(0),
             id: Ok(None),
         };
@@ -212,6 +220,7 @@ impl ErasureFilter {
                 let found = spellings.filter_map(|value| plan.erasures.find(&version.named.join_key, value, erasures));
                 Some(found.max_by_key(|erasure| erasure.index))
             });
+            // Only the newest version that has a value decides, even if that value is not erased.
             with_value.next()?
         });
         found.max_by_key(|erasure| erasure.index)

@@ -1,5 +1,7 @@
 //! Computes the arguments of a lookup, which is the read of a table or view that enriches one event of a derived
 //! source. The key and the request values are computed from the event's fields, by the same rules as in views.
+//!
+//! A *request value* is a parameter that the looked-up view expects from its reader.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{FieldKind, LookupPlan, RequestValue, SourcePlan};
@@ -23,7 +25,9 @@ pub(crate) struct LookupArguments {
 struct CompiledRequestValue {
     needs: RequiredCells,
     program: CompiledExpression,
+    /// The type that the expression produces.
     of: ValueType,
+    /// The type that the view declares for the parameter.
     declared: FieldKind,
 }
 
@@ -51,6 +55,7 @@ impl LookupArguments {
         fields: &[DecodedField<'_>],
         ts: Timestamp,
     ) -> Option<(Vec<u8>, TypedRequestColumns)> {
+        // The place and the id do not affect the arguments.
         let event = &ProjectionInput { source, fields, ts, place: RowPlace::of(0), id: Ok(None) };
         let mut faults = FieldFaults::default();
         let mut cells = RecordCells::new(&self.inputs, &mut faults);

@@ -1,5 +1,8 @@
 //! Turns the fields of a table's record into a *version*: a row's packed values, or its deletion, valid from some time
 //! on.
+//!
+//! A *slot* is the index of a field in a record's list of extracted values. New decoding rules apply only from a given
+//! *format level* (a cluster-wide version), so that all nodes agree during an upgrade.
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::format_level::FormatLevel;
@@ -24,7 +27,8 @@ pub(in crate::decode) const UNAVAILABLE: &str = "__debezium_unavailable_value";
 pub(in crate::decode) enum RowChange<'a> {
     /// Inserts or replaces a row. Holds the checksum of the record.
     Put(u64),
-    /// Replaces a withdrawn version with the previous row, which has been in force `since` an earlier time.
+    /// Reinstates the previous row, because a newer version was removed from its file. `since` is when the previous row
+    /// first became valid.
     Restore { checksum: u64, since: Timestamp },
     /// Deletes a row. Holds the canonical key, or `None` if the key is computed from the record's fields.
     Delete(Option<&'a [u8]>),
@@ -40,6 +44,7 @@ pub(super) struct CompiledRow {
 #[derive(Clone, Debug)]
 enum CompiledField {
     Scalar(RequiredCells, CompiledExpression, ValueType),
+    /// The slot and the dimension.
     Vector(FieldSlot, u16),
     List(FieldSlot, ListType),
 }
@@ -77,6 +82,7 @@ impl ViewProjector {
         }
         let hash = KeyHash::of(&self.key);
         let ProjectionInput { ts, place, .. } = *event;
+        // A table has no aggregated inputs, so the masks `present` and `bad` are constant. `push` sets the lengths.
         let head = RowHead { hash, ts, place, present: 1, bad: 0, view: self.index, key_len: 0, number_len: 0 };
         rows.push(head, &self.key, &self.row);
         ProjectionOutcome::Row
@@ -127,12 +133,14 @@ impl ViewProjector {
             }
         }
 
+        // Faulty values were stored as null. Reject the whole row if one of their fields requires that.
         let mut faults = cells.faults.list.iter().filter(|fault| fault.kind != FaultKind::Rounded);
         if faults.any(|fault| event.source.fields[fault.slot].rules.on_error == ErrorPolicy::Reject) {
             return Err(WrongType::REJECTS);
         }
 
         if let RowChange::Restore { since, .. } = change {
+            // A restored row is prefixed with a marker word and its original time.
             self.row.extend([RESTORED_ROW as i64, since.0]);
         }
         self.row.extend(row_words(checksum, &packed));

@@ -2,6 +2,9 @@
 //!
 //! The definitions that were in force at a record decide whether it is an event. A second decoder then projects it, so
 //! the prepared views affect no counter, dead letter or sink.
+//!
+//! Rows and counters collect in an open *chunk*, until `cut` ends it. A *doubt* is an event that an approximate lookup
+//! may have assigned to the wrong entity.
 
 use std::sync::Arc;
 
@@ -29,6 +32,7 @@ impl RecordDecoder {
         for projector in &mut decoder.chunk.projectors {
             projector.index += first_view;
         }
+        // A change data capture source also has a hidden view of its raw records.
         if let KindState::ChangingRows(row_key) = &mut decoder.kind
             && let Some(row_view) = &mut row_key.row_view
         {
@@ -41,6 +45,7 @@ impl RecordDecoder {
     pub(crate) fn enable_backfill(&mut self, backfill: &BackfillPlan) {
         let decoder =
             || Self::of_prepared_views(backfill, &self.reader.plan, self.reader.partition, PartitionPosition::start(0));
+        // An addition reads only imported files, so it needs no rows from the log.
         let takes_rows = backfill.reads(self.reader.partition.source()) && !backfill.is_addition();
         self.prepared = takes_rows.then(|| Box::new(decoder()));
     }
@@ -59,8 +64,9 @@ impl RecordDecoder {
         prepared.chunk.position.max = max_before;
         // Lend the open batch to the other decoder, so that the rows of both end up in one chunk.
         std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
+        // `admit` skips the lateness check, which this decoder has already made.
         prepared.record(&RawRecord { admit: true, ..*record });
-        // Before a cut, this map holds only the doubt counters of the prepared views, which must survive the switch.
+        // Carry over the doubt counters. The other decoder is never cut, so its map holds nothing else.
         for (id, doubts) in std::mem::take(&mut prepared.chunk.open.deltas.views) {
             self.chunk.open.deltas.views.entry(id).or_default().rows += doubts.rows;
         }
@@ -73,8 +79,8 @@ impl RecordDecoder {
         self.chunk.position.max = self.chunk.position.max.max(cursor.max);
     }
 
-    /// Takes the doubt counters that past records have raised. A *doubt* is an event that an approximate lookup may
-    /// have assigned to the wrong entity. Live frames carry all other doubts. Call this before `cut`.
+    /// Takes the doubt counters of a decoder that has only prepared views. Other decoders return none. Call this before
+    /// `cut`.
     pub(crate) fn take_past_doubts(&mut self) -> PartitionCounters {
         let mut doubts = PartitionCounters::default();
         if self.prepared.is_none() {

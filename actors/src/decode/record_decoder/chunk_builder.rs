@@ -1,6 +1,10 @@
 //! Checks the times of parsed events, projects them into rows, and collects the rows and counters in chunks.
 //!
-//! A chunk may also contain *trigger rows*, which carry the key and fields of an event to a sink.
+//! A *row* is what one event contributes to one view. A *chunk* covers consecutive offsets, and `cut` ends it. A chunk
+//! may also contain *trigger rows*, which carry the key and fields of an event to a sink.
+//!
+//! A *slot* is the index of a field in a record's list of extracted values. The declared fields come first, then the
+//! event time, then the event id. `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::sync::Arc;
 
@@ -26,7 +30,8 @@ use crate::decode::trigger::TriggerProjector;
 pub(crate) struct ChunkBuilder {
     plan: Arc<Plan>,
     partition: PartitionId,
-    /// Caches `PlanImports::imported_until`, so that newer records skip the search for their import interval.
+    /// The event time up to which imported files replace the topic. Cached, so that newer records skip the search for
+    /// their import interval.
     imported_until: Timestamp,
     pub(super) projectors: Vec<ViewProjector>,
     pub(super) triggers: Option<Box<TriggerProjector>>,
@@ -49,9 +54,12 @@ pub(crate) struct ChunkBuilder {
 #[derive(Debug)]
 pub(super) struct OpenChunk {
     pub(super) from: Offset,
+    /// The maximum event time and the last record before `from`.
     max_before: Timestamp,
     last_before: Option<RecordFingerprint>,
+    /// The counter increments of this chunk.
     pub(super) deltas: PartitionCounters,
+    /// The counters of each view, in the order of `projectors`.
     pub(super) views: Vec<ViewCounters>,
     pub(super) rows: RowBatch,
 }
@@ -129,6 +137,7 @@ impl ChunkBuilder {
             self.last_event_time = newest;
             return Err(RecordOutcome::Dead(DeadReason::Future));
         }
+        // `admit` marks a record that is accepted at any age, such as a replayed dead letter.
         if oldest < self.imported_until
             && !event.admit
             && self.plan.imports().arrives_after_import(self.partition, event.offset, oldest)
@@ -140,7 +149,9 @@ impl ChunkBuilder {
             LatenessClock::EventTime => self.position.max,
             LatenessClock::AppendTime => event.log_timestamp,
         };
-        if oldest < source.stays_late_before(self.partition).max(clock - source.allowed_lateness) && !event.admit {
+        // Events that were late before `allowed_lateness` was raised stay late.
+        let late_before = source.stays_late_before(self.partition).max(clock - source.allowed_lateness);
+        if oldest < late_before && !event.admit {
             if mutations::enabled(Mutation::LateMovesPrefix) {
                 self.position.max = oldest;
             }
@@ -160,6 +171,7 @@ impl ChunkBuilder {
     fn make_room(&mut self, offset: Offset, max: Timestamp) {
         // After the cut, the second call of `admits` registers `max` as the first time of the new chunk.
         while self.triggers.as_mut().is_some_and(|triggers| !triggers.admits(max)) {
+            // The position is already past the record. Step back, so that the record falls into the next chunk.
             self.position.next = offset;
             self.ended = self.cut();
             self.position.next = offset + 1;
@@ -210,6 +222,7 @@ impl ChunkBuilder {
             }
         }
 
+        // An event that an import replaces triggers no sink. The last `accepted` rows belong to this event.
         if let Some(triggers) = &mut self.triggers
             && !source.is_replaced(self.partition, event.place.offset(), ts)
         {
@@ -309,6 +322,7 @@ fn event_id(
 fn number_row(event: &mut ProjectionInput<'_>, row: usize) {
     let number = if mutations::enabled(Mutation::RowsSharePlace) { 0 } else { row };
     event.place = RowPlace::of_row(event.place.offset(), number);
+    // An id from outside the exploded list is the same for all rows, which would make them duplicates.
     if let (Some(field), Some(list), Ok(Some(id))) = (&event.source.event_id, &event.source.explode, &mut event.id)
         && !(field.from == RecordPart::Payload && field.path.starts_with(list))
     {

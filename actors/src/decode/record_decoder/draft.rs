@@ -33,6 +33,7 @@ impl RecordDecoder {
         std::mem::swap(&mut self.chunk.open.rows, rows);
 
         self.chunk.position.next = 0;
+        // After a single record, these two fields hold its oldest and newest event time.
         let oldest = std::mem::replace(&mut self.chunk.last_event_time, Timestamp::MIN);
         let newest = std::mem::replace(&mut self.chunk.position.max, Timestamp::MIN);
 
@@ -41,13 +42,16 @@ impl RecordDecoder {
             && self.erased().is_none()
             && matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
         let is_plausible = [oldest, newest].into_iter().all(|time| epoch::implausibility(time).is_none());
-        (is_used && is_plausible && self.chunk.faults.list.is_empty() && self.new_schema().is_none())
-            .then_some(DraftTimes { oldest, newest })
+        // Faults and the first use of a schema are left to the partition's decoder, which reports them.
+        let has_nothing_to_report = is_plausible && self.chunk.faults.list.is_empty();
+        (is_used && has_nothing_to_report && self.new_schema().is_none()).then_some(DraftTimes { oldest, newest })
     }
 
     /// Whether a draft needs the offset of its record, for a field or for an erasure.
     pub(crate) fn reads_offset(&self) -> bool {
-        self.reader.extractor.reads_offset() || self.has_erasures() && self.reader.source_plan().past.keys.log.is_some()
+        // Erasures compare offsets only if the records come from the cluster's log rather than from files.
+        self.reader.extractor.reads_offset()
+            || (self.has_erasures() && self.reader.source_plan().past.keys.log.is_some())
     }
 
     /// Counts a drafted record with these rows, which stay with the caller, and returns the maximum event time before

@@ -1,8 +1,8 @@
 //! Recognizes the records of erased keys, and decodes what remains of them (PROTOCOLS X R4 and R5).
 //!
-//! The *remains* of a record are its place and its event times, which decide the lateness of later records and the
-//! clocks of other entities (trace X7). A decoder replaces a record by its remains, and so does the rewriting of a
-//! file. So a reader gets the same rows before and after that (trace X4).
+//! The *remains* of a record are its offset and its event times, which still decide the lateness of later records
+//! (trace X7). Stored files are eventually rewritten to hold only the remains. Until then, a decoder makes the same
+//! replacement on the fly, so a reader gets the same rows before and after the rewrite (trace X4).
 //!
 //! Two kinds of sources need extra care. With `row_key`, a *linked* change carries the version that it replaces in a
 //! header, and either version may be erased. In a derived source, a key may come from looked-up values, which a *fill*
@@ -43,7 +43,7 @@ pub struct ErasureMatcher<'d> {
 }
 
 impl ErasureMatcher<'_> {
-    /// Whether a record that is not erased may turn out to be when it gets other lookups.
+    /// Whether a key depends on looked-up values, so that a fill can change whether a record is erased.
     #[must_use]
     pub fn erases_by_lookups(&self) -> bool {
         self.state.filter.as_ref().is_some_and(|filter| filter.uses_lookups())
@@ -78,16 +78,19 @@ impl ErasureMatcher<'_> {
         let is_old_erased = self.survey(&record.with_content(&old.record)).is_erased;
         let mut remains = record.content();
         if record.is_erased() {
+            // The new version is already gone. If the old one is erased too, drop the link to it.
             remains.headers.retain(|(name, _)| name == RecordHeaders::ERASED);
             return is_old_erased.then_some(remains);
         }
 
+        // A deletion has no content of its own, so it is erased with the version that it deletes.
         let is_new_erased = survey.is_erased || (is_old_erased && record.payload.is_none());
         match (is_new_erased, is_old_erased) {
             (false, false) => return None,
             (false, true) => remains.headers.retain(|(name, _)| name != RecordHeaders::REPLACES),
             (true, true) => remains = survey.remains(),
             (true, false) => {
+                // Drop the content, but keep the link, so that the old version is still retracted.
                 let headers = std::mem::replace(&mut remains, survey.remains()).headers;
                 remains.headers.extend(headers.into_iter().filter(|(name, _)| LINK_HEADERS.contains(&name.as_str())));
             }
@@ -106,6 +109,7 @@ impl ErasureMatcher<'_> {
             return None;
         }
         if let Some(lookups) = self.kind.lookups_mut() {
+            // Columns have no headers, so an empty record loads only the lookups of a fill.
             _ = lookups.begin_record(&RawRecord::default());
         }
 
@@ -147,6 +151,7 @@ impl ErasureMatcher<'_> {
         if !is_read {
             fields = vec![DecodedField::Missing; self.reader.extractor.slots];
         }
+        // A source with `explode` gets here only if the record has no rows.
         survey.is_unusable |= !is_read || self.reader.extractor.explodes();
         self.reader.extractor.complete(record, &mut fields);
         let event = record.parsed(self.reader.event_time(&fields), &fields);
@@ -157,6 +162,7 @@ impl ErasureMatcher<'_> {
             && let Some(key) = record.headers.last(RecordHeaders::ROW_KEY)
         {
             for (named, part) in self.reader.source_plan().past.keys.declared.iter().zip(key::split(key)) {
+                // The unbounded range searches all erasures.
                 let erasure = self.reader.plan.erasures.find(&named.join_key, part, &(..));
                 survey.note(self.reader, erasure, &record.parsed(None, &[]));
             }
@@ -175,6 +181,7 @@ impl RecordDecoder {
     /// [`ErasureMatcher::erasure_of`] still recognizes their keys.
     #[must_use]
     pub fn without_erasures(mut self) -> Self {
+        // `true` also checks the keys as they are declared now.
         self.erasures.filter = ErasureFilter::new(&self.reader.plan, self.reader.partition.source(), true);
         self.erasures.skips_erased = false;
         self
@@ -208,6 +215,8 @@ impl RecordDecoder {
         let is_single_event = !self.kind.has_table_log()
             && !self.reader.extractor.explodes()
             && self.reader.check_envelope(record).is_ok();
+        // The classifier reads neither lookups that a fill has replaced nor the replay of a rejected record, so those
+        // are checked here.
         let has_unread_parts = self
             .kind
             .lookups()
@@ -216,6 +225,7 @@ impl RecordDecoder {
         let remains = remains.or_else(|| record.is_erased().then(|| record.content()))?;
 
         let mut fields = Vec::new();
+        // An unlinked change has no key header, so its fields are needed to find the row to delete.
         let is_unlinked = self.kind.row_key().is_some()
             && !record.is_erased()
             && record.headers.last(RecordHeaders::ROW_KEY).is_none();
@@ -255,7 +265,8 @@ impl RecordDecoder {
 }
 
 impl RawRecord<'_> {
-    /// Whether this is the remains of an erased record. A record from Kafka never is, whatever its headers say.
+    /// Whether this is the remains of an erased record. A record from Kafka, which has a leader epoch, never is,
+    /// whatever its headers say.
     #[must_use]
     pub fn is_erased(&self) -> bool {
         self.payload.is_none() && self.leader_epoch.is_none() && self.headers.last(RecordHeaders::ERASED).is_some()

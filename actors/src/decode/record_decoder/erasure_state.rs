@@ -1,4 +1,8 @@
 //! Checks parsed events against the erased keys of a source, and builds the remains of an erased record.
+//!
+//! An *erasure* removes the earlier records of some keys. The *remains* of such a record have no content, only a header
+//! with its event times. A key can come from *lookups*: values that were read from other tables or views, and that a
+//! backfill (a *fill*) may have recomputed.
 
 use std::sync::Arc;
 
@@ -19,6 +23,7 @@ use crate::decode::record_reader::{RecordReader, source_of};
 pub(super) struct ErasureState {
     /// The compiled keys, or `None` if no record of the source can belong to an erased key.
     pub(super) filter: Option<Box<ErasureFilter>>,
+    /// Whether erased records are replaced by their remains. Off for records that are not in the log yet.
     pub(super) skips_erased: bool,
     /// What remains of the last record, if it belonged to an erased key.
     pub(super) last_remains: Option<TableRecord>,
@@ -52,6 +57,7 @@ impl ErasureState {
         survey.is_erased.then(|| survey.remains())
     }
 
+    /// Adds the event to `survey`. `row` is the number of the event within its record.
     pub(super) fn survey_event(
         &mut self,
         reader: &RecordReader,
@@ -69,6 +75,7 @@ impl ErasureState {
         let lookups = lookups.map_or(&[][..], |lookups| lookups.current.of_row(row));
         let source = reader.source_plan();
         let Some(filter) = &mut self.filter else { return };
+        // Either the current lookups or the replaced ones may yield an erased key.
         let both = [lookups].into_iter().chain(survey.superseded.0.get(row).map(Vec::as_slice));
         let found = both.filter_map(|lookups| filter.find(&reader.plan, source, event, lookups));
         let erasure = found.max_by_key(|erasure| erasure.index);
@@ -99,6 +106,7 @@ impl RecordSurvey {
 
     pub(super) fn remains(&self) -> TableRecord {
         let TimeRange { oldest, newest } = self.times;
+        // An unusable record never advanced the event time, so its header stays empty.
         let times = (!self.is_unusable && !self.times.is_empty()).then(|| format!("{} {}", oldest.0, newest.0));
         let mut remains = TableRecord::default();
         remains.add_header(RecordHeaders::ERASED, times.unwrap_or_default());
@@ -112,9 +120,12 @@ pub(super) fn precedes(reader: &RecordReader, erasure: &Erasure, event: &ParsedR
     reader.source_plan().past.keys.precedes(erasure, reader.partition, event.offset, age)
 }
 
-/// Builds the erasure filter of a partition. The log of a source with `row_key` is judged only by the keys declared at
-/// each erasure, because it has deletions only for the rows that the erasure could recognize (trace X8).
+/// Builds the erasure filter of a partition. The filter checks the keys as they were declared at each erasure, and
+/// usually also as they are declared now. The log of a source with `row_key` is the exception, because it has deletions
+/// only for the rows that the erasure could recognize (trace X8).
 fn filter_of(plan: &Plan, partition: PartitionId) -> Option<Box<ErasureFilter>> {
     let source = source_of(plan, partition);
-    ErasureFilter::new(plan, partition.source(), !source.has_row_key() || source.past.keys.log.is_none())
+    let is_from_files = source.past.keys.log.is_none();
+    let uses_declared = !source.has_row_key() || is_from_files;
+    ErasureFilter::new(plan, partition.source(), uses_declared)
 }

@@ -1,4 +1,8 @@
 //! Classifies the records of an event source or a derived source. Only these records can be late.
+//!
+//! To *classify* a record is to decide its outcome, and to add its rows to the current batch (`chunk`). A *derived*
+//! source adds looked-up values to the events of another source. The *remains* of an erased record are its event times.
+//! With `explode`, a record has several events, numbered from 0.
 
 use featuregrid_protocol::table_log::TimeRange;
 use featuregrid_protocol::time::Timestamp;
@@ -29,6 +33,7 @@ impl EventClassifier<'_> {
             return outcome;
         }
 
+        // `admit` is set for a replayed dead letter, whose header may name the offset of the original.
         self.chunk.rejected_at = if record.admit { record.headers.rejected_offset() } else { None };
         if let Some(lookups) = &mut self.lookups
             && let Err(outcome) = lookups.begin_record(record)
@@ -74,6 +79,7 @@ impl EventClassifier<'_> {
     #[inline]
     pub(super) fn classify_parsed(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
         let Some(ts) = event.event_time else { return self.chunk.without_time(event.fields) };
+        // Columns have no headers, so an empty record loads only the lookups that a backfill has supplied.
         if let Some(lookups) = &mut self.lookups
             && let Err(outcome) = lookups.begin_record(&RawRecord::default())
         {
@@ -95,6 +101,7 @@ impl EventClassifier<'_> {
     /// Applies the event times of an erased record, which still decide the lateness of later records.
     #[cold]
     pub(super) fn classify_remains(&mut self, original: &ParsedRecord<'_>, times: Option<TimeRange>) -> RecordOutcome {
+        // An erased record must not become a dead letter, so a refused one is counted as a tombstone.
         let Some(times) = times else { return RecordOutcome::Tombstone };
         match self.chunk.accept_times(original, times.oldest, times.newest) {
             Ok(_) => RecordOutcome::Unmatched,
@@ -110,7 +117,8 @@ impl EventClassifier<'_> {
         }
     }
 
-    /// Adds the doubts and the rows of an accepted event. `row` is the number of the event in an exploded record.
+    /// Adds the rows of an accepted event, and counts a *doubt* if an approximate lookup chose its entity. `row` is the
+    /// number of the event in an exploded record.
     #[inline(always)]
     pub(super) fn project(
         &mut self,

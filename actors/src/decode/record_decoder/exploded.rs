@@ -2,6 +2,9 @@
 //!
 //! The record is accepted or refused as a whole: a dead letter has no row in any view, so its replay counts nothing
 //! twice.
+//!
+//! Output goes to `chunk.open`, the batch being filled, and to `chunk.triggers`, the rows for sinks. `Mutation`
+//! branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::limits::{RECORD_ROW_BYTES_MAX, RECORD_ROWS_MAX};
 use featuregrid_protocol::mutations::{self, Mutation};
@@ -38,6 +41,7 @@ impl EventClassifier<'_> {
             return RecordOutcome::Unmatched;
         };
         let oldest = if mutations::enabled(Mutation::NewestRowDecidesLateness) { newest } else { oldest };
+        // Only the record's offset and log metadata, without an event time or fields.
         let whole = record.parsed(None, &[]);
         let max_before = match self.chunk.accept_times(&whole, oldest, newest) {
             Ok(max_before) => max_before,

@@ -4,6 +4,10 @@
 //! *fill* computes the results, which replace the header. A value that is approximate or absent has a *mark*. If a
 //! marked value decides which entity an event belongs to, the event is counted as a *doubt*, which flags reads of the
 //! view.
+//!
+//! The *derived log* stores the records with that header. A *repair* is an automatic backfill that corrects marked
+//! values. `row` is the number of an event within its record. `Mutation` branches are deliberate bugs that only tests
+//! enable.
 
 use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue, RecordLookups};
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
@@ -29,7 +33,7 @@ pub(super) struct LookupSlots {
     /// The lookups of the current record.
     pub(super) current: RecordLookups,
     doubt_rules: Vec<DoubtRule>,
-    /// See [`DerivedPast::MARKED_EVENTS`].
+    /// Whether to also count all events that need a repair, for a training set.
     counts_marked: bool,
 }
 
@@ -45,6 +49,7 @@ impl LookupSlots {
     pub(super) fn new(plan: &Plan, partition: PartitionId, derived: &DerivedPlan) -> Self {
         let source = source_of(plan, partition);
         let rules = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
+            // By convention, the inputs of measure 0 are those of the view's key and filter.
             by: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
             doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)).collect(),
         });
@@ -52,6 +57,7 @@ impl LookupSlots {
         Self {
             inputs: derived.inputs.clone(),
             start: if partition.is_import() {
+                // Imported records never come from the derived log, so their headers are always ignored.
                 LogCursor::start(Offset::MAX)
             } else {
                 source.past.derived.start_of(partition)
@@ -107,6 +113,7 @@ impl LookupSlots {
         self.current.of_row(row).iter().find(|value| value.id == id)
     }
 
+    /// The mark of a lookup, if it makes results inexact. A lookup without a recorded value is `Unfilled`.
     fn flagged_mark(&self, row: usize, id: LookupId) -> Option<LookupMark> {
         self.find(row, id).map_or(Some(LookupMark::Unfilled), |lookup| lookup.mark).filter(|mark| mark.is_flagged())
     }
@@ -122,10 +129,12 @@ impl LookupSlots {
     }
 
     pub(super) fn count_doubts(&self, row: usize, time: Timestamp, counters: &mut PartitionCounters) {
+        // Doubts are stored as the row counts of synthetic view ids.
         let mut count = |id: ViewId| counters.views.entry(id).or_default().rows += 1;
         for DoubtRule { by, doubt_counters } in &self.doubt_rules {
             let Some(mark) = by.iter().filter_map(|id| self.flagged_mark(row, *id)).max() else { continue };
             for ids in doubt_counters {
+                // A doubt lasts until a repair or, if no repair would help, until the windows have passed its day.
                 count(if mark.needs_repair() { ids.until_repair() } else { ids.of_day(time) });
             }
         }
@@ -191,6 +200,7 @@ pub(super) fn fields_with_lookups<'r>(
     event: &ParsedRecord<'r>,
 ) -> Vec<DecodedField<'r>> {
     let source = reader.source_plan();
+    // The looked-up fields go between the parent's fields and the rest (event time and event id).
     let (inherited, rest) = event.fields.split_at(source.record_fields());
     let mut fields = inherited.to_vec();
     fields.resize(source.fields.len(), DecodedField::Missing);

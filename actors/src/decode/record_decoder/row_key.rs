@@ -4,6 +4,10 @@
 //! A record of the table log is *linked*: its headers name its row and the version that it replaces. That version is
 //! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a
 //! file is not linked, and yields only its additions.
+//!
+//! The *table log* is the copy of the source that a loader writes to the object store. There, a record's log timestamp
+//! is its *load time*. `Timestamp::MAX` marks a missing log timestamp, which `undated_time` maps to the Unix epoch.
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
@@ -92,6 +96,7 @@ impl ChangeClassifier<'_> {
 
         // An unlinked record has no key header. An empty key marks a record that the loader refused.
         let outcome = match (record.headers.last(RecordHeaders::ROW_KEY), extracted) {
+            // The record was loaded for a backfill whose definitions are not served.
             _ if is_unserved(self.reader.source_plan(), record) => RecordOutcome::Unmatched,
             (None | Some([]), Err(reason)) => RecordOutcome::Dead(reason),
             (None, Ok(())) => self.classify_unlinked(&event, record.payload.is_none()),
@@ -122,8 +127,8 @@ impl ChangeClassifier<'_> {
         self.classify_unlinked(&ParsedRecord { fields: &fields, ..*event }, false)
     }
 
-    /// Applies the `remains` of an erased change, which may still retract the previous version of its row. The fields
-    /// of `original` identify the row if the change is not linked.
+    /// Applies the `remains` of an erased change: its times and link headers, which may still retract the previous
+    /// version of its row. The fields of `original` identify the row if the change is not linked.
     pub(super) fn classify_remains(
         &mut self,
         original: &ParsedRecord<'_>,
@@ -136,6 +141,7 @@ impl ChangeClassifier<'_> {
         match remains.headers.last(RecordHeaders::ROW_KEY) {
             Some(_) => self.classify(remains, inspect),
             None if original.fields.is_empty() => RecordOutcome::Unmatched,
+            // Treat the erased change as a tombstone for its row.
             None => self.classify_unlinked(original, true),
         }
     }
@@ -188,11 +194,13 @@ impl ChangeClassifier<'_> {
 
         self.chunk.last_event_time = record.log_timestamp;
         let added = if record.payload.is_some() { Some(self.add_row(event)) } else { None };
+        // The first load may have backdated the row, in which case a header has the time.
         let since = record.headers.first_timestamp().unwrap_or(record.log_timestamp);
         let row = ChangedRow { key: key.to_vec(), is_deleted: added.is_none(), since, is_linked: true };
         self.store_record(record, &row);
         self.row_key.changed_row = Some(row);
 
+        // A refused new version is reported as such, although the old one has been retracted.
         added
             .filter(|outcome| outcome.refusal().is_some())
             .unwrap_or(RecordOutcome::Routed(self.chunk.open.rows.len() - rows_before))
@@ -230,7 +238,7 @@ impl ChangeClassifier<'_> {
         }
     }
 
-    /// Appends the row of the row view.
+    /// Stores the record in the row view. A row without words is a deletion.
     fn store_record(&mut self, record: &RawRecord<'_>, row: &ChangedRow) {
         let Some(view) = self.row_key.row_view else { return };
         let ts = record.log_timestamp;
@@ -242,6 +250,7 @@ impl ChangeClassifier<'_> {
 
         let hash = KeyHash::of(&row.key);
         let place = RowPlace::of_row(record.offset, RowPlace::ADDITION);
+        // The row view has no aggregated inputs, so the masks are constant. `push` sets the lengths.
         let head = RowHead { hash, ts, place, present: 1, bad: 0, view, key_len: 0, number_len: 0 };
         self.chunk.open.rows.push(head, &row.key, &words);
     }

@@ -20,7 +20,7 @@ pub struct SchemaLoader<'d> {
     kind: &'d KindState,
     /// The decoder ignores records before this offset, so they need no schemas.
     next: Offset,
-    /// The decoder of the prepared views, which parses the same records.
+    /// The decoder of the views that a running backfill builds, which parses the same records.
     prepared: Option<&'d mut RecordDecoder>,
 }
 
@@ -101,6 +101,7 @@ impl SchemaLoader<'_> {
     /// Selects whether the next payloads are JSON whatever the source's format is, as the events in a file may be.
     pub fn set_json_payloads(&mut self, is_json: bool) {
         if is_json {
+            // An extractor without a format decoder reads JSON.
             self.reader.extractor.format = None;
         } else if self.reader.extractor.format.is_none() {
             self.reader.extractor.format = FormatDecoder::new(self.reader.source_plan());

@@ -2,6 +2,10 @@
 //! one row, and is never late (PROTOCOLS T R6).
 //!
 //! In a *dated* table, a version is valid from its timestamp field plus `delay`. Otherwise the loader assigns the time.
+//!
+//! A record's log timestamp is the time of its load, or `Timestamp::MAX` if it has none. The partition's maximum time
+//! follows these load times. New decoding rules apply only from a given *format level* (a cluster-wide version), so
+//! that all nodes agree during an upgrade.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::ControlIndex;
@@ -32,12 +36,14 @@ impl TableClassifier<'_> {
     ) -> RecordOutcome {
         self.clear_last_key();
 
+        // The event time follows the declared fields.
         let time_slot = self.reader.source_plan().fields.len();
         let mut fields = vec![DecodedField::Missing; self.reader.extractor.slots];
         let change = self.extract_version(record, &mut fields);
         let row_time = if self.dated_rows().is_some() {
             self.reader.event_time(&fields)
         } else {
+            // The first load may have backdated the row, in which case a header has the time.
             let time = record.headers.first_timestamp().unwrap_or_else(|| undated_time(record.log_timestamp));
             fields[time_slot] = DecodedField::Time { count: time.0, unit: TimeUnit::Micros };
             Some(time)
@@ -69,6 +75,7 @@ impl TableClassifier<'_> {
     pub(super) fn classify_parsed(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
         let mut fields = event.fields.to_vec();
         self.reader.extractor.rewrite(&mut fields);
+        // There are no record bytes to hash, so the checksum is 0.
         self.project_version(&ParsedRecord { fields: &fields, ..*event }, RowChange::Put(0))
     }
 
@@ -118,6 +125,7 @@ impl TableClassifier<'_> {
         let original_time = event.event_time.replace(Timestamp(withdrawn));
         match (change, original_time) {
             (RowChange::Put(checksum), Some(time)) => RowChange::Restore { checksum, since: time + dated.delay },
+            // `None` means that the key is computed from the record's fields.
             (RowChange::Put(_), None) => RowChange::Delete(None),
             _ => change,
         }
@@ -135,7 +143,9 @@ impl TableClassifier<'_> {
         }
 
         self.chunk.position.max = self.chunk.position.max.max(undated_time(event.log_timestamp));
+        // Track the declared fields that no record has had so far.
         self.chunk.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
+        // A table has one view, or none if this decoder only classifies records.
         let (Some(projector), Some(counters)) = (self.chunk.projectors.first_mut(), self.chunk.open.views.first_mut())
         else {
             return RecordOutcome::Unmatched;
@@ -158,6 +168,7 @@ impl TableClassifier<'_> {
         self.reader.source_plan().table()?.dated
     }
 
+    /// Forgets the previous record's key, which callers can query after each record.
     fn clear_last_key(&mut self) {
         for projector in &mut self.chunk.projectors {
             projector.key.clear();
@@ -182,6 +193,7 @@ pub(crate) fn checksum(record: &RawRecord<'_>) -> u64 {
     // For short records, a copy costs much less than the state of a streaming hash.
     let mut all = SmallVec::<[u8; 512]>::new();
     let mut add = |bytes: Option<&[u8]>| {
+        // Each part is length-prefixed, and `u64::MAX` distinguishes an absent part from an empty one.
         all.extend_from_slice(&bytes.map_or(u64::MAX, |bytes| bytes.len() as u64).to_le_bytes());
         all.extend_from_slice(bytes.unwrap_or_default());
     };

@@ -17,7 +17,9 @@ const FIXED_32: u8 = 5;
 pub(super) struct WireValue<'a> {
     pub(super) number: u32,
     wire_type: u8,
+    /// The content of a varint or a fixed-width value.
     pub(super) bits: u64,
+    /// The content of a length-delimited value or a group.
     pub(super) bytes: &'a [u8],
 }
 
@@ -39,6 +41,7 @@ impl<'a> WireValue<'a> {
                 value.bytes = input.split_off(..length)?;
             }
             GROUP_START => value.bytes = group(input, value.number, depth + 1)?,
+            // An end marker is valid only inside a group.
             GROUP_END if depth > 0 => {}
             other => value.bits = bits(input, other)?,
         }

@@ -1,8 +1,8 @@
 //! Schedules the sweeps of [`featuregrid_archive::janitor`], each of which deletes one kind of expired object from the
-//! object store. Only the owner of the first range runs them.
+//! object store. Only the *coordinator*, the node that owns the first key range, runs them.
 //!
-//! Each sweep has its own schedule, so that years of expired history do not delay the deletion of segments. A round
-//! that is due stays due until it has run, whatever control entries and backfills come in between.
+//! Each sweep has its own schedule, so that a long sweep does not delay the others. A new control entry (a change of
+//! the definitions or a backfill) interrupts a sweep, which is then retried without waiting for the next interval.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 
 use crate::services::NodeServices;
 
-/// How often a round that is due checks whether it may run. The check makes no request.
+/// How often a sweep that is due checks whether it may run. The check makes no request.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The first pause is short, so that a changed retention setting takes effect soon after the start. The pause then
 /// doubles up to the usual interval.
@@ -41,6 +41,7 @@ impl JanitorTask {
     async fn repeat(&self, kind: SweepKind) {
         let interval = self.interval.to_duration();
         let meters = self.services.metrics.janitor.of(kind.name());
+        // `follows_setting` is true if a retention setting decides what this sweep deletes.
         let mut pause = if kind.follows_setting() { FIRST_PAUSE } else { interval };
 
         loop {

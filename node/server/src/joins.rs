@@ -1,8 +1,13 @@
-//! Reads joined views, whose features are computed from several views at read time (PROTOCOLS J).
+//! Reads joined views, whose features are computed from several views at read time.
 //!
 //! A read has up to two rounds. The first reads the *direct* views, whose keys are in the request. The second reads the
 //! joins that have a `key` expression, which may use the results of the first. The features of the joined views are
-//! then evaluated row by row. A *read index* identifies a view, a keyed join or a joined view in the answers.
+//! then evaluated row by row, where a *row* is one entity of the request.
+//!
+//! Views, keyed joins and joined views share one numbering, the *read index*, which `selection.view` and `join.read`
+//! hold. A keyed join has its own read index, because the same view may also be read with other keys.
+//!
+//! `sent` always holds *request values*: the inputs of formulas that the client sends with its read.
 
 mod groups;
 
@@ -60,31 +65,32 @@ struct JoinKeys {
 }
 
 impl ReadConditions<'_> {
-    /// Reads the `groups` of the first round and then whatever else `read` needs. `sent` has the request values of
-    /// [`JoinedRead::views`].
+    /// Reads the `groups` of the first round, then the keyed joins, and evaluates the joined views. `sent` has an entry
+    /// for each direct, keyed and joined view of `joined_read`, in that order.
     pub(crate) async fn read<'g>(
         &self,
-        read: &JoinedRead<'_>,
+        joined_read: &JoinedRead<'_>,
         groups: &'g [ViewGroup],
         sent: &[TypedRequestColumns],
     ) -> Result<RequestAnswers<'g>, ReadError> {
         let direct = groups.iter().map(|group| self.read_group(group));
         let direct = try_join_all(direct).await?;
         let mut answers = RequestAnswers { groups, direct, computed: Vec::new(), rows: self.times.len() };
-        if read.joined.is_empty() {
+        if joined_read.joined.is_empty() {
             return Ok(answers);
         }
 
-        let (keyed_sent, joined_sent) = sent[read.direct.len()..].split_at(read.keyed.len());
-        let keyed = read.keyed.iter().zip(keyed_sent).map(|(selection, sent)| {
-            let joins = self.keys_of_view(selection.view, read, joined_sent, &answers);
+        let (keyed_sent, joined_sent) = sent[joined_read.direct.len()..].split_at(joined_read.keyed.len());
+        let keyed = joined_read.keyed.iter().zip(keyed_sent).map(|(selection, sent)| {
+            let joins = self.keys_of_view(selection.view, joined_read, joined_sent, &answers);
             self.read_keyed(selection, sent, joins, &answers)
         });
         answers.computed = try_join_all(keyed).await?.into_iter().flatten().collect();
 
         let mut charge = AnswerCharge::new(self.ticket.map(|ticket| Arc::clone(ticket) as _));
+        // Counts the evaluation steps of all rows against the limit of one read.
         let tally = EvaluationTally::default();
-        for ((selection, evaluator), sent) in read.joined.iter().zip(joined_sent) {
+        for ((selection, evaluator), sent) in joined_read.joined.iter().zip(joined_sent) {
             let table = self.evaluate(selection, evaluator, sent, &answers, &tally, &mut charge)?;
             answers.computed.push((selection.clone(), table));
         }
@@ -96,8 +102,8 @@ impl ReadConditions<'_> {
         let is_shared = keys.len() > 1
             && keys.iter().zip(self.times).all(|(key, time)| *key == keys[0] && *time == self.times[0])
             && sent.iter().all(TypedRequestColumns::is_uniform);
-        let different = if is_shared { &keys[..1] } else { keys };
-        let answers = self.route(selections, sent, different.iter().cloned().enumerate()).await?;
+        let keys_to_read = if is_shared { &keys[..1] } else { keys };
+        let answers = self.route(selections, sent, keys_to_read.iter().cloned().enumerate()).await?;
         Ok(if is_shared { answers.repeated(keys.len()) } else { answers })
     }
 
@@ -124,14 +130,14 @@ impl ReadConditions<'_> {
     fn keys_of_view(
         &self,
         view: usize,
-        read: &JoinedRead<'_>,
+        joined_read: &JoinedRead<'_>,
         sent: &[TypedRequestColumns],
         answers: &RequestAnswers<'_>,
     ) -> Vec<JoinKeys> {
         let mut joins = Vec::new();
         // The step limit is not checked at this point: evaluating the results computes the keys again, and enforces it.
         let tally = &EvaluationTally::default();
-        for ((_, evaluator), sent) in read.joined.iter().zip(sent) {
+        for ((_, evaluator), sent) in joined_read.joined.iter().zip(sent) {
             for (at, join) in evaluator.view.keyed_joins().filter(|(_, join)| join.view == view) {
                 let key = |row| self.with_row(row, sent, answers, tally, |row| evaluator.key(at, row).map(Arc::from));
                 joins.push(JoinKeys { read: join.read, keys: (0..answers.rows).map(key).collect() });
@@ -140,7 +146,8 @@ impl ReadConditions<'_> {
         joins
     }
 
-    /// Reads one view for its joins. A key that a row has read already is not read again (trace J1).
+    /// Reads one view for its keyed joins, and returns a table for each join. A key that a row has already read is not
+    /// read again.
     async fn read_keyed(
         &self,
         selection: &ResultSelection,
@@ -148,25 +155,30 @@ impl ReadConditions<'_> {
         joins: Vec<JoinKeys>,
         answers: &RequestAnswers<'_>,
     ) -> Result<Vec<(ResultSelection, AnswerTable)>, ReadError> {
-        let known = |row: usize, key: &Arc<[u8]>| {
+        let first_round_answer = |row: usize, key: &Arc<[u8]>| {
             let (group, column) = answers.place(selection.view)?;
             (answers.groups[group].keys[row] == *key).then(|| answers.direct[group].at(row, column))
         };
 
         // Map each (row, key) that the first round has not read to its index in the second read.
         let keys = joins.iter().flat_map(|join| join.keys.iter().enumerate());
-        let missing = keys.filter_map(|(row, key)| Some((row, key.clone().filter(|key| known(row, key).is_none())?)));
+        let missing = keys
+            .filter_map(|(row, key)| Some((row, key.clone().filter(|key| first_round_answer(row, key).is_none())?)));
         let mut entities: BTreeMap<(usize, Arc<[u8]>), usize> = missing.map(|entity| (entity, 0)).collect();
         for (index, slot) in entities.values_mut().enumerate() {
             *slot = index;
         }
         let rows: Vec<usize> = entities.keys().map(|(row, _)| *row).collect();
-        let read = self.route(std::slice::from_ref(selection), &[sent.rows(&rows)], entities.keys().cloned()).await?;
+        let second_round =
+            self.route(std::slice::from_ref(selection), &[sent.rows(&rows)], entities.keys().cloned()).await?;
 
         let table = |JoinKeys { read: view, keys }: JoinKeys| {
             let mut table = AnswerTable::default();
             for (row, key) in keys.into_iter().enumerate() {
-                match key.map(|key| known(row, &key).unwrap_or_else(|| read.at(entities[&(row, key)], 0))) {
+                // The second round reads a single view, so its answers are in column 0.
+                match key.map(|key| {
+                    first_round_answer(row, &key).unwrap_or_else(|| second_round.at(entities[&(row, key)], 0))
+                }) {
                     Some(answer) => table.push_answer(answer),
                     None => table.push(self.nothing_read(row, answers), &Arc::default()),
                 }
@@ -188,9 +200,11 @@ impl ReadConditions<'_> {
     ) -> Result<AnswerTable, ReadError> {
         let earlier_bytes: usize = answers.computed.iter().map(|(_, table)| table.bytes()).sum();
         let mut table = AnswerTable::default();
+        // A joined view has no state, so its answers carry no offsets.
         let token = Arc::default();
         for row in 0..answers.rows {
             let mut direct = evaluator.view.joins.iter().filter_map(|join| answers.place(join.read));
+            // A null key is encoded as empty.
             let has_null_key = direct.any(|(group, _)| answers.groups[group].keys[row].is_empty());
             let results = match has_null_key {
                 true => vec![FeatureReading::NOT_FOUND; evaluator.view.derived.len()],
@@ -224,8 +238,8 @@ impl ReadConditions<'_> {
         tally: &EvaluationTally,
         compute: impl FnOnce(JoinedRow<'_, '_>) -> T,
     ) -> T {
-        let reading = |read: usize, result: usize| {
-            let (selection, answer) = answers.at(read, row)?;
+        let reading = |read_index: usize, result: usize| {
+            let (selection, answer) = answers.at(read_index, row)?;
             let mut reading = answer.readings.iter().nth(selection.index_of(result)?)?.to_borrowed();
             reading.rounded |= answer.context.edge == EdgePrecision::Rounded;
             Some(reading)
@@ -238,7 +252,7 @@ impl ReadConditions<'_> {
         time
     }
 
-    /// An answer without readings, in the range of the row's first read.
+    /// An answer without readings. Every answer must name a key range, so this one takes that of the row's first read.
     fn nothing_read(&self, row: usize, answers: &RequestAnswers<'_>) -> ViewReading {
         ViewReading {
             evaluation_time: self.time(row),
@@ -275,13 +289,14 @@ impl RequestAnswers<'_> {
         self.groups.iter().enumerate().find_map(|(at, group)| Some((at, column(group)?)))
     }
 
-    fn at(&self, read: usize, row: usize) -> Option<(&ResultSelection, ViewAnswer<'_>)> {
-        if let Some((group, column)) = self.place(read) {
+    /// The answer for a read index in one row, from either round. `None` if it has not been read or computed.
+    fn at(&self, read_index: usize, row: usize) -> Option<(&ResultSelection, ViewAnswer<'_>)> {
+        if let Some((group, column)) = self.place(read_index) {
             return Some((&self.groups[group].selections[column], self.direct[group].at(row, column)));
         }
         self.computed
             .iter()
-            .find(|(selection, _)| selection.view == read)
+            .find(|(selection, _)| selection.view == read_index)
             .map(|(selection, table)| (selection, table.row(row)))
     }
 }

@@ -32,8 +32,9 @@ pub(crate) const PENDING_RESETS_MAX: usize = 4096;
 /// would queue further calls where the node cannot see them.
 const STREAMS_MAX: u32 = 1 << 14;
 
-/// `h2` counts up to 256 bytes for each small request that no call has read yet, and closes the connection when these
-/// pass half of its window. So the window must have room for all calls to arrive at once.
+/// The HTTP/2 flow-control window of a connection. The `h2` crate charges up to 256 bytes for each small unread
+/// request, and closes the connection when the total exceeds half of the window. This size lets all `STREAMS_MAX` calls
+/// arrive together.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * 256 * STREAMS_MAX;
 
 /// A bound port that is not served yet.

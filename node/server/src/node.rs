@@ -1,5 +1,8 @@
 //! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
 //!
+//! Keys are divided into *ranges*. A node holds *replicas* of some ranges, and *owns* those whose snapshots it writes.
+//! The node may write only while it holds its time-limited *lease*. The *epoch* of a range grows with each new owner.
+//!
 //! `start` has the steps of a start, `log_opening` finds the partitions, `actors` starts the supervised shards and
 //! readers, `observer` instruments the shards, `memory` watches the memory limit and `clock_check` the clock,
 //! `mutation` injects a stall, `edited_file` backfills a changed definitions file. `status` and `digest` describe a
@@ -217,7 +220,7 @@ pub struct Node {
     /// Number of running reader threads.
     running_readers: Arc<AtomicUsize>,
     supervisor: ActorRef<SupervisorMessage>,
-    /// False for a command that only rebuilds state.
+    /// Whether the node runs sinks, loaders and cleanup tasks. False for a command that only rebuilds state.
     has_effects: bool,
     /// The tasks that start new work, which are stopped first.
     first_tasks: Vec<TaskHandle>,
@@ -251,7 +254,7 @@ impl Node {
 
     /// Waits until this node owns every range. Only owned ranges are snapshotted.
     pub async fn owns_all(&self) {
-        self.router.replicas().wait_until(|view| view.owned.len() == view.states().len()).await;
+        self.router.replicas().wait_until(|replicas| replicas.owned.len() == replicas.states().len()).await;
     }
 
     /// Like [`NodeServices::reaches`], but returns the reason for a failure as an error.
@@ -265,20 +268,21 @@ impl Node {
     /// Waits until the initial replicas serve: they have reached the end offsets that the log had at startup, ignoring
     /// halted partitions and records that wait for a new schema.
     pub async fn rebuilt(&self) {
-        self.router.replicas().wait_until(|view| view.recovering.is_empty()).await;
+        self.router.replicas().wait_until(|replicas| replicas.recovering.is_empty()).await;
     }
 
     /// Whether the node has started without brokers, and its state is within `serve.outage_staleness`.
     pub async fn is_ready_in_outage(&self) -> bool {
         let Some(max) = self.progress.outage().and_then(|outage| outage.staleness) else { return false };
-        let view = self.router.replicas().view();
-        if !view.is_restored() {
+        let replicas = self.router.replicas().view();
+        if !replicas.is_restored() {
             return false;
         }
 
-        let v = offsets(&common(self.router.positions(&view.fed(), &OffsetVector::default()).await.values()));
+        // The offsets that all replicas have reached. `fed` returns the ranges that the log readers supply.
+        let reached = offsets(&common(self.router.positions(&replicas.fed(), &OffsetVector::default()).await.values()));
         let plan = self.router.plan();
-        plan.views.iter().all(|view| self.progress.staleness(view.source, &v).is_some_and(|age| age <= max))
+        plan.views.iter().all(|view| self.progress.staleness(view.source, &reached).is_some_and(|age| age <= max))
     }
 
     /// Resolves with the reason when the node must stop.
@@ -291,16 +295,18 @@ impl Node {
         }
     }
 
-    /// Transfers all ranges to other nodes, if there are any, and keeps serving and feeding until they do.
+    /// Transfers all ranges to other nodes, if there are any. Until they have taken over, this node keeps serving reads
+    /// and sending decoded rows to its peers.
     pub async fn leave(&self) {
         let Some(cluster_members) = &self.cluster_members else { return };
+        // Marks this node as leaving, so that its ranges are moved to other nodes.
         cluster_members.pause();
 
         let deadline = Instant::now() + LEAVE_MAX;
         let is_needed = || {
-            let view = self.router.replicas().view();
-            !view.owned.is_empty()
-                || !cluster_members.is_held_elsewhere(&view.serving())
+            let replicas = self.router.replicas().view();
+            !replicas.owned.is_empty()
+                || !cluster_members.is_held_elsewhere(&replicas.serving())
                 || self.progress.feeds_others()
         };
         while is_needed() && cluster_members.has_successors(self.me.node) && Instant::now() < deadline {
@@ -324,14 +330,15 @@ impl Node {
         // Announce first, while still serving, so that peers stop routing reads here.
         if let Some(cluster_members) = &self.cluster_members {
             cluster_members.announce_departure().await;
-            // Reads that still arrive are refused at once, so that their nodes ask another replica.
+            // Report all ranges as lost, so that reads that still arrive are refused and retried on another replica.
             self.ownership.report_shard_lost([RangeId::WHOLE].into_iter().collect()).await;
         }
 
         self.sinks.flush().await;
         if may_write {
             tokio::join!(self.health.flush(), self.usage.flush());
-            // In a rolling restart, no other node may know when these events were applied.
+            // Wait until the history contains the events that were applied before another node started. In a rolling
+            // restart, no other node may know when they were applied.
             wait_for_stop(|| {
                 !self.history_writer.iter().chain(&self.table_history).any(HistoryWriter::is_handing_over)
             })
@@ -349,10 +356,10 @@ impl Node {
             tracing::warn!("the lease was not released");
         }
 
-        // The next incarnation must find the dead-letter file closed. A reference count falls to zero before the value
-        // is dropped, so the last reference has to be this one. The history writer uses the object store, so it must
-        // end before the runtime does.
+        // The dead-letter file must be closed on return, so that the next start can open it. Holding the last reference
+        // guarantees that, whereas another thread might still be closing the file when the count reaches zero.
         let file = Arc::clone(&self.dead_letter_file);
+        // The history writer uses the object store, so it must end before the runtime does.
         let history_writer = self.history_writer.take().or(self.table_history.take()).map(HistoryWriter::stop);
         drop(self);
         let is_writing = || history_writer.as_ref().is_some_and(|thread| !thread.has_ended());

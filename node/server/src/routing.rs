@@ -1,8 +1,11 @@
 //! The read router: sends each key to its shard or to another node and merges the answers.
 //!
-//! Only replicas that serve according to the replica table answer, so the state of a node never goes backwards for
-//! clients. If no node serves a range, a read waits for the local replica; one with `max_staleness` accepts any state
-//! of it that is recent enough.
+//! Keys are hashed into *ranges*, and a *replica* is the state of one range on one node. A replica *serves* after it
+//! has caught up with the log. Only serving replicas answer, so the state of a node never goes backwards for clients.
+//! If no node serves a range, a read waits for the local replica; a read with `max_staleness` accepts any state that is
+//! recent enough.
+//!
+//! `replicas.view()` is a snapshot of the states of this node's replicas, and is unrelated to feature views.
 //!
 //! [`remote_reads`] forwards reads of ranges that other nodes serve, and `remote_request` has the messages for that.
 //! `answers` holds the result, `answer_size` estimates it, `explain` routes explanations, and
@@ -106,6 +109,7 @@ impl From<ReadRefusal> for ReadError {
 pub struct RoutedRead {
     /// The definitions by which views and results are numbered.
     pub index: ControlIndex,
+    /// The views to read, each with its requested features.
     pub selections: Arc<[ResultSelection]>,
     /// Request values per selection, one row per entity. Selections beyond the end of the list have none.
     pub sent: Arc<[TypedRequestColumns]>,
@@ -130,7 +134,7 @@ impl RoutedRead {
     }
 }
 
-/// The part of a read that one shard answers.
+/// The part of a read that one shard answers. An *item* is one view of one entity.
 struct ShardItems {
     shard: usize,
     items: Arc<[ShardReadItem]>,
@@ -255,15 +259,16 @@ impl ReadRouter {
                 let answers = self.read_fresh(read, max).await;
                 answers.map_err(|error| if error == ReadError::Stale { no_log() } else { error })
             }
+            // The brokers have answered since the start, so the replica will catch up.
             None if self.progress.rebuild.has_begun() => self.read_from(read, ReadConsistency::Monotonic).await,
             None => Err(no_log()),
         }
     }
 
     fn lacks_serving_replica(&self, read: &RoutedRead) -> bool {
-        let view = self.replicas.view();
-        let mut ranges = read.entities.iter().map(|entity| view.range_of(KeyHash::of(&entity.key)));
-        ranges.any(|range| !view.serves_reads(range) && !self.is_served_elsewhere(range))
+        let replicas = self.replicas.view();
+        let mut ranges = read.entities.iter().map(|entity| replicas.range_of(KeyHash::of(&entity.key)));
+        ranges.any(|range| !replicas.serves_reads(range) && !self.is_served_elsewhere(range))
     }
 
     /// Like [`Self::read`], but accepts state up to `max_staleness` old, even if newer state was visible before.
@@ -272,6 +277,7 @@ impl ReadRouter {
     }
 
     async fn read_from(&self, mut read: RoutedRead, consistency: ReadConsistency) -> Result<ReadAnswers, ReadError> {
+        // If the read waits for the first load of a table, `loading` is a more specific error than `Behind`.
         let loading = self.require_first_loads(&mut read)?;
         match (self.read_anywhere(read, consistency).await, loading) {
             (Err(ReadError::Behind), Some(loading)) => Err(loading),
@@ -281,8 +287,8 @@ impl ReadRouter {
 
     async fn read_anywhere(&self, read: RoutedRead, consistency: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, consistency).await };
-        let view = self.replicas.view();
-        if read.entities.iter().all(|entity| view.serves_reads(view.range_of(KeyHash::of(&entity.key)))) {
+        let replicas = self.replicas.view();
+        if read.entities.iter().all(|entity| replicas.serves_reads(replicas.range_of(KeyHash::of(&entity.key)))) {
             match self.read_local(&read, consistency).await {
                 // A replica has just been dropped or lost.
                 Err(ReadError::NoReplica) => {}
@@ -362,7 +368,8 @@ impl ReadRouter {
         order.sort_unstable_by_key(|(shard, hash, _)| (*shard as u64) << 32 | hash.0 >> 32);
 
         let of_shard = |group: &[(usize, KeyHash, usize)]| {
-            // A shard reuses the windows of the last item if the next has the same key and view.
+            // Items are ordered by entity and then by view. If all entities have the same key, they are ordered by view
+            // first, because a shard reuses its windows between consecutive items with the same key and view.
             let has_one_key = group[0].1 == group[group.len() - 1].1;
             let item = |at: usize| {
                 let [row, selection] =
@@ -388,7 +395,7 @@ impl ReadRouter {
             // Take the handle first: a replica view from before a shard's restart must not be applied to the new
             // shard's replies.
             let handle = self.shards[*shard].read().clone();
-            let view = self.replicas.view();
+            let replicas = self.replicas.view();
             let request = ShardRead {
                 index: read.index,
                 selections: Arc::clone(&read.selections),
@@ -398,13 +405,14 @@ impl ReadRouter {
                 at_least: Arc::clone(&at_least),
                 meter: read.meter(),
             };
-            async move { (view, handle.read(request).await) }
+            async move { (replicas, handle.read(request).await) }
         };
         let replies = join_all(items.iter().map(ask)).await;
 
         let mut retries = Vec::new();
         let mut is_rebuilding = false;
-        for (ShardItems { shard, items }, (view, reply)) in items.into_iter().zip(replies) {
+        for (ShardItems { shard, items }, (replicas, reply)) in items.into_iter().zip(replies) {
+            // The shard has stopped, and will be restarted.
             let Ok(ShardReadReply { outcomes, answers: table, charge }) = reply else {
                 is_rebuilding = true;
                 retries.push(ShardItems { shard, items });
@@ -415,14 +423,17 @@ impl ReadRouter {
             let mut accepted = Vec::with_capacity(items.len());
             for (outcome, item) in outcomes.into_iter().zip(&*items) {
                 match outcome {
-                    ShardReadOutcome::Answered(row) if self.accepts(consistency, read, item, table.row(row), &view) => {
+                    ShardReadOutcome::Answered(row)
+                        if self.accepts(consistency, read, item, table.row(row), &replicas) =>
+                    {
                         accepted.push(((item.entity, item.selection), row));
                     }
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
                     ShardReadOutcome::TooManySteps => return Err(ReadError::TooManySteps),
                     ShardReadOutcome::NoMemory => return Err(ReadError::Overloaded),
+                    // The shard is behind or lacks the range, or its answer was not accepted.
                     outcome => {
-                        let is_awaited = self.awaits(&view, view.range_of(item.hash))?;
+                        let is_awaited = self.awaits(&replicas, replicas.range_of(item.hash))?;
                         if !is_awaited && matches!(outcome, ShardReadOutcome::NotLocal) {
                             return Err(ReadError::NoReplica);
                         }
@@ -444,11 +455,11 @@ impl ReadRouter {
     ///
     /// # Errors
     /// [`ReadError::NoReplica`] if the read belongs to another node.
-    fn awaits(&self, view: &ReplicaView, range: RangeId) -> Result<bool, ReadError> {
-        if view.serves_reads(range) {
+    fn awaits(&self, replicas: &ReplicaView, range: RangeId) -> Result<bool, ReadError> {
+        if replicas.serves_reads(range) {
             return Ok(false);
         }
-        if view.state(range) == ReplicaState::Absent || self.is_served_elsewhere(range) {
+        if replicas.state(range) == ReplicaState::Absent || self.is_served_elsewhere(range) {
             return Err(ReadError::NoReplica);
         }
         self.recovery.prefer(range);
@@ -486,18 +497,20 @@ impl ReadRouter {
         }
     }
 
-    /// The status of each shard, limited to ranges that readers feed. Waits until restarted shards are restored.
+    /// The status of each shard. During the node's first restore (until `has_started`), all ranges are listed.
+    /// Afterwards, this waits until restarted shards are restored, and lists only ranges that follow the log.
     pub async fn statuses(&self) -> Vec<ShardStatus> {
-        let mut views = self.replicas.subscribe();
+        let mut updates = self.replicas.subscribe();
         loop {
-            // The router holds the sender, so the channel stays open.
-            let _ = views.changed().await;
+            // The first wait returns immediately. The router holds the sender, so the channel stays open.
+            let _ = updates.changed().await;
             let handles = self.handles();
-            let view = Arc::clone(&views.borrow_and_update());
-            if (!view.has_started || view.is_restored())
+            let replicas = Arc::clone(&updates.borrow_and_update());
+            if (!replicas.has_started || replicas.is_restored())
                 && let Ok(mut statuses) = try_join_all(handles.iter().map(ShardHandle::status)).await
             {
-                let is_shown = |range: &RangeId| !view.has_started || view.state(*range) >= ReplicaState::CatchingUp;
+                let is_shown =
+                    |range: &RangeId| !replicas.has_started || replicas.state(*range) >= ReplicaState::CatchingUp;
                 for status in &mut statuses {
                     status.ranges.retain(|range, _| is_shown(range));
                 }

@@ -168,6 +168,7 @@ impl GrpcServer {
 }
 
 async fn set_health(health: &HealthReporter, status: ServingStatus) {
+    // In gRPC's health protocol, the empty name stands for the whole server.
     for service in ["", SERVICE_NAME] {
         health.set_service_status(service, status).await;
     }

@@ -34,14 +34,16 @@ pub(crate) fn group_by_join_keys<'p, E>(
         let view = &plan.views[selection.view];
         let names: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
 
-        let is_alike =
+        // If a group is certain to encode every key as this view does, the keys need not be encoded again.
+        let has_same_encoding =
             |group: &ViewGroup| plan.key_encoder().spell_keys_alike(&plan.views[group.selections[0].view], view);
-        let mut found = groups.iter().position(|(known, group)| *known == names && is_alike(group));
+        let mut found =
+            groups.iter().position(|(group_names, group)| *group_names == names && has_same_encoding(group));
         let mut keys = Vec::new();
         if found.is_none() {
             // Views with different key encodings can still share a group if the encoded keys turn out equal.
             keys = encode_keys(view, &names)?;
-            found = groups.iter().position(|(known, group)| *known == names && group.keys == keys);
+            found = groups.iter().position(|(group_names, group)| *group_names == names && group.keys == keys);
         }
 
         if let Some((_, group)) = found.map(|at| &mut groups[at]) {

@@ -51,15 +51,18 @@ pub(super) async fn accept<S: ClientStream + Connected>(
     }
 
     drop(incoming);
+    // Signal every connection, and wait until each has ended and dropped its receiver.
     stopping.send_replace(());
     stopping.closed().await;
     Ok(())
 }
 
+/// Runs one connection until it ends, breaks, or stalls with unsent replies. `caller` holds the request extensions that
+/// describe the connection.
 async fn serve(socket: CorkedSocket, mut caller: Extensions, port: Arc<ReadPort>, mut stopping: watch::Receiver<()>) {
     let unsent = Arc::<UnsentReplies>::default();
     caller.insert(Arc::clone(&unsent));
-    let mut watch = StallWatch::new(Arc::clone(&port.admission), Arc::clone(&unsent));
+    let mut stall_watch = StallWatch::new(Arc::clone(&port.admission), Arc::clone(&unsent));
 
     let new_calls = NewCalls::default();
     let mut builder = Builder::new(new_calls.clone());
@@ -89,15 +92,17 @@ async fn serve(socket: CorkedSocket, mut caller: Extensions, port: Arc<ReadPort>
         if let Poll::Ready(Err(error)) = &ended {
             tracing::debug!(%error, "a connection has failed");
         }
+        // The socket buffers all writes until `poll_uncork` flushes them.
         let is_broken = matches!(socket.poll_uncork(context), Poll::Ready(Err(_)));
 
+        // Start the calls that arrived while the connection was polled.
         let running = calls.len();
         calls.extend(new_calls.0.lock().drain(..));
         if calls.len() > running {
             run_ready(&mut calls, context);
         }
 
-        if is_broken || ended.is_ready() { Poll::Ready(()) } else { watch.poll_stalled(context) }
+        if is_broken || ended.is_ready() { Poll::Ready(()) } else { stall_watch.poll_stalled(context) }
     };
     poll_fn(turn).await;
 }

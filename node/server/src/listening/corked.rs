@@ -1,5 +1,5 @@
-//! A socket that is flushed by its connection's task, so that all replies of one turn share a system call. The HTTP/2
-//! library would make one for the data of each reply, and another for its trailers.
+//! A socket that is flushed by its connection's task, so that all replies from one poll of that task share a system
+//! call. The HTTP/2 library would make one for the data of each reply, and another for its trailers.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -63,7 +63,8 @@ impl ReadPort {
     }
 }
 
-/// The route of reads for [`ReadPort::routes`]. A call in memory has no connection.
+/// The route of reads for [`ReadPort::routes`]. An in-process call has no connection, so it gets an empty
+/// `UnsentReplies`.
 pub(crate) fn read_route(read: ReadHandler) -> MethodRouter {
     post(move |mut request: Request| {
         let unsent = request.extensions_mut().remove().unwrap_or_default();

@@ -40,6 +40,7 @@ pub(super) struct ActorDependencies {
     pub(super) remote_reads: Option<Arc<dyn RemoteReads>>,
     pub(super) admission: Arc<ReadAdmission>,
     pub(super) observer: Arc<ShardObserver>,
+    /// The command channels of the log readers.
     pub(super) listeners: ReaderChannels,
     pub(super) recovery: Arc<RecoveryTracker>,
     /// Disk space for evicted entities, shared by all shards.
@@ -57,6 +58,7 @@ type SpawnFuture = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Se
 
 impl ActorDependencies {
     pub(super) async fn start(self) -> Result<RunningActors, NodeStartError> {
+        // `affordable` lowers the number to what the memory limit allows.
         let cores = affordable(cores());
         let initial = InitialShards::default();
         let mut children = Vec::new();
@@ -87,6 +89,7 @@ impl ActorDependencies {
         }
 
         let supervisor = ActorSupervisor::start(children).await?;
+        // The first reader builds the router, so there is none if the log has no partition to read.
         let no_partition = || NodeStartError::System("readers", std::io::Error::other("the log has no partition"));
         let router = initial.router.get().map(Arc::clone).ok_or_else(no_partition)?;
         Ok(RunningActors { router, readers, supervisor })
@@ -136,6 +139,8 @@ impl ActorDependencies {
             return Ok(cell);
         };
 
+        // The restarted shard is empty. Report its ranges as lost before the router uses it, and then as ready to be
+        // restored.
         self.ownership.report_shard_lost(ranges.iter().copied().collect()).await;
         router.replace_shard(at, handle.clone());
         self.listeners.broadcast(|| ReaderCommand::Restarted { at, handle: handle.clone() });

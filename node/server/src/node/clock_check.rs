@@ -1,5 +1,8 @@
 //! Compares the node's clock with that of the object store. The clock sets the evaluation time of reads, so a node
-//! refuses them if it is far off. The store's clock may be the wrong one, so another node must confirm it first.
+//! refuses reads if its clock is far off.
+//!
+//! The store's clock may be the wrong one, so a peer must confirm the error. For that, each node that agrees with the
+//! store announces its time to its peers as a *verified time*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +59,7 @@ impl ClockCheck {
                     obstacle.report(format!("the clock, which is {} the object store", describe(offset)), HELP);
                 } else {
                     obstacle.clear();
+                    // Below this format level, peers may run a release that lacks the announcement.
                     if let Some(peers) = members
                         && plans.format_level() >= FormatLevel::PEER_CLOCKS
                     {
@@ -63,6 +67,7 @@ impl ClockCheck {
                     }
                 }
 
+                // When a verified time last arrived, and how far this node's clock was ahead of it.
                 let confirmation = members.as_ref().and_then(|members| members.ahead_of_verified_time());
                 let recent = confirmation.filter(|(at, _)| clock::monotonic() - *at < CONFIRMATION_LIFETIME);
                 let is_wrong = recent.is_some_and(|(_, ahead)| is_wrong(offset, ahead));

@@ -1,4 +1,5 @@
-//! Computes one digest of the whole cluster's state at a single offset vector.
+//! Computes one digest (hash) of the whole cluster's state, with all key ranges at the same log offsets. The state is
+//! hashed as *pages*, each of which holds stored aggregates of one entity in one view.
 
 use std::time::Instant;
 
@@ -55,7 +56,8 @@ async fn attempt(node: &Node) -> Option<NodeDigest> {
             let range_pages = node.router.pages(view, *range).await?;
             let at = offsets(&range_pages.positions);
             let first = v.get_or_insert_with(|| at.clone());
-            // Only some replicas may list a partition without records, such as that of a table before its first load.
+            // Mutual `covers` is equality that ignores partitions without records. Only some replicas may list such a
+            // partition, for example that of a table before its first load.
             if !(first.covers(&at) && at.covers(first)) {
                 return None;
             }

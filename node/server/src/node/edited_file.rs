@@ -1,5 +1,8 @@
 //! Applies a definitions file that was edited while the node was stopped, and that needs past events or has to wait:
 //! for the brokers, for the object store, for an import, or for the backfill of another owner.
+//!
+//! An *owner* is a team with its own part of the definitions. Each change is a numbered entry in the control log. One
+//! entry begins a backfill or an import and the next one ends it, so waiting for `index + 1` waits for that end.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,8 +24,9 @@ const START_DELAY_MAX: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Applies `files` in a background task. Returns when the new definitions are served or refused, or after
-/// [`START_DELAY_MAX`]. `record` is the path of [`LastStart`].
+/// [`START_DELAY_MAX`]. `record` is the path of [`LastStart`], the file by which the next start detects edits.
 pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, record: PathBuf) -> TaskHandle {
+    // The rebuild begins as soon as the brokers have answered.
     let has_log = services.progress.rebuild.has_begun();
     let state = (services, Arc::new(files), record);
     let mut task = tasks::spawn(TaskKind::EditedFile, state, async |(services, files, record)| {
@@ -48,6 +52,7 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
     let plans = &services.plans;
     let mut served = plans.latest();
     let scope = files.owner().map(ObjectScope::of_owner);
+    // Whether an import is running, or a backfill that involves the objects of another owner.
     let must_wait = |served: &Plan| {
         served.imports().running_import().is_some()
             || scope.as_ref().is_some_and(|scope| !is_backfill_within(served, &plans.text(served.index), scope))
@@ -90,7 +95,8 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
             Err(error) => error,
         };
 
-        // The text is compared, because a split or an upgrade adds an entry without changing the definitions.
+        // Stop if another change has superseded this one, by starting a backfill or by changing the text. A new index
+        // alone proves nothing, because a split or an upgrade adds an entry without changing the definitions.
         served = plans.latest();
         let has_new_backfill = served.backfill().is_some_and(|backfill| backfill.index > first_index);
         let is_unrelated_backfill = || scope.is_some() && must_wait(&served);

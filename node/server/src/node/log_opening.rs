@@ -55,6 +55,8 @@ impl LogOpening {
         }
     }
 
+    /// Registers the partitions whose start offsets are stored. Partitions are numbered consecutively, so the first one
+    /// without a start offset ends its source.
     async fn add_stored_partitions(&self) -> Result<(), RecordError> {
         let stored = StartOffsets::of(Arc::clone(&self.objects));
         for source in (0..self.plans.latest().sources.len() as u16).map(SourceId) {
@@ -104,8 +106,8 @@ impl LogOpening {
         Ok(())
     }
 
-    /// Watches the topics, as soon as the log has answered. `kafka` and `dead_letters` are for the checks that a
-    /// start without brokers has left out.
+    /// Watches the topics, as soon as the log has answered. `kafka` and `dead_letters` are needed only after a start
+    /// without brokers, to run the checks that were skipped then.
     pub(super) fn watch(
         self,
         parts: &ActorDependencies,
@@ -125,6 +127,7 @@ impl LogOpening {
         };
 
         let recovery = Arc::clone(&parts.recovery);
+        // `inspect` begins the rebuild, so the brokers need to be awaited only if it has not begun.
         let kafka = kafka.filter(|_| !self.progress.rebuild.has_begun());
         tasks::spawn_once(TaskKind::LogOpening, async move {
             if let Some(kafka) = kafka
@@ -177,7 +180,7 @@ impl DeadLetterTopicName {
 }
 
 /// Checks that the log has every record that the store knows of. Otherwise new events would get the offsets of the lost
-/// ones, and be skipped. Table logs are in the store, and were checked with it.
+/// ones, and be skipped. Sources with segments are exempt: their logs are in the store, and were checked with it.
 async fn require_records(
     log: &dyn EventLog,
     plan: &Plan,

@@ -35,8 +35,8 @@ impl MemoryStatus {
         let is_waiting = obstacles::active().iter().any(|obstacle| obstacle.cause == ObstacleCause::Memory);
         let needed = Some(load.needed_limit()).filter(|needed| is_waiting && *needed > load.limit);
 
-        let index = sum(|shard| shard.index_bytes);
-        let mut uses = [load.state - index, index, progress.frame_bytes(), uploads as usize, 0];
+        let index_bytes = sum(|shard| shard.index_bytes);
+        let mut uses = [load.state - index_bytes, index_bytes, progress.frame_bytes(), uploads as usize, 0];
         // The last entry is whatever the others do not account for.
         uses[uses.len() - 1] = load.used.saturating_sub(uses.iter().sum());
         Self { limit: load.limit as u64, needed: needed.unwrap_or(0) as u64, uses: uses.map(|bytes| bytes as u64) }
@@ -47,6 +47,8 @@ pub(super) fn start(router: Arc<ReadRouter>, budget: usize) -> TaskHandle {
     tasks::spawn(TaskKind::Memory, router, move |router| limit_shards(router, budget))
 }
 
+/// Periodically sets the size at which each shard evicts entities to disk. `budget` is the configured limit for entity
+/// state, in bytes.
 async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
     // An earlier run of this task may have lowered the limits.
     let mut was_lowered = true;
@@ -63,7 +65,8 @@ async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
 
         let load = MemoryLoad { limit: memory::limit(), used: memory::measure(), budget, state: router.bytes() };
         let allowed = load.state_allowed();
-        // Shards are left alone while the state is far from what is allowed.
+        // `eviction_threshold` is the usual limit, and `allowed` is less while the process is short of memory. The
+        // lower limit is applied only when the state has reached half of it.
         let is_lowered = allowed < eviction_threshold(budget) && load.state >= allowed / 2;
         if is_lowered || was_lowered {
             let allowed = if is_lowered { allowed } else { eviction_threshold(budget) };

@@ -1,5 +1,7 @@
-//! Instrumentation of shards: the duration of folds (applying the rows of a frame) and of snapshot slices, and the
-//! liveness check on which lease renewal depends.
+//! Times the work of shards, and provides the liveness check on which lease renewal depends.
+//!
+//! A *fold* applies the rows of a *frame*, a batch of decoded records from one partition. A *slice* is one short step
+//! of a long job: a snapshot, or a switch to new definitions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,7 +73,8 @@ pub(super) fn liveness_check(
     Box::new(move || {
         let steps = observer.frames.load(Ordering::Relaxed) + observer.slices.load(Ordering::Relaxed);
         let previous_steps = seen.swap(steps, Ordering::Relaxed);
-        // Readers cannot make progress until every range is restored and the log has answered.
+        // Readers also count as live while they cannot run yet: until the first ranges are restored (`has_started`) and
+        // the log has answered (`has_begun`).
         let has_iterated = progress.take_iterated();
         let are_readers_live = has_iterated || !router.replicas().view().has_started || !progress.rebuild.has_begun();
         let are_shards_live = steps != previous_steps || router.handles().iter().all(ShardHandle::is_idle);

@@ -22,7 +22,8 @@ use crate::ingest::dead_letters::file::DeadLetterFile;
 use crate::services::NodeServices;
 use crate::sinks::NodeSinks;
 
-/// The search for unused replay marks may read a whole dead-letter topic.
+/// How often unused *replay marks*, which record that a dead letter was replayed, are deleted. The interval is long,
+/// because the search may read a whole dead-letter topic.
 const MARKS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// How long the embedded log and the dead letters are retained. `None` keeps the data forever.
@@ -105,6 +106,7 @@ impl RetentionTask {
         }
         self.services.plans.format_level().require(FormatLevel::LOCAL_LOG_RETENTION, "--log-keep")?;
 
+        // The tables that read the embedded log, grouped by their *holder*: the source that stores their records.
         let readers = self.services.table_sources.local_topics(&plan)?.readers(&plan);
         let has_only_events = |source| {
             plan.source(source).is_some_and(|source_plan| !source_plan.has_segments()) && !readers.contains_key(&source)
@@ -112,6 +114,7 @@ impl RetentionTask {
         self.trim_events(&plan, has_only_events, clock::wall() - keep).await?;
 
         for (holder, tables) in readers {
+            // A holder without a table log is an event source, which needs the records that compaction would delete.
             if !plan.sources.has_table_log(holder) {
                 let topic = plan.source(holder).map(|source| source.topic.as_str());
                 tracing::warn!(
@@ -137,11 +140,13 @@ impl RetentionTask {
         has_only_events: impl Fn(SourceId) -> bool,
         cutoff: Timestamp,
     ) -> anyhow::Result<()> {
+        // The offsets up to which all ranges are snapshotted; unknown while a range has no owner.
         let Some(mut durable) = self.services.durable() else { return Ok(()) };
         self.sinks.limit_to_delivered(&mut durable).await;
 
         for partition in durable.0.keys().copied().filter(|partition| has_only_events(partition.source())) {
             let mut needed_from = durable.get(partition).min(self.needed_by_history(plan, partition).await?);
+            // A derived source reads the events of its parent, with the same partition numbers and offsets.
             for derived in plan
                 .derivations()
                 .loaded_derived()
@@ -169,7 +174,8 @@ impl RetentionTask {
         Ok(())
     }
 
-    /// The first offset that the event history may still have to write.
+    /// The first offset that the event history may still have to write, or `Offset::MAX` if the source has no history.
+    /// The *bookmark* records how far the history is written.
     async fn needed_by_history(&self, plan: &Plan, partition: PartitionId) -> anyhow::Result<Offset> {
         if !self.services.has_history && !plan.derivations().needs_history(partition.source()) {
             return Ok(Offset::MAX);

@@ -1,4 +1,7 @@
 //! The steps of a node's start: acquire a lease, open the log, start the actors, start the background tasks.
+//!
+//! An *incarnation* is one run of the node's process, and its *lease* is its time-limited right to write. The *log*
+//! holds the events, whereas the *control log* holds the numbered changes of the definitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,13 +88,14 @@ impl Node {
     pub async fn start(mut settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
-        let stored_log = require_restorable(&objects).await?.map(|cluster| cluster.log);
-        let is_existing_cluster = stored_log.is_some();
+        let stored_control_log = require_restorable(&objects).await?.map(|cluster| cluster.log);
+        let is_existing_cluster = stored_control_log.is_some();
         let table_sources = table_sources(&settings);
         let segment_logs = SegmentLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&segment_logs));
 
         // Join the cluster and acquire the lease.
+        // At shutdown, `first_tasks` are stopped before anything else, because they start new work.
         let mut first_tasks = Vec::new();
         let mut tasks = Vec::new();
         if let Some(members) = &settings.cluster_members {
@@ -101,7 +105,7 @@ impl Node {
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let progress = Arc::new(IngestProgress::of_node(Arc::clone(&segment_logs.first_loads), settings.outage.take()));
         let (started, ownership_task) =
-            acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_log).await?;
+            acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_control_log).await?;
         if let Some(members) = &settings.cluster_members {
             tasks.push(joining::store_name(members, Arc::clone(&objects), Arc::clone(&started.plans)));
             first_tasks
@@ -135,6 +139,7 @@ impl Node {
         let parts = actor_parts(&settings, &context, ownership_task.ownership());
         let RunningActors { router, readers, supervisor } = parts.clone().start().await?;
         tasks.push(opened.watch(&parts, readers, settings.kafka.clone(), settings.dead_letters.clone()));
+        // A deliberate fault for tests, which does nothing in normal operation.
         super::mutation::stall_a_shard(&router, &parts.observer, &context.progress);
         ownership_task.set_liveness_check(liveness_check(&router, &context.progress, &parts.observer));
 
@@ -167,6 +172,7 @@ impl Node {
         }
 
         // Build the components that use the shared services.
+        // False for a command that only rebuilds state, and so runs no sinks, loaders or cleanup.
         let has_effects = settings.sinks.is_enabled;
         let janitor = JanitorTask {
             services: Arc::clone(&services),
@@ -248,7 +254,7 @@ impl Node {
         ]);
 
         let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &services));
-        let record = settings.data.definitions_hash();
+        let last_start_path = settings.data.definitions_hash();
         let mut node = Self {
             table_history: table_history.transpose()?,
             history_writer: settings.history.map(|history| start_history(Some(history), &services)).transpose()?,
@@ -277,9 +283,11 @@ impl Node {
             _data: settings.data,
         };
 
+        // The definitions file was edited in a way that only a running node can apply.
         if started.must_backfill_file {
-            node.first_tasks
-                .push(super::edited_file::start(Arc::clone(&node.services), settings.definitions, record).await);
+            node.first_tasks.push(
+                super::edited_file::start(Arc::clone(&node.services), settings.definitions, last_start_path).await,
+            );
         }
         Ok(node)
     }
@@ -338,6 +346,8 @@ async fn acquire_lease(
             outage_policy.request(|| bounds(&*log, &partitions_of(&*log, plan)?)).map(|(earliest, _)| earliest)
         }),
         newest_deleted: Arc::new(move |plan, earliest| {
+            // Only a new cluster records which events its topics have already deleted. Partitions that still start at
+            // offset 0 have deleted none.
             if is_existing_cluster || earliest.0.values().all(|first| *first == 0) {
                 return Ok(BTreeMap::new());
             }
@@ -394,6 +404,7 @@ fn ingest_context(
         peers: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn FeedPeers>),
         barrier,
         dead_letters: Some(Arc::new(writer)),
+        // A replay gate triggers no sinks.
         sinks: if settings.sinks.is_enabled { SinkGate::default() } else { SinkGate::default().for_replay() },
         progress: Arc::clone(&opened.progress),
         assignment: ShardAssignment::new(started.ranges, settings.shards.unwrap_or(SHARDS_PER_CORE * cores)),

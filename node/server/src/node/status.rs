@@ -95,7 +95,7 @@ pub struct NodeStatus {
     pub ranges: u32,
     /// Number of ranges that this node holds.
     pub held: u32,
-    /// Keys that have a page, counted once for each view.
+    /// Keys that have state, counted once for each view.
     pub keys: u64,
     /// Keys that are evicted to disk.
     pub evicted: u64,
@@ -107,8 +107,10 @@ pub struct NodeStatus {
     pub reloaded: u64,
     /// How many times an evicted entity was read for a snapshot.
     pub scanned_evicted: u64,
-    /// How many times reads have merged the collections of a closed tile.
+    /// How many times reads have merged the collections of a closed tile (the aggregate of a past time slice).
     pub merged_tiles: u64,
+    /// How many times a replaced or deleted row was not found in the aggregate to subtract it from. Each indicates a
+    /// bug.
     pub unmatched_retractions: u64,
     /// Bytes at which reading pauses.
     pub memory_budget: u64,
@@ -144,7 +146,7 @@ pub async fn status(node: &Node) -> NodeStatus {
     let mut partitions = Vec::new();
     let mut totals = PartitionCounters::default();
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
-    // The children of a split cannot tell which of their parent's rows were theirs (PROTOCOLS H3).
+    // After a range was split, its parts cannot tell how many of the earlier rows were theirs.
     let mut can_check_views = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
     let mut first_loads = BTreeMap::new();
@@ -159,7 +161,8 @@ pub async fn status(node: &Node) -> NodeStatus {
         can_check_views &= positions().all(|other| *other == position);
 
         if plan.sources.has_table_log(partition.source()) {
-            // No view answers while a backfill loads a new table, but the prepared one takes every row.
+            // During the first load of a table, its rows are counted as unmatched, because only a hidden view of the
+            // backfill receives them. Report them as routed to the table.
             let rows = std::mem::take(&mut position.counters.unmatched);
             position.counters.routed += rows;
             first_loads.insert(partition.source(), rows);

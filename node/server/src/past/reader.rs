@@ -58,6 +58,7 @@ impl<'a> PastReader<'a> {
         Self { plan, store: &services.objects, runtime: &services.runtime, consumer, is_cancelled }
     }
 
+    /// Returns an iterator over the history files that cover `offsets`.
     pub(crate) fn scan<'h>(
         &self,
         history: &'h PartitionHistory,
@@ -151,6 +152,7 @@ impl<'a> PastReader<'a> {
         flow.map_err(PastError::of)
     }
 
+    /// Converts a log error that retries cannot overcome, such as records deleted by retention.
     fn changed_log(&self, partition: PartitionId, error: LogError) -> PastError {
         PastError::Unreadable(match error {
             LogError::Retention { wanted, earliest, .. } => format!(

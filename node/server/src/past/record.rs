@@ -29,6 +29,7 @@ enum RecordContent<'a> {
 
 impl<'a> PastRecord<'a> {
     pub(crate) fn of_log(record: &'a RawRecord<'a>) -> Self {
+        // `Timestamp::MAX` means that the record has no log timestamp.
         let visible_at = Some(record.log_timestamp).filter(|time| *time < Timestamp::MAX);
         Self { offset: record.offset, visible_at, content: RecordContent::Logged(record) }
     }
@@ -60,7 +61,9 @@ impl<'a> PastRecord<'a> {
             }
             RecordContent::Parsed(event) => {
                 let outcome = decoder.event(event);
+                // `erased` is `Some` if the record just decoded belongs to an erased key.
                 if outcome.is_some_and(|outcome| outcome.is_accepted()) && decoder.erased().is_none() {
+                    // The events of a derived source also have looked-up fields.
                     let fields = decoder.source_plan().derived().map(|_| decoder.all_fields(event));
                     inspect(&ParsedRecord { fields: fields.as_deref().unwrap_or(event.fields), ..*event });
                 }
@@ -90,6 +93,7 @@ impl StoredRows<'_, '_> {
 
 impl RecordVisitor for StoredRows<'_, '_> {
     fn record(&mut self, source: SourceId, row: &FileRecord<'_>, _: RowOfBlock<'_>) -> anyhow::Result<()> {
+        // The closure supplies the offset of a row that has none. The result is `(partition, record)`.
         let raw = RawRecord { admit: true, ..row.to_raw(self.plan, source, |_| 0)?.1 };
         let content = RecordContent::Stored(row, &raw);
         self.pass(&PastRecord { offset: raw.offset, visible_at: row.applied_at, content })

@@ -83,6 +83,7 @@ struct PartitionScan<'a, V> {
 }
 
 impl<V: TopicEventVisitor> PartitionScan<'_, V> {
+    /// Reads the partition's history files, and then its log up to the offset `end`.
     fn read(&mut self, reader: &mut PastReader<'_>, found: &FoundPartition, end: Offset) -> Result<(), PastError> {
         let partition = self.decoder.partition();
         let archived = found.past.read.start.next..found.past.read.history_end;

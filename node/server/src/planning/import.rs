@@ -5,6 +5,9 @@
 //! rows in a time interval. An *addition* appends an interval in which the topic has no events, so its rows can be
 //! added to the existing state without a rebuild. The *seam* is the time at which the import ends and the topic's
 //! events take over.
+//!
+//! `missing_before` is the time of the newest event that may be missing before the imported rows, or `Timestamp::MIN`
+//! if none is.
 
 use std::sync::Arc;
 
@@ -66,6 +69,8 @@ impl ChangePlanner {
         let keeps_coverage = earlier.as_ref().is_some_and(|earlier| earlier.missing_before == missing_before);
         let scope = match &earlier {
             _ if proposal.replaces_all() => ImportScope::All,
+            // The seam was examined only as far as this node has read, so an addition requires that to be the whole
+            // log.
             _ if seam.only_adds() && keeps_coverage && past.reached.offsets.covers(&log_ends) => ImportScope::Addition,
             _ => draft.interval().await?,
         };
@@ -100,6 +105,7 @@ impl ChangePlanner {
 
         let warnings = [
             draft.coverage_warning(change.apply(earlier.as_ref()).missing_before),
+            // The maximum is `Timestamp::MIN` if the topic has no events.
             draft.lateness_warning(past.reached.max_event_time(id) != Some(Timestamp::MIN)),
             draft.shrinking_warning(replaced_rows),
         ];
@@ -131,7 +137,8 @@ impl ImportDraft<'_> {
         Ok(Some(earlier))
     }
 
-    /// Finds the first previously imported row at or after `time`.
+    /// Finds the *cut* at `time`: the number of the first previously imported row at or after `time`, and the event
+    /// times on both sides of it.
     async fn cut(&self, time: Timestamp) -> Result<ImportCut, ClassifiedError> {
         Ok(StoredImport::cut(&*self.services.objects, self.served, self.id, time).await.map_err(PastError::of)?)
     }
@@ -188,12 +195,13 @@ impl ImportDraft<'_> {
     /// Warns about features whose windows reach back before the imported events.
     fn coverage_warning(&self, missing_before: Timestamp) -> Option<String> {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
-        let is_oldest = self.proposal.replaces_all() || self.proposal.from <= missing_before;
+        // Only an import that reaches back to the beginning of the known events gets the warning.
+        let reaches_beginning = self.proposal.replaces_all() || self.proposal.from <= missing_before;
         let missing = if missing_before == Timestamp::MIN { oldest - Span::TICK } else { missing_before };
         let longer = self.served.feature_coverage().features_reaching(self.id, missing, clock::wall());
         let mut names: Vec<String> =
             longer.map(|(view, feature)| format!("`{}:{}`", view.name, feature.name)).collect();
-        if is_complete || !is_oldest || names.is_empty() {
+        if is_complete || !reaches_beginning || names.is_empty() {
             return None;
         }
 

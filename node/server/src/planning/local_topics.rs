@@ -3,6 +3,8 @@
 //! The embedded log stores records by source. Tables of the same topic can share the records of one source, their
 //! *holder*. With `--log-keep`, the log trims old events and compacts table records by the keys of the tables in force.
 //! So a table can miss rows if it gets another holder, uses another key, or rejects a record that compaction retained.
+//!
+//! `served` is the plan in force, and `target` the plan after the change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,6 +45,7 @@ impl ChangePlanner {
 
             let tables = change.affected_tables();
             change.check_untrimmed(&tables)?;
+            // A tombstone retention is recorded only if the log has ever been compacted.
             if !allow_gap && log.tombstone_retention()?.is_some() {
                 change.check_compacted(&tables)?;
             }
@@ -163,6 +166,7 @@ impl LocalChange<'_> {
     fn check_compacted(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
         for table in tables {
             let holder = self.holder(table);
+            // Only the records of tables are compacted, never those of an event source.
             if !self.topics.has_records(holder) || !self.served.sources.has_table_log(holder) {
                 continue;
             }
@@ -203,8 +207,8 @@ impl LocalChange<'_> {
         !self.was_checked(table) && !history.iter().all(|activation| protects(&activation.plan))
     }
 
-    /// Whether this table already reads the same rows. Another table with its key proves nothing, because that one may
-    /// have been accepted with `--allow-gap`.
+    /// Whether the table is already served with the same holder and key, and so was checked by an earlier change.
+    /// Another table with this key proves nothing, because it may have been accepted with `--allow-gap`.
     fn was_checked(&self, table: &ViewPlan) -> bool {
         self.former_holder(table).is_none() && self.has_same_key(table, self.served, table.source)
     }
@@ -213,6 +217,7 @@ impl LocalChange<'_> {
         plan.table_of(other).is_some_and(|other| RowIdentity::of(plan, other) == RowIdentity::of(&self.target, table))
     }
 
+    /// The tables of `plan` that read the records of `holder`.
     fn readers(&self, plan: &Plan, holder: SourceId) -> Vec<SourceId> {
         self.topics.readers(plan).remove(&holder).unwrap_or_default()
     }
@@ -225,6 +230,7 @@ impl LocalChange<'_> {
             rejected.ignore_rejected_by(self.served, table.source);
         }
 
+        // Each distinct version of the definitions may have compacted the log by the keys of its tables.
         let mut definitions = BTreeSet::new();
         for activation in self.services.plans.history().iter() {
             let plan = &activation.plan;
@@ -275,7 +281,8 @@ impl RowIdentity {
         let mut fields = Vec::from_iter(fields.cloned());
         for field in &mut fields {
             field.name.clear();
-            // Only an expression can make a key of a value that was ignored.
+            // Without a computed part, an invalid field yields no key under any `on_error`, so the policy is
+            // normalized.
             if expressions.iter().all(Option::is_none) {
                 field.rules.on_error = ErrorPolicy::Reject;
             }

@@ -50,9 +50,10 @@ fn no_replica() -> ClassifiedError {
 
 impl<'c> PastEvents<'c> {
     pub(super) async fn list(services: &'c NodeServices, served: &Plan) -> Result<Self, ClassifiedError> {
-        let restored = services.router.replicas().wait_until(|view| !view.fed().is_empty());
-        let view = tokio::time::timeout(RESTORE_TIMEOUT, restored).await.map_err(|_| no_replica())?;
-        let positions = services.router.positions(&view.fed(), &OffsetVector::default()).await;
+        // `fed` returns the ranges that are restored and receive records from the log.
+        let restored = services.router.replicas().wait_until(|replicas| !replicas.fed().is_empty());
+        let replicas = tokio::time::timeout(RESTORE_TIMEOUT, restored).await.map_err(|_| no_replica())?;
+        let positions = services.router.positions(&replicas.fed(), &OffsetVector::default()).await;
         if positions.is_empty() {
             return Err(no_replica());
         }
@@ -79,7 +80,8 @@ impl<'c> PastEvents<'c> {
         self.reached.maxima.get(&partition).copied().unwrap_or(Timestamp::MIN)
     }
 
-    /// The source's event-time clock (T): the maximum event time of its partitions, but at least its `clock_floor`.
+    /// The source's event-time clock: the maximum event time of its partitions, or that of its imports (`clock_floor`)
+    /// if later.
     pub(super) fn clock(&self, id: SourceId, source: &SourcePlan) -> Timestamp {
         let maxima = self.reached.maxima.iter().filter(|(partition, _)| partition.source() == id);
         maxima.map(|(_, max)| *max).fold(source.past.clock_floor, Timestamp::max)
@@ -101,6 +103,7 @@ impl<'c> PastEvents<'c> {
     /// source's import into account.
     pub(super) fn lacking(&self, source: &SourcePlan, partition: PartitionId, found: &PartitionPast) -> Timestamp {
         let history = self.histories.lock().get(&source.name).map(|history| history.partition(partition.number()));
+        // The replayed dead letters among the events that the history's retention has deleted.
         let replays = history.and_then(|history| history.extent.trimmed_replays());
         source.newest_missing_in(partition, found.read.start.next, found.newest_missing, replays)
     }
@@ -129,6 +132,7 @@ impl<'c> PastEvents<'c> {
             let newest = history.newest_files(skip_before).await?;
             damaged = damaged.or(newest.damaged);
 
+            // A derived source reads its past only from the event history, which ends at the bookmark.
             let past = if source.is_derived() {
                 let bookmark = history.extent.bookmark();
                 PartitionPast::in_history(&newest.footers, bookmark, log, skip_before, clock::wall() + source.max_skew)
@@ -157,6 +161,8 @@ impl<'c> PastEvents<'c> {
         let (earliest, logged) = OutagePolicy::Fail.spawn_request(move || first_records(&*log, &partitions)).await?;
 
         let retained = |(partition, earliest)| {
+            // `logged` has the log timestamp of the first retained record. Deleted records were logged before it, and
+            // an event time exceeds its log timestamp by at most `max_skew`.
             let by_log = logged.get(&partition).map_or(Timestamp::MIN, |logged| *logged + source.max_skew);
             let newest_deleted = by_log.min(self.max(partition));
             (partition, RetainedLog { begin: progress.start_offset(partition), earliest, newest_deleted })

@@ -10,6 +10,10 @@
 //!
 //! A feature is *whole* if it includes all events of its window, and otherwise *partial*. That depends on the source's
 //! *clock* (T), its maximum event time, because missing events eventually leave the window.
+//!
+//! A *derived source* adds looked-up fields to the events of a parent, its *root source*; any other source is its own
+//! root. A *fill* computes these lookups for past events. A ladder is new if all its columns start at this change
+//! (`since == target.index`). As the time of an event, `Timestamp::MIN` means that there is no such event.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -121,7 +125,7 @@ impl ChangePlanner {
     }
 
     async fn plan_entry(&self, served: Arc<Plan>, change: &ChangeRequest) -> Result<PlannedChange, ClassifiedError> {
-        // Unlike other changes, an amendment does not complete partial features.
+        // Detect an amendment first, because the general path below would also backfill features that are partial.
         if change.rebuild.is_empty()
             && change.fill.is_empty()
             && change.import.is_none()
@@ -136,11 +140,11 @@ impl ChangePlanner {
             return Ok(planned);
         }
 
-        // Try to rebuild the corrected views completely. A replayed dead letter is included in all features of a view
-        // or in none, so all features must include the original event (trace G12).
-        let whole = ChangeRequest { rebuild: &change.rebuild | &corrected, allow_gap: false, ..change.clone() };
-        match self.plan_as_requested(served, &whole).await {
-            Ok((whole, _)) => return Ok(whole),
+        // A *corrected* view may now accept events that it has rejected. Try to rebuild such views completely, because
+        // a replayed dead letter is included in all features of a view or in none.
+        let with_rebuilds = ChangeRequest { rebuild: &change.rebuild | &corrected, allow_gap: false, ..change.clone() };
+        match self.plan_as_requested(served, &with_rebuilds).await {
+            Ok((replanned, _)) => return Ok(replanned),
             Err(error) if error.is_permanent() => {}
             Err(error) => return Err(error),
         }
@@ -230,6 +234,7 @@ impl ChangePlanner {
         }
 
         draft.stage_tables(&target);
+        // Compile again if staging has added tables to rebuild.
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
 
         let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
@@ -298,6 +303,7 @@ impl BackfillDraft<'_> {
             let name = &table.name;
             let Some(before) = self.served.view(name).map(|before| self.served.source_of(before)) else { continue };
             let after = target.source_of(table);
+            // A row view is the hidden table that holds the current rows of a source with `row_key`.
             if table.is_row_view() {
                 self.warnings.push(format!("`{0}` gets the rows of its new topic only after the change; run `featuregrid tables sync {0}` then", after.name));
                 continue;
@@ -330,6 +336,8 @@ impl BackfillDraft<'_> {
 
             let clock = self.source(id).clock.max(import.newest);
             self.source(id).clock = clock;
+            // The end of the time in which events change. Replacing all imports also affects the time of the earlier
+            // ones.
             let until = match (&import.scope, &source.past.import) {
                 (ImportScope::Addition, _) => continue,
                 (ImportScope::Interval { .. }, _) | (_, None) => import.until,
@@ -359,17 +367,19 @@ impl BackfillDraft<'_> {
     /// the offsets at which the new sources begin.
     async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ClassifiedError> {
         let progress = &self.services.progress;
+        // A pending source is known to the plan but not in force, for example because only a backfill has added it.
         let is_pending = |partition: &PartitionId| {
             self.served.source(partition.source()).is_some_and(|source| source.past.is_pending)
         };
         self.request.ends.0.extend(progress.log_ends().0.into_iter().filter(|(partition, _)| is_pending(partition)));
 
-        let known = self.served.sources.len();
-        if target.sources.len() == known {
+        // New sources are appended to the list, so their ids start at this count.
+        let known_count = self.served.sources.len();
+        if target.sources.len() == known_count {
             return Ok(OffsetVector::default());
         }
         if let Some(cluster) = self.services.kafka.clone() {
-            let new = target.sources[known..].iter().filter(|source| !source.has_segments());
+            let new = target.sources[known_count..].iter().filter(|source| !source.has_segments());
             let topics: Vec<String> = new.map(|source| source.topic.clone()).collect();
             let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
             required.await.map_err(ClassifiedError::internal)??;
@@ -380,8 +390,9 @@ impl BackfillDraft<'_> {
         let inspect = move || {
             let log = open_log(&plan)?;
             let [mut earliest, mut ends] = [OffsetVector::default(), OffsetVector::default()];
-            for partition in
-                partitions_of(&*log, &plan)?.into_iter().filter(|partition| usize::from(partition.source().0) >= known)
+            for partition in partitions_of(&*log, &plan)?
+                .into_iter()
+                .filter(|partition| usize::from(partition.source().0) >= known_count)
             {
                 let bounds = log.bounds(partition)?;
                 earliest.0.insert(partition, bounds.earliest);
@@ -394,7 +405,7 @@ impl BackfillDraft<'_> {
             featuregrid_kafka::check_topics(cluster, target).await?;
         }
 
-        // A derived source is live from its first record on only if its parent is new too.
+        // A new derived source gets end offsets only if its parent is new too, and then takes the parent's.
         ends.0.retain(|partition, _| !target.sources.is_derived(partition.source()));
         self.request.ends.raise(&target.derivations().with_derived_ends(ends));
         for (id, newest) in deleted {
@@ -410,14 +421,15 @@ impl BackfillDraft<'_> {
     async fn add_partitions(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<(), ClassifiedError> {
         for (id, source) in target.sources.with_ids() {
             let root = target.sources.root_source(id);
+            // The topic of a new source is read from its start by normal ingest.
             if self.served.source(root).is_none() {
                 self.source(id).newest_missing = self.source(root).newest_missing;
                 continue;
             }
 
             // The past of a new derived source is all in the history of its parent.
-            let stored = if self.served.derivations().derived_sources().contains(&id) { id } else { root };
-            let source = &SourcePlan { name: target.sources[stored].name.clone(), ..source.clone() };
+            let history_source = if self.served.derivations().derived_sources().contains(&id) { id } else { root };
+            let source = &SourcePlan { name: target.sources[history_source].name.clone(), ..source.clone() };
             let views =
                 || target.served_views().filter(|view| view.source == id && view.is_backfilled_at(target.index));
             if views().next().is_none() {
@@ -425,21 +437,21 @@ impl BackfillDraft<'_> {
             }
 
             let ladders = views().flat_map(|view| &view.ladders);
-            let new = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
-            let from = needed_from(source, new, self.source(stored).clock);
+            let new_ladders = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
+            let from = needed_from(source, new_ladders, self.source(history_source).clock);
             let in_log_from = source.log_needed_from(from);
-            // Both are the time of the newest event that is not read. Only `lacking` takes the import into account.
-            let mut missing = Timestamp::MIN;
-            let mut lacking = source.newest_missing(missing);
-            for (partition, found) in past.find(stored, source, in_log_from, self.change.allow_gap).await? {
+            // The time of the newest event that is not read, and of the newest that the import does not supply either.
+            let mut newest_unread = Timestamp::MIN;
+            let mut newest_uncovered = source.newest_missing(newest_unread);
+            for (partition, found) in past.find(history_source, source, in_log_from, self.change.allow_gap).await? {
                 self.request.partitions.insert(partition.in_source(id), found.read);
-                missing = missing.max(found.newest_missing);
-                lacking = lacking.max(past.lacking(source, partition, &found));
+                newest_unread = newest_unread.max(found.newest_missing);
+                newest_uncovered = newest_uncovered.max(past.lacking(source, partition, &found));
             }
 
-            let has_gap = missing > Timestamp::MIN;
+            let has_gap = newest_unread > Timestamp::MIN;
             match source.kind {
-                SourceKind::ChangingRows(..) if has_gap && missing >= from => {
+                SourceKind::ChangingRows(..) if has_gap && newest_unread >= from => {
                     let advice = "restore its files, or rename the source, which loads its topic again";
                     return Err(ClassifiedError::refused(format!(
                         "the event history lacks changes of `{}`, which has `row_key`; {advice}",
@@ -458,9 +470,9 @@ impl BackfillDraft<'_> {
                 SourceKind::Events | SourceKind::Table(_) | SourceKind::ChangingRows(..) | SourceKind::Derived(_) => {}
             }
 
-            self.lacks_records |= missing >= from.max(target.imports().imported_until(id));
+            self.lacks_records |= newest_unread >= from.max(target.imports().imported_until(id));
             let skipped = self.add_import(target, id, from - source.id_retention()).await?;
-            self.source(id).newest_missing = lacking.max(skipped);
+            self.source(id).newest_missing = newest_uncovered.max(skipped);
         }
         Ok(())
     }
@@ -548,7 +560,8 @@ impl BackfillDraft<'_> {
     /// Refuses a change that would make whole features partial. If only an import's own files cause that, the import's
     /// warnings name the features instead.
     fn check_coverage(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
-        if self.change.allow_gap || self.change.import.is_some() && !self.lacks_records {
+        let is_import_without_gap = self.change.import.is_some() && !self.lacks_records;
+        if self.change.allow_gap || is_import_without_gap {
             return Ok(());
         }
 
@@ -562,7 +575,8 @@ impl BackfillDraft<'_> {
             )));
         }
 
-        // A rebuild that the user has not requested must not lose events.
+        // A rebuild that the user has not requested must not lose events. A repair is started by the cluster itself, so
+        // none of its rebuilds were requested.
         let is_unasked = |name: &&String| !self.change.fill.repair.is_empty() || !self.change.rebuild.contains(*name);
         let mut unasked = self.request.rebuild.iter().filter(is_unasked).filter_map(|name| self.served.view(name));
         if let Some(view) = unasked.find(|view| {

@@ -28,12 +28,13 @@ impl ChangePlanner {
         allow_gap: bool,
     ) -> Result<ImportSeam, ClassifiedError> {
         let source = &served.sources[id];
-        let found = past.find(id, source, proposal.from, true).await?;
+        let found = past.find(id, source, proposal.from, /* allow_gap */ true).await?;
         let missing =
             found.values().map(|partition| partition.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
 
         let mut seam = ImportSeam::new(proposal, source.past.import.as_ref(), missing);
         for pass in [SeamPass::Beginning, SeamPass::End] {
+            // Skip a pass that is not needed, or that would start after the topic's newest event, if that is known.
             let newest = past.reached.max_event_time(id).unwrap_or(Timestamp::MAX);
             let Some(from) = seam.start_of(pass).filter(|from| *from <= newest) else { continue };
             let scan = SeamScan { seam, pass };
@@ -42,8 +43,8 @@ impl ChangePlanner {
         Ok(seam)
     }
 
-    /// Counts the topic's events within `times` that are included in addition to the import of those times, because
-    /// they were replayed after the import.
+    /// Counts the dead letters with an event time in `times` that were replayed after that time had been imported. Such
+    /// events count on top of the imported rows.
     pub async fn count_replayed(
         &self,
         served: &Plan,
@@ -58,7 +59,7 @@ impl ChangePlanner {
 
         let from = source.log_needed_from(times.start);
         let count = ReplayCount { source: source.clone(), times, events: 0 };
-        Ok(self.scan_event_times(served, id, from, true, count).await?.events)
+        Ok(self.scan_event_times(served, id, from, /* allow_gap */ true, count).await?.events)
     }
 
     /// Runs the last checks before a backfill with an import takes effect. The files must still exist: an upload skips
@@ -78,6 +79,7 @@ impl ChangePlanner {
         let Some(import) = backfill.request.import.as_ref().filter(|_| backfill.is_addition()) else { return Ok(()) };
         let from = served.sources[import.source].past.import.as_ref().map(|earlier| earlier.until());
         let from = from.unwrap_or(Timestamp::MIN);
+        // `backfill.at` is the position in the log at which the backfill began.
         if backfill.at.max_event_time(import.source).is_some_and(|newest| newest < from) {
             return Ok(());
         }
@@ -86,7 +88,7 @@ impl ChangePlanner {
         self.services.router.positions(&self.services.router.replicas().view().fed(), &backfill.at.offsets).await;
 
         let search = IntervalSearch { times: from..import.until, before: backfill.at.offsets.clone(), found: None };
-        match self.scan_event_times(served, import.source, from, false, search).await?.found {
+        match self.scan_event_times(served, import.source, from, /* allow_gap */ false, search).await?.found {
             None => Ok(()),
             Some(time) => Err(ClassifiedError::refused(format!(
                 "the topic got an event of {time} while the import of that time began; repeat the import"

@@ -1,4 +1,5 @@
-//! Estimates from the definitions how much memory the answers to a read need.
+//! Estimates from the definitions how much memory the answers to a read need: a fixed part, and an upper bound for
+//! values of variable size, such as texts and lists. A *result* is a feature, identified by its index in its view.
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_admission::ReplySize;
@@ -33,13 +34,17 @@ pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s 
 
 /// An upper bound of [`Value::variable_bytes`]; 0 for numbers and booleans.
 pub(crate) fn variable_bytes_max(plan: &Plan, view: usize, result: usize) -> usize {
+    // A view's aggregates (`features`) are numbered before its other results.
     let is_aggregate = plan.views.get(view).is_some_and(|view| result < view.features.len());
     let text = if is_aggregate { TEXT_BYTES_MAX } else { TABLE_TEXT_BYTES_MAX };
     let content = match plan.reads().readable(view).result_type(result) {
         ResultType::Scalar(ValueType::Text) => text,
+        // These types need a `Value`, but no variable content. A vector's numbers are counted in the fixed part.
         ResultType::Scalar(ValueType::Timestamp) | ResultType::Vector(_) => 0,
         ResultType::Scalar(_) => return 0,
         ResultType::List(list) | ResultType::Counts(list) => {
+            // A list that is not native comes from one of the older list operators, so the limit for aggregates
+            // applies.
             let text = if list.is_native { text } else { TEXT_BYTES_MAX };
             usize::from(list.max) * (size_of::<(Value, u64)>() + if list.item == ValueType::Text { text } else { 0 })
         }

@@ -5,11 +5,13 @@ use featuregrid_actors::shard::{AnswerTable, ViewAnswer};
 
 use super::ReadError;
 
-/// An answer for each entity and each selection of a [`RoutedRead`](super::RoutedRead).
+/// An answer for each entity and each selection (a view with its requested features) of a
+/// [`RoutedRead`](super::RoutedRead).
 #[derive(Debug, PartialEq)]
 pub struct ReadAnswers {
     entities: usize,
     selections: usize,
+    /// Each table with the charge that accounts for its memory.
     tables: Vec<(AnswerTable, AnswerCharge)>,
     /// The location of each answer in `tables`, ordered by entity and then by selection.
     places: Vec<AnswerPlace>,

@@ -38,6 +38,7 @@ impl ReadRouter {
         };
         self.read(read).await?;
 
+        // `holders` lists the nodes to ask, and is empty if the range is served locally or by no node.
         let remote = self
             .remote_reads
             .as_ref()
@@ -60,6 +61,7 @@ impl ReadRouter {
     ) -> Result<EntityExplanation, ReadError> {
         let range = self.range_of(&query.key);
         let handle = self.shard_of(range);
+        // `awaits` is true while the local replica does not serve yet.
         if self.awaits(&self.replicas.view(), range)? {
             return Err(ReadError::Rebuilding);
         }

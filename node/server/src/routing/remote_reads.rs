@@ -1,5 +1,8 @@
 //! Forwards reads of ranges without a local replica: to the owner first, with a hedged request to the next replica if
 //! it is slow.
+//!
+//! A *range* is a part of the key space, and its *holders* are the nodes that serve it. A *row* is the index of an
+//! entity in the read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -113,8 +116,8 @@ impl RoutedRead {
     }
 }
 
-/// Batches rows into requests. Rows with the same replica set share a request, which goes first to the node that owns
-/// most of them.
+/// Batches rows into requests. The keys of `groups` list nodes in order of preference. Groups with the same nodes in
+/// another order share a request, which uses the order of the largest group.
 fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>, rows_max: usize) -> Vec<(Vec<NodeId>, Vec<usize>)> {
     let mut batches: Vec<(Vec<NodeId>, Vec<usize>)> = Vec::new();
     while let Some(largest) = groups.iter().max_by_key(|(_, rows)| rows.len()).map(|(holders, _)| holders.clone()) {
@@ -136,8 +139,8 @@ fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>, rows_max: usize) -> Ve
 }
 
 /// The nodes to query for a range; empty if it is served locally or by no node.
-pub(super) fn holders(view: &ReplicaView, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
-    if view.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
+pub(super) fn holders(replicas: &ReplicaView, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
+    if replicas.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
 }
 
 impl ReadRouter {
@@ -152,7 +155,7 @@ impl ReadRouter {
         loop {
             // Subscribe before the attempt, so that no change during it is missed.
             let heartbeat = remote_reads.next_heartbeat();
-            let view = self.replicas.view();
+            let replicas = self.replicas.view();
             let suspend = async {
                 tokio::time::sleep(SUSPEND_AFTER).await;
                 read.suspend();
@@ -160,7 +163,7 @@ impl ReadRouter {
             };
             let attempt = tokio::select! {
                 biased;
-                attempt = self.try_read_distributed(remote_reads, &view, read, consistency) => attempt,
+                attempt = self.try_read_distributed(remote_reads, &replicas, read, consistency) => attempt,
                 never = suspend => match never {},
             };
             match attempt {
@@ -175,7 +178,7 @@ impl ReadRouter {
                 biased;
                 () = tokio::time::sleep_until(read.deadline.into()) => return Err(ReadError::NoReplica),
                 () = heartbeat => {}
-                () = self.replicas.replaced(&view) => {}
+                () = self.replicas.replaced(&replicas) => {}
             }
         }
     }
@@ -183,7 +186,7 @@ impl ReadRouter {
     async fn try_read_distributed(
         &self,
         remote_reads: &Arc<dyn RemoteReads>,
-        view: &ReplicaView,
+        replicas: &ReplicaView,
         read: &RoutedRead,
         consistency: ReadConsistency,
     ) -> Result<ReadAnswers, ReadError> {
@@ -192,14 +195,18 @@ impl ReadRouter {
             .entities
             .iter()
             .enumerate()
-            .map(|(row, EntityLookup { key, .. })| (view.range_of(KeyHash::of(key)), row))
+            .map(|(row, EntityLookup { key, .. })| (replicas.range_of(KeyHash::of(key)), row))
             .collect();
         by_range.sort_unstable();
         let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
         for rows in by_range.chunk_by(|one, other| one.0 == other.0) {
             let range = rows[0].0;
-            let mut nodes = holders(view, remote_reads, range);
-            if nodes.is_empty() && consistency.max_staleness().is_some() && view.state(range) == ReplicaState::Absent {
+            let mut nodes = holders(replicas, remote_reads, range);
+            // A read that tolerates staleness can also use a remote replica that does not serve yet.
+            if nodes.is_empty()
+                && consistency.max_staleness().is_some()
+                && replicas.state(range) == ReplicaState::Absent
+            {
                 nodes = remote_reads.placed(range);
             }
             groups.entry(nodes).or_default().extend(rows.iter().map(|(_, row)| row));
@@ -208,6 +215,7 @@ impl ReadRouter {
 
         // Size the requests so that each message, and all awaited replies together, stay within their limits.
         let plan = self.plan();
+        // If the definitions have changed, the selections do not fit `plan`, and are left out of the estimate.
         let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == read.index));
         let readings: usize = read.selections.iter().map(|selection| selection.results.len()).sum();
         let sent: usize = read.sent.iter().map(|sent| sent.row_bytes_max()).sum();
@@ -221,6 +229,7 @@ impl ReadRouter {
                 let answered = send_request(Arc::clone(remote_reads), holders, request, read.deadline);
                 async move { (rows, answered.await) }
             })
+            // The awaited replies may take a 32nd of the memory limit, up to `AWAITED_BYTES_MAX`.
             .buffer_unordered(memory::share(32, AWAITED_BYTES_MAX).div_ceil(largest));
 
         let local_read = async {
@@ -228,6 +237,7 @@ impl ReadRouter {
                 true => Ok(ReadAnswers::new(0, read.selections.len())),
                 false => self.read_local(&read.subset(&local_rows), consistency).await,
             };
+            // Only waiting for other nodes remains, so admission control may run another read.
             if let Some(ticket) = &read.ticket {
                 ticket.end_turn();
             }
@@ -288,8 +298,8 @@ impl ReadRouter {
         busy
     }
 
-    /// The canonical pages of a view of a range, local or remote; `None` if they cannot be read at a single offset
-    /// vector.
+    /// The pages (encoded entity states) of a view in a range, local or remote. `None` if they cannot all be read at
+    /// the same offsets.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Option<RangePages> {
         let holders = self
             .remote_reads

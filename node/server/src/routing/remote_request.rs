@@ -1,4 +1,7 @@
 //! Read requests and replies between nodes. The receiver answers from local state and never forwards a request.
+//!
+//! A *page* is an encoded part of one entity's state. The *format level* is the version of the messages that all nodes
+//! of the cluster understand.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,6 +36,7 @@ const PAGES_BYTES_MAX: usize = 1 << 20;
 pub struct RemoteQuery {
     /// Each view with the indexes of its selected results.
     selections: Vec<(usize, Vec<usize>)>,
+    /// The request values of each selection.
     sent: Vec<TypedRequestColumns>,
     /// The key and evaluation time of each entity.
     entities: Vec<(Vec<u8>, AsOf)>,
@@ -192,6 +196,7 @@ impl ReadRouter {
             RemoteRequest::Read { index, query } => {
                 let level = self.plans.format_level();
                 match self.read_for_peer(index, query).await {
+                    // Below this level, the peer may run a release that cannot decode `Overloaded`.
                     Err(ReadError::Overloaded) if level < FormatLevel::PACKED_PEER_READS => Err(ReadError::NoReplica),
                     answers => answers.map(|answers| RemoteReply::readings(&answers, level)),
                 }
@@ -221,9 +226,10 @@ impl ReadRouter {
         let (mut read, consistency) = query.read(index);
         let ticket = self.admission.ticket(ReadClass::Peer, read.deadline.saturating_duration_since(Instant::now()));
         read.ticket = Some(Arc::clone(&ticket));
+        // Charge the size of the request to the ticket.
         ticket.receive(read.entities.iter().map(|entity| entity.key.len() + size_of::<u32>()).sum())?;
 
-        // Under other definitions, the shards will refuse the read.
+        // If the definitions have changed, the estimate is empty, because the shards will refuse the read anyway.
         let plan = self.plan();
         let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == index));
         let attempt = || async {

@@ -25,7 +25,8 @@ use super::{ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead};
 const KEYS_BYTES_MAX: usize = 1 << 20;
 const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The rest of a section that the loader on another node is fetching. A node holds at most one for each table.
+/// The rest of a *section* (the rows of a table in one key range) that the loader on another node is fetching. A node
+/// holds at most one for each table.
 pub(super) struct UnsentKeys {
     section: TableSection,
     /// The number of rows that were already sent.
@@ -55,6 +56,7 @@ pub struct LoaderHold {
     pub timeout: Duration,
 }
 
+/// Identifies who has requested a pause.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LoaderHolder {
     pub node: String,
@@ -99,13 +101,14 @@ impl LoaderStatus {
 }
 
 impl ReadRouter {
-    /// Raises `at_least` to the end of the first load of each table in the read (PROTOCOLS T R4), and applies the
-    /// requested offsets of a parent to its derived sources.
+    /// Raises `at_least` to the end of the first load of each table in the read, so that no half-loaded table answers.
+    /// Also applies the requested offsets of a parent to its derived sources.
     ///
-    /// Returns the error to report instead of `Behind` if the read does not reach these offsets. There is none if the
-    /// caller requested offsets too.
+    /// Fails if a first load has not ended. `Ok(Some(error))` is the error to report instead of `Behind` if the read
+    /// does not reach these offsets. There is none if the caller requested offsets too.
     pub(super) fn require_first_loads(&self, read: &mut RoutedRead) -> Result<Option<ReadError>, ReadError> {
         let plan = self.plan();
+        // The definitions have changed, so the view numbers of the read do not fit `plan`.
         if plan.index != read.index {
             return Ok(None);
         }
@@ -137,6 +140,7 @@ impl ReadRouter {
 
     /// The rows of a table in a range, from any replica that has reached `end`.
     pub async fn stored_keys(&self, view: ViewId, range: RangeId, end: Offset) -> Option<Vec<StoredKey>> {
+        // `holders` lists the nodes to ask, and is empty if the range is served locally or by no node.
         let remote = self.remote_reads.as_ref().map(|remote| (remote, holders(&self.replicas.view(), remote, range)));
         let Some((remote, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
             return self.shard_of(range).stored_keys(TableSection { view, range, end }).await.ok()?;

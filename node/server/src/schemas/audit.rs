@@ -24,6 +24,7 @@ const RETRIES: RetryPolicy = RetryPolicy { first: Duration::from_secs(1), max: I
 /// The stored ids that this node has used or audited, at most [`SCHEMAS_CACHED_MAX`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SchemaCensus {
+    /// False for an id that is stored as unknown to the registry.
     has_schema: BTreeMap<SchemaId, bool>,
     /// Ids for which the registry now has another schema than the store.
     pub conflicts: BTreeSet<SchemaId>,

@@ -38,8 +38,9 @@ pub struct SchemaCatalog {
 /// The progress of a lookup.
 #[derive(Clone, Debug, Default)]
 pub struct PendingSchema {
+    /// What delays the lookup, or `None` if no attempt has failed yet.
     pub delay: Option<LookupDelay>,
-    /// See [`SchemaLookup::was_absent`].
+    /// Whether the object store lacked the id. See [`SchemaLookup::was_absent`].
     pub was_absent: bool,
 }
 
@@ -87,6 +88,7 @@ impl SchemaCatalog {
             return Ok(Arc::clone(schema));
         }
 
+        // A record without a log timestamp is not in the log yet, so it comes from a client.
         let key = LookupKey { source, id, level, is_for_client: logged_at.is_none() };
         if let Some((pending, requested_at)) = state.lookups.get_mut(&key) {
             *requested_at = Instant::now();
@@ -168,7 +170,9 @@ impl SchemaCatalog {
 
         let Some((pending, requested_at)) = state.lookups.get_mut(&key) else { return false };
         *pending = PendingSchema { delay: lookup.delay().cloned(), was_absent: lookup.was_absent() };
-        let continues = !lookup.is_finished() && (lookup.result().is_some() || requested_at.elapsed() < ABANDON_AFTER);
+        // A lookup that has found its schema is never abandoned, and runs its remaining steps.
+        let is_abandoned = lookup.result().is_none() && requested_at.elapsed() >= ABANDON_AFTER;
+        let continues = !lookup.is_finished() && !is_abandoned;
         if !continues {
             state.lookups.remove(&key);
         }

@@ -112,6 +112,7 @@ impl Activity for ActivityService {
             .filter(|source| rights.sees_source(&source.name))
             .filter_map(|source| plan.sources.id_of(&source.name));
         Ok(Response::new(v1::GetTrafficResponse {
+            // The read counters cover all objects, so a caller with rights to only some objects does not get them.
             reads: (!rights.is_limited()).then(|| self.traffic.reads()),
             lag: self.traffic.lag(&visible.collect()),
         }))

@@ -58,6 +58,7 @@ impl IngestWorker {
         let plan = &self.plans.latest().plan;
         let partition_needs_polling = |(partition, state): (&PartitionId, &PartitionState)| {
             // Tables and derived sources are read from segments in the object store, rather than from Kafka.
+            // `feed.next()` is `Some` only if this node reads the partition itself.
             let reads_segments = plan.sources.has_segments(partition.source()) && state.feed.next().is_some();
             let awaits_dead_letters = !state.decoded.is_empty();
             state.waits.is_waiting() || awaits_dead_letters || reads_segments

@@ -39,6 +39,7 @@ pub(super) fn compact(
 
     for (partition, offsets) in compactor.finish() {
         for batch in offsets.chunks(BATCH_RECORDS) {
+            // Exclude readers of the topic, which could otherwise see a row and miss its deletion.
             let _no_reader = services.table_sources.reading.write();
             // New definitions may need other records.
             if services.plans.latest().index != plan.index || is_cancelled.load(Ordering::Relaxed) {
@@ -51,7 +52,8 @@ pub(super) fn compact(
     Ok(())
 }
 
-/// How far the loaders of all tables have read; `None` while one of them has no position.
+/// For each partition of `holder`, the offset up to which all `tables` have been loaded. `None` while one of them has
+/// no position in the topic.
 fn loaded_offsets(services: &NodeServices, holder: SourceId, tables: &[SourceId]) -> Option<OffsetVector> {
     let mut loaded = OffsetVector::default();
     for table in tables {

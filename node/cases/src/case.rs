@@ -63,12 +63,14 @@ impl<'y> TestCase<'y> {
     pub(crate) fn update(&self, plan: &Arc<Plan>, text: &mut EditedText<'_>) -> Result<(), CaseMistake> {
         let replay = CaseReplay::new(plan, &self.records)?;
         if replay.records.iter().any(|record| unexpected_outcome(record).is_some()) {
+            // The case still runs, to report any mistake in its reads.
             return self.run(plan).map(drop);
         }
 
         for read in &self.reads {
             for expected in &read.expected {
                 let readings = replay.evaluate(read, expected.view)?.readings;
+                // A view that lists no features gets all of them. `part.written` formats a value or a status as YAML.
                 if expected.features.is_empty() {
                     let all = plan.reads().readable(expected.view).results().zip(&readings);
                     let members = all.map(|(name, reading)| format!("{name}: {}", expected.part.written(reading)));
@@ -83,6 +85,7 @@ impl<'y> TestCase<'y> {
     }
 }
 
+/// The failure for a record whose outcome, such as accepted or late, is not the one written in the case.
 fn unexpected_outcome(ReplayedRecord { written, outcome, problem, .. }: &ReplayedRecord<'_>) -> Option<CaseFailure> {
     (*outcome != written.expected_outcome).then(|| {
         let advice = (*outcome != ACCEPTED).then(|| format!("if that is intended, write `$outcome: {outcome}` in it"));

@@ -23,6 +23,7 @@ struct TextEdit {
 
 impl<'t> EditedText<'t> {
     pub(crate) fn new(text: &'t str) -> Self {
+        // `\r\n` is one line break, which is counted at its `\n`.
         let breaks = text.match_indices(LINE_BREAKS).filter(|(at, _)| !text[*at..].starts_with("\r\n"));
         Self { text, line_starts: [0].into_iter().chain(breaks.map(|(at, _)| at + 1)).collect(), edits: Vec::new() }
     }
@@ -54,6 +55,7 @@ impl<'t> EditedText<'t> {
         };
 
         let line_break = ["\r\n", "\r"].into_iter().find(|ending| self.text.contains(ending)).unwrap_or("\n");
+        // Columns count from 1, so this indents by two spaces more than the key.
         let new_line = format!("{line_break}{}", " ".repeat(entry.at.column + 1));
         self.insert(
             self.line_end(after_colon),
@@ -93,7 +95,7 @@ impl<'t> EditedText<'t> {
     fn next_token(&self, from: usize) -> usize {
         let mut is_comment = false;
         self.skip_while(from, |c| {
-            is_comment = c == '#' || is_comment && !LINE_BREAKS.contains(&c);
+            is_comment = c == '#' || (is_comment && !LINE_BREAKS.contains(&c));
             is_comment || c.is_ascii_whitespace()
         })
     }

@@ -1,4 +1,7 @@
 //! Explains an unexpected value in a test case: lists the events and rows behind it, and whether each was counted.
+//!
+//! A *result* is one output of a view, identified by its index. A *joined view* computes its results with formulas over
+//! the results of other views, each of which is read by a *join*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -59,6 +62,7 @@ fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) ->
         rows(replay, entity)
     } else {
         let windows = windows(replay, entity, result);
+        // An unbounded window starts outside the range of valid timestamps, and gets no line.
         let bounded = windows.iter().filter(|window| Timestamp::from_micros(window.start.0).is_some());
         lines.extend(bounded.map(|window| format!("window from {} until {}", window.start, window.end)));
         let last_n = view.features.get(result).and_then(|feature| feature.window.last_n());
@@ -81,15 +85,16 @@ fn of_entity(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) ->
 fn rows(replay: &CaseReplay<'_>, entity: &EntityReadings) -> Vec<String> {
     let describe = |record: &ReplayedRecord<'_>| {
         let time = record.rows.iter().find(|row| row.key == entity.key)?.head.ts;
+        // A row has the time 0 if neither the table nor its record has a timestamp.
         let since = if time == Timestamp(0) { String::new() } else { format!(" from {time}") };
         Some(format!("line {}: a version of the row{since}", record.written.at.line))
     };
     replay.records_of(entity.view).filter_map(describe).collect()
 }
 
-/// The distinct time windows that a result covers, including baselines.
+/// The distinct time windows that a result covers, including the baseline windows that it is compared with.
 fn windows(replay: &CaseReplay<'_>, entity: &EntityReadings, result: usize) -> Vec<Range<Timestamp>> {
-    // Later events would put the read out of range.
+    // Later events are left out, because a read may be only a limited time behind the newest event.
     let is_earlier = |record: &ReplayedRecord<'_>| record.rows.iter().any(|row| row.head.ts < entity.as_of);
     let (explanation, _) = explain(replay, entity, result, is_earlier);
     let all = explanation.windows.into_iter().flat_map(|window| [window.own].into_iter().chain(window.baseline));
@@ -147,6 +152,7 @@ fn explain(
         sent: entity.sent.clone(),
         interval: None,
     };
+    // List the events of all times. `true` treats the entity as existing, even if no record is included.
     let mut events = EntityReplay::new(replay.plan, &query, Timestamp::MIN..Timestamp::MAX, true);
 
     let mut decoders = BTreeMap::new();

@@ -98,6 +98,7 @@ fn is_equal(expected: &YamlNode, value: &Value) -> bool {
         (TableCell::Null, Value::Null) => true,
         (TableCell::Bool(wanted), Value::Bool(truth)) => wanted == *truth,
         (TableCell::Number(wanted), Value::Int(_) | Value::Decimal { .. }) => {
+            // Compare the digits in their shortest form, so that `1.50` equals `1.5` without floating-point rounding.
             number::shortest(&wanted).is_some_and(|wanted| wanted == value.to_string())
         }
         (TableCell::Number(wanted), Value::Float(float)) => wanted.parse() == Ok(*float),

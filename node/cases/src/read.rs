@@ -54,6 +54,7 @@ impl<'y> CaseRead<'y> {
         }
 
         let declared = views.flat_map(|view| view.request());
+        // A field that is a member of a list of records may also be sent under the name of that list, `records`.
         let declared =
             distinct(declared.flat_map(|field| field.records.as_deref().into_iter().chain([field.name.as_str()])));
         for value in &self.request {
@@ -73,6 +74,7 @@ impl<'y> CaseRead<'y> {
                 return Err(entry.mistake(format!("the key has more than {KEY_PART_BYTES_MAX} bytes, the limit")));
             }
 
+            // A number must become the same key text as it does in the source's events.
             let is_number = matches!(cell(entry.value), TableCell::Number(_));
             parts.push(if is_number { plan.source_of(view).reading.number_key(text) } else { text.into() });
         }

@@ -32,15 +32,16 @@ impl CaseRecord {
         let mut records = Vec::new();
         for list in entries(section.value)? {
             let source = SourceId(list.position_in("source or table", &names)? as u16);
+            // A derived source is refused, because its events come from its parent.
             plan.sources[source].require_own_events().map_err(|why| list.mistake(why))?;
-            let (kind, home) = match plan.sources[source].kind {
+            let (kind, expected_section) = match plan.sources[source].kind {
                 SourceKind::Events | SourceKind::Derived(_) => ("source", "events"),
                 SourceKind::Table(_) => ("table", "rows"),
                 // Such a source has rows, but is declared as a source, so both sections are accepted.
                 SourceKind::ChangingRows(..) => ("source", section.name),
             };
-            if section.name != home {
-                return Err(list.mistake(format!("`{}` is a {kind}; move it to `{home}`", list.name)));
+            if section.name != expected_section {
+                return Err(list.mistake(format!("`{}` is a {kind}; move it to `{expected_section}`", list.name)));
             }
 
             for item in list.items()? {
@@ -105,6 +106,7 @@ fn bytes(cell: TableCell<'_>) -> Option<Vec<u8>> {
     (cell != TableCell::Null).then(|| cell.into_text().into_owned().into_bytes())
 }
 
+/// All valid values of `$outcome`: accepted, partly used, late, and each reason for a dead letter (a rejected record).
 fn outcomes() -> Vec<&'static str> {
     let refused = RecordOutcome::Late.refusal().into_iter().chain(DeadReason::ALL.map(DeadReason::name));
     [ACCEPTED, PARTLY_USED].into_iter().chain(refused).collect()

@@ -1,6 +1,7 @@
 //! Decodes the records of a case in their order, and evaluates its reads as `featuregrid eval` does.
 //!
-//! `lookups` passes the records on to derived sources.
+//! A record is decoded into *rows*, which are its contributions to the views. A *joined view* computes its results from
+//! other views, each of which is read by a *join*. `lookups` passes the records on to derived sources.
 
 mod lookups;
 
@@ -38,6 +39,7 @@ pub(crate) struct CaseReplay<'c> {
 }
 
 pub(crate) struct ReplayedRecord<'c> {
+    /// The record as written in the case file.
     pub(crate) written: &'c CaseRecord,
     pub(crate) partition: PartitionId,
     pub(crate) raw: RawRecord<'c>,
@@ -75,6 +77,7 @@ impl<'c> ReplayedRecord<'c> {
         Self {
             problem: decoder.explainer().explain(&record.raw, outcome).map(|quotation| quotation.reveal()),
             outcome: outcome.refusal().unwrap_or(if decoder.faults().is_empty() { ACCEPTED } else { PARTLY_USED }),
+            // `cut` takes the rows decoded since the last call, which are those of this record.
             rows: decoder.cut().map(|chunk| chunk.rows).unwrap_or_default(),
             changed: decoder.changed_row().cloned(),
             ..record
@@ -95,6 +98,7 @@ pub(crate) struct EntityReadings {
     pub(crate) as_of: Timestamp,
     /// The request values of the read.
     pub(crate) sent: TypedRequestColumns,
+    /// Whether the window edges of the read were exact.
     edge: EdgePrecision,
     pub(crate) readings: Vec<FeatureReading>,
 }
@@ -102,7 +106,8 @@ pub(crate) struct EntityReadings {
 /// All results of a view.
 pub(crate) struct EvaluatedView {
     pub(crate) readings: Vec<FeatureReading>,
-    /// The entities that were read to compute the results, by read index. A join whose key is null has no entry.
+    /// The entities that were read to compute the results. The map key is the view's index or, in a joined view, the
+    /// `read` number of each join. A join whose key is null has no entry.
     pub(crate) entities: BTreeMap<usize, EntityReadings>,
 }
 
@@ -157,6 +162,7 @@ impl<'c> CaseReplay<'c> {
         let mut current = CurrentRows::default();
         self.records_of(view).filter(move |ReplayedRecord { changed, raw, rows, .. }| {
             let Some(row) = changed else { return true };
+            // `current` tracks the latest version of each row, to determine from when this change applies.
             let change = current.replace(row, raw.offset, rows);
             change.since <= as_of
         })

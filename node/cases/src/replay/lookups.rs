@@ -1,5 +1,7 @@
 //! Computes the looked-up fields that derived sources add to the events of a test case. As in a training set from
 //! files, lookups go by event time and ignore when records arrived.
+//!
+//! A derived source copies the events of its *parent* source. A *lookup* reads a table or a view for one such event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,6 +61,7 @@ impl CaseReplay<'_> {
         record.prepare(&mut decoder);
 
         let mut events = Vec::new();
+        // `admit` bypasses the lateness check.
         decoder
             .record_and_inspect(&RawRecord { admit: true, ..record.raw }, |event| events.push(evaluator.begin(event)));
         events.into_iter().map(|event| self.complete(evaluator, event)).collect::<Result<_, _>>().map(RecordLookups)
@@ -71,6 +74,8 @@ impl CaseReplay<'_> {
         mut event: EventLookups,
     ) -> Result<Vec<LookupValue>, TrainingHistoryError> {
         for lookup in evaluator.lookups() {
+            // `selection` names the view and the results to read. The evaluator has its own plan, so the view is
+            // matched by name.
             while let Some(LookupRead { key, time, sent }) = evaluator.next_read(&mut event, lookup, LOOKUP_WAIT_MAX)
                 && let Some(selection) = evaluator.selection(lookup)
                 && let Some(view) = self.plan.view_index(&evaluator.readable().views[selection.view].name)

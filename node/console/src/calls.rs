@@ -97,7 +97,8 @@ impl NodeCalls {
         let mut headers = HeaderMap::from_iter(
             request.headers.get(AUTHORIZATION).map(|credential| (AUTHORIZATION, credential.clone())),
         );
-        // The node knows the roles of the caller, but not those of the console.
+        // Without `operate`, messages must not quote records. The node does not know the console's roles, so a header
+        // asks for that.
         if !backend.settings.roles.iter().any(|role| role == "operate") {
             headers.insert(QuotationPolicy::HIDE_HEADER, HeaderValue::from_static("true"));
         }
@@ -207,6 +208,7 @@ impl NodeCalls {
         Ok(within(CALL_TIMEOUT, self.admin("read")?.get_usage(v1::GetUsageRequest {})).await?)
     }
 
+    /// The status of the key ranges. `busy` also asks for their busiest keys, which needs the role `operate`.
     pub(crate) async fn ranges(&self, busy: bool) -> Result<Vec<v1::Range>, PageError> {
         let mut client = self.admin(if busy { "operate" } else { "read" })?;
         Ok(within(CALL_TIMEOUT, client.get_ranges(v1::GetRangesRequest { busy, sizes: false })).await?.ranges)
@@ -242,6 +244,7 @@ impl NodeCalls {
             Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => Vec::new(),
             reply => reply?.erasures,
         };
+        // Only these replies are expensive for the node, so only they are cached.
         if all.iter().any(|erasure| !erasure.complete || !erasure.absent_nodes.is_empty()) {
             *self.backend.erasures.lock() = Some(CachedErasures { fetched: Instant::now(), all: all.clone() });
         }

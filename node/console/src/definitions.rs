@@ -30,6 +30,7 @@ pub(crate) struct CurrentDefinitions {
 
 impl CurrentDefinitions {
     pub(crate) async fn fetch(calls: &NodeCalls) -> Result<Self, PageError> {
+        // `None` requests the latest version.
         let (mut reply, description) = tokio::try_join!(calls.definitions(None), calls.description())?;
         let text = reply.versions.pop().unwrap_or_default().text;
         let description = description.cloned();
@@ -40,7 +41,8 @@ impl CurrentDefinitions {
         compiled.map_err(|message| PageError::new(StatusCode::INTERNAL_SERVER_ERROR, message))
     }
 
-    /// Compiles `text`. If the node sent no description, one is derived from the plan.
+    /// Compiles `text`. `is_partial` means that the node has left out the objects that the caller may not see. If the
+    /// node sent no description, one is derived from the plan.
     pub(crate) fn compile(text: String, is_partial: bool, description: Option<Description>) -> Result<Self, String> {
         let unreadable = |errors| format!("this release cannot read the cluster's definitions: {errors}");
         let plan = match is_partial {

@@ -62,6 +62,7 @@ impl<'p> LineageGraph<'p> {
         let view = |entry: &str| view_boxes.get(entry.split(':').next()?).copied();
 
         let mut graph = Self::default();
+        // A table is drawn as a view. A derived source is fed by its parent source and by the views that it looks up.
         let root_sources = sources.iter().filter(|described| !described.is_table && described.parent.is_empty());
         graph.boxes.extend(root_sources.map(|root| source(&root.name)));
         for derived in sources.iter().filter(|derived| !derived.lookups.is_empty()) {
@@ -82,6 +83,8 @@ impl<'p> LineageGraph<'p> {
             true => Some(service(entry)),
             false => view(entry),
         };
+        // The inputs of a sink are read from the YAML text: `from` names another sink, and `features` services or
+        // views.
         for name in definitions.names("sinks") {
             let words = |key| definitions.words(&["sinks", name, key]).into_iter();
             graph.add(sink(name), words("from").map(sink).chain(words("features").filter_map(service_or_view)));

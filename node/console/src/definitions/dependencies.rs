@@ -1,5 +1,9 @@
 //! Finds the inputs of a feature, and the features and sinks that use it. Objects that could not be compiled are
 //! omitted.
+//!
+//! A *stored* view aggregates the events of a source. A *joined* view has no state, and computes its features from
+//! those of other views. The features of either kind are its *results*, and the *derived* ones are computed by a
+//! formula.
 
 use featuregrid_protocol::plan::{FormulaInput, Plan, ReadableView};
 
@@ -40,6 +44,8 @@ impl<'p> CompiledFeature<'p> {
         let request = |index: usize| Some(FeatureInput::Request(&view.request().get(index)?.name));
 
         match view {
+            // A formula's inputs are numbered: the values of the joins, then the view's own results, then request
+            // values.
             ReadableView::Joined(joined) => {
                 let inputs = joined.derived.get(result).into_iter().flat_map(|computed| computed.formula.inputs());
                 let input = |(input, _)| match (joined.formula_input(input), joined.inputs.get(input)) {
@@ -54,6 +60,8 @@ impl<'p> CompiledFeature<'p> {
             // The results of a stored view are its aggregates, followed by its derived features.
             ReadableView::Stored(stored) => match stored.features.get(result) {
                 Some(aggregate) => {
+                    // The measure has the expressions that are aggregated. A slot is the index of a field in the
+                    // source.
                     let measure = &stored.measures[stored.ladders[aggregate.ladder].columns[aggregate.column].measure];
                     let value = measure.value.as_ref().map(|(value, _)| value);
                     let expressions = [value, measure.rank.as_ref(), measure.filter.as_ref(), stored.filter.as_ref()];
@@ -86,6 +94,7 @@ impl<'p> CompiledFeature<'p> {
     /// The features that have this feature as an input.
     pub(crate) fn dependents(self) -> Vec<FeatureName<'p>> {
         let Self { plan, view: this_view, .. } = self;
+        // Another stored view can use this feature only through a lookup of its source.
         let views = plan.reads().readable_views().filter(|candidate| match candidate {
             ReadableView::Stored(view) => view.name == this_view.name() || view.uses_lookups(),
             ReadableView::Joined(_) => true,
@@ -110,6 +119,7 @@ impl<'p> CompiledFeature<'p> {
         let ReadableView::Stored(view) = self.view else { return Vec::new() };
         let Some(feature) = view.features.get(self.result) else { return Vec::new() };
         let others = view.features.iter().filter(|other| other.name != feature.name);
+        // `ladder` and `column` identify the stored aggregate that a feature reads.
         let others = others.filter(|other| {
             (other.operator, other.ladder, other.column) == (feature.operator, feature.ladder, feature.column)
         });

@@ -18,8 +18,8 @@ const NAME_CHARS_MAX: usize = 18;
 
 struct ColumnLayout<'p> {
     columns: BTreeMap<LineageBox<'p>, usize>,
-    /// The vertical center of each slot, by column and box. In a later column, the slot is for the box's outgoing
-    /// edges.
+    /// The vertical center of each slot, by column and box. In the box's own column, the slot holds the box. In a later
+    /// column, it holds the box's outgoing edges that pass through.
     centers: BTreeMap<(usize, LineageBox<'p>), usize>,
     height: usize,
 }
@@ -88,7 +88,8 @@ impl<'p> LineageGraph<'p> {
 
         let mut centers = BTreeMap::new();
         for column in 0..ranks.len() {
-            // Order the slots by the mean position of their inputs, so that few edges cross.
+            // Order the slots by the mean position of their inputs, so that few edges cross. Slots without inputs go
+            // last. These include all of column 0, so `column - 1` cannot underflow.
             let mut slots = Vec::from_iter(slots(column));
             slots.sort_by_cached_key(|&vertex| {
                 let feeding = if columns[&vertex] == column { self.upstream(vertex).collect() } else { vec![vertex] };

@@ -22,6 +22,7 @@ use crate::view::table::table;
 const DRAWN_BOXES_MAX: usize = 60;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
+    // Empty names request the health of all features.
     let (definitions, health, usage) =
         tokio::join!(CurrentDefinitions::fetch(calls), calls.health("", ""), calls.usage());
     let definitions = definitions?;
@@ -34,6 +35,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let service = selected.filter(|object| object.kind == DefinitionKind::Service);
     let service = service
         .and_then(|service| definitions.description.services.iter().find(|described| described.name == service.name));
+    // List the features of the selected service or view, or else those of all views in the graph.
     features.retain(|feature| match (service, selected) {
         (Some(service), _) => service.features.contains(&feature.name.to_string()),
         (_, Some(selected)) if selected.kind.has_features() => selected.name == feature.view.name,
@@ -72,6 +74,7 @@ fn selection<'p>(
         return definitions.view(name).map(LineageBox::of_view).or_else(|unknown| source.ok_or(unknown)).map(Some);
     };
 
+    // An id has the form `SECTION.NAME`.
     let name = id.rsplit('.').next().unwrap_or(id);
     let found = graph.boxes.iter().find(|object| object.id() == id).copied();
     found.map(Some).ok_or_else(|| PageError::unknown("definition", name, graph.boxes.iter().map(|object| object.name)))

@@ -1,4 +1,7 @@
 //! The Cluster page: the members, and one square per key range that shows its owner and the node to which it is moving.
+//!
+//! The first entry of a range's `placed` is its desired owner. A range is *misplaced*, and shown as moving, while its
+//! owner is another node.
 
 use std::collections::BTreeSet;
 
@@ -43,6 +46,7 @@ impl NodeMarks<'_> {
 }
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
+    // With `true`, the ranges also list their hot keys, which the node has to fetch from the owners.
     let (members, ranges) = tokio::try_join!(calls.members(), calls.ranges(false))?;
     let hot = if query.get("hot").is_some() { Some(calls.ranges(true).await) } else { None };
     let names = members.iter().map(|member| &*member.name).chain(ranges.iter().map(|range| &*range.owner));

@@ -1,5 +1,5 @@
-//! The page with the dead letters of the sources, or of one sink. Listing them reads them all, so the page never
-//! refreshes itself.
+//! The page with the dead letters (rejected or undelivered records) of the sources, or of one sink. Listing them reads
+//! them all, so the page never refreshes itself.
 
 use std::collections::BTreeMap;
 
@@ -84,6 +84,7 @@ fn of_source(record: DeadLetter) -> ListedRecord {
     ListedRecord {
         origin: format!("{} {}", record.source, record.partition),
         offset: Some(record.offset),
+        // `i64::MAX` means that the record has no timestamp.
         time_micros: Some(record.timestamp_micros).filter(|micros| *micros != i64::MAX),
         content: cut(head.as_bytes())
             + &record.payload.as_deref().map_or_else(|| "(only in the topic)".to_owned(), cut),
@@ -115,11 +116,13 @@ fn reasons(query: &PageQuery, records: &[ListedRecord]) -> Markup {
         *counts.entry(&*record.reason).or_default() += 1;
     }
 
+    // `records` is the page number of the table, which a new filter resets. An empty value removes a parameter.
     let link = |reason| query.with("records", "").with("reason", reason).link("");
     html! {
         span #reasons {
             (choice(&link(""), query.get("reason").is_none(), "all"))
             @for (reason, count) in counts {
+                // With a filter, only the chosen reason is among the records.
                 (choice(&link(reason), query.get("reason").is_some(), format!("{reason} {}", format::count(count))))
             }
         }

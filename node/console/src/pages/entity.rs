@@ -25,13 +25,14 @@ const WINDOWS_MAX: usize = 6;
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let definitions = CurrentDefinitions::fetch(calls).await?;
-    // Default to a feature view, whose keys are more informative than a table's.
+    // Default to a feature view, whose keys are more informative than a table's. This kind sorts first.
     let first = definitions.views().min_by_key(|view| view.kind).map(|view| view.name);
     let Some(name) = query.get("view").or(first) else { return Ok(ConsolePage::without_rights("Entity", "view")) };
     let view = definitions.view(name)?;
     let feature = query.get("feature").or(view.features.first().map(|feature| &*feature.name)).unwrap_or_default();
     view.feature(feature)?;
 
+    // An empty value removes a parameter. `events` and `tile` belong to the Explain page.
     let query = &query.with("view", name).with("feature", feature).with("events", "").with("tile", "");
     let request = explain::request(query)?;
     let form = form(query, &definitions, view);
@@ -40,7 +41,8 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         return Ok(ConsolePage::new("Entity", html! { (form) (keys) }));
     }
 
-    // The chart also shows the windows of the features that share the selected feature's tiles.
+    // The chart also shows the windows of the features that share the selected feature's tiles, unless the node had to
+    // replay past events, which each further call would repeat.
     let reply = calls.explain(request.clone()).await?;
     let compiled = definitions.compiled(FeatureName { view: name, feature }).filter(|_| !reply.is_replayed);
     let others = compiled.map(|feature| feature.other_windows()).unwrap_or_default().into_iter().take(WINDOWS_MAX - 1);
@@ -59,6 +61,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     Ok(match other_views.iter().any(ViewValues::is_refused) {
         // No refresh, because the node would write the refusal to its audit log each time.
         true => page,
+        // One more second for each batch of calls.
         false => page.refreshed_every(2 + (other_views.len() / CALLS_AT_A_TIME) as u32),
     })
 }
@@ -124,6 +127,7 @@ fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: DescribedView
     }
 }
 
+/// Renders the tiles and the values of the selected view.
 fn state(
     query: &PageQuery,
     view: DescribedView<'_>,

@@ -18,7 +18,7 @@ const LIMITS: [u32; 2] = [20, 100];
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let description = calls.description().await?.ok_or_else(PageError::earlier_release)?;
-    // Skip the sources that are described by name only, because the caller merely sees a view of them.
+    // A source without `event_timestamp` is described by name only, because the caller may see just a view of it.
     let sources = description.sources.iter().filter(|described| described.event_timestamp.is_some());
     let sources: Vec<_> = sources.map(|described| described.name.as_str()).collect();
     let Some(source) = query.get("source").or(sources.first().copied()) else {
@@ -36,6 +36,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     };
     let records = match calls.events(source, limit).await {
         Ok(records) => card("Records", limits, record_table(query, &records)),
+        // If only the default source fails, the page still offers the others.
         Err(error) if query.get("source").is_none() => missing_part("The records", &error),
         Err(error) => return Err(error),
     };

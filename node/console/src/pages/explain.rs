@@ -1,5 +1,8 @@
 //! The Explain page: one value with its window, inputs, events and tiles (partial aggregates for slices of time). The
 //! page shows one moment, and never refreshes itself.
+//!
+//! In links, `query.with(name, "")` removes a parameter, and `link("")` leads to the current page. The id of a table,
+//! such as `listed-events`, is also the parameter for its page number.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -50,6 +53,7 @@ pub(super) fn request(query: &PageQuery) -> Result<ExplainRequest, PageError> {
         request: request.collect(),
         events: query.get("events").is_some(),
         tile_micros: query.time_micros("tile")?,
+        // The most records to read, where 0 means no limit.
         scan: if query.get("scan") == Some("all") { Some(0) } else { query.number("scan")? },
         served: None,
     })
@@ -161,6 +165,7 @@ fn events(query: &PageQuery, reply: &ExplainResponse) -> Markup {
     card(&title, if is_cut { "Only the newest are listed; all are checked." } else { "Newest first" }, rows)
 }
 
+/// Renders a looked-up value. A `mark` tells that the value is approximate or was found late.
 fn lookup(v1::ExplainedLookup { name, value, mark }: &v1::ExplainedLookup) -> Markup {
     html! { (code(format!("{name}={value}"))) @if !mark.is_empty() { " " (badge(mark)) } }
 }
@@ -171,12 +176,13 @@ fn value(json: &str) -> Markup {
 
 fn inputs(query: &PageQuery, inputs: &[v1::ExplainedInput]) -> Markup {
     let rows = table(query, "inputs", [Left("Input"), Right("Value"), Left("Status"), Left("From")], inputs, |input| {
+        // A request value, or a join whose key is null, has no view and cannot be explained further.
         if input.view.is_empty() {
             let status = (input.status() != v1::Status::Unspecified).then(|| badge(input.status().as_str_name()));
             return [code(&input.name), value(&input.value), or_dash(status), text("")];
         }
 
-        // Another view may not declare the request values of this one.
+        // Request values are passed on only within the same view, because another view may not declare them.
         let next = match query.get("view") == Some(&input.view) {
             true => query.with("feature", &input.feature),
             false => target(query, &input.view, &input.feature, &input.keys),

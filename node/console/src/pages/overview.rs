@@ -32,6 +32,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         calls.tables(),
         calls.sinks(),
         calls.erasures(),
+        // Empty names select all features.
         calls.health("", ""),
         calls.traffic()
     );
@@ -62,6 +63,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         problems.add_drift(&health.features);
     }
 
+    // A node that knows only format level 1 reports 0.
     let versions = format!("control index {} · format level {}", status.control_index, status.format_level.max(1));
     let content = html! {
         div data-live {
@@ -250,6 +252,8 @@ fn table_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
     html! { @if !tables.is_empty() { (card("Tables", "", rows)) } }
 }
 
+/// The card for derived sources, which add looked-up fields to the events of a parent source. The node lists them among
+/// the tables.
 fn derived_states(query: &PageQuery, tables: &[TableSummary]) -> Markup {
     let columns = [
         Left("Source"),

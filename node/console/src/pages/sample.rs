@@ -52,6 +52,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     for keys in keys.chunks(CALLS_AT_A_TIME) {
         values.extend(try_join_all(keys.iter().map(|key| SampledValue::fetch(calls, name, key))).await?);
     }
+    // Greatest first, and non-numeric values last.
     values.sort_by(|a, b| b.number().unwrap_or(f64::MIN).total_cmp(&a.number().unwrap_or(f64::MIN)));
 
     let rows = table(query, "sample", [Left("Key"), Right("Value")], &values, |SampledValue { query, value }| {

@@ -2,6 +2,9 @@
 //! aggregate of one slice of time.
 //!
 //! The axis is not linear in time: old tiles cover hours, and the newest ones a single event.
+//!
+//! Besides ordinary tiles (`kind` is `tile`), there are single events (`event`), and the lifetime aggregate, which has
+//! no start.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::{ExplainedTile, ExplainedWindow};
@@ -19,8 +22,9 @@ const RUN_BARS_MAX: usize = 60;
 const CHART_BARS_MIN: usize = 40;
 
 pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str, ExplainedWindow)]) -> Markup {
+    // The bars show the tiles' values if all are numeric, and otherwise their event counts.
     let numbers: Option<Vec<f64>> = tiles.iter().map(number).collect();
-    let runs: Vec<_> = tiles.chunk_by(|a, b| kind(a) == kind(b)).collect();
+    let runs: Vec<_> = tiles.chunk_by(|a, b| length_label(a) == length_label(b)).collect();
     // A lone tile with a different length is the remainder of a longer tile that an edge has cut, and gets no label.
     let has_label = |run: &[ExplainedTile]| run.len() > 1 || run[0].kind != "tile";
     let room = |run: &[ExplainedTile]| if has_label(run) { run.len().clamp(RUN_BARS_MIN, RUN_BARS_MAX) } else { 1 };
@@ -28,15 +32,17 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
 
     let mut bars: Vec<ChartBar> = Vec::new();
     let mut labels = Vec::new();
-    let mut start = 0.0;
+    // Positions are fractions of the chart's width.
+    let mut next_left = 0.0;
     for run in &runs {
         if has_label(run) {
-            labels.push(tick(start, &kind(&run[0])));
+            labels.push(tick(next_left, &length_label(&run[0])));
         }
+        // The bars of a longer run than `RUN_BARS_MAX` are narrowed to fit.
         let width = 1.0 / all_room * (RUN_BARS_MAX as f64 / run.len() as f64).min(1.0);
         for (index, tile) in run.iter().enumerate() {
             bars.push(ChartBar {
-                left: start + index as f64 * width,
+                left: next_left + index as f64 * width,
                 width,
                 value: numbers.as_ref().map_or(tile.events as f64, |numbers| numbers[bars.len()]),
                 class: if tile.in_window { "" } else { "muted" },
@@ -44,7 +50,7 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
                 link: Some(link(query, tile)),
             });
         }
-        start += room(run) as f64 / all_room;
+        next_left += room(run) as f64 / all_room;
     }
 
     // Below the bars come the labels, and a line for each window that spans the tiles it covers.
@@ -56,7 +62,7 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
             @let y = BASELINE + (line + 1) as f64 * LINE_HEIGHT + 2.0;
             @let covered = first.zip(last).filter(|(first, last)| first <= last);
             @let (left, right) = covered
-                .map_or((start, start), |(first, last)| (bars[first].left, bars[last].left + bars[last].width));
+                .map_or((next_left, next_left), |(first, last)| (bars[first].left, bars[last].left + bars[last].width));
             g.window.chosen[query.get("feature") == Some(*name)] {
                 rect x=(percent(left)) width=(percent(right - left)) y=(y) height=(LINE_HEIGHT - 3.0) rx="4" {}
                 @let is_at_end = left > 0.8;
@@ -76,7 +82,7 @@ fn number(tile: &ExplainedTile) -> Option<f64> {
     if tile.value == "null" { Some(0.0) } else { tile.value.parse().ok() }
 }
 
-fn kind(tile: &ExplainedTile) -> String {
+fn length_label(tile: &ExplainedTile) -> String {
     match tile.start_micros {
         Some(_) if tile.kind == "event" => "single events".to_owned(),
         Some(start) => format!("{} tiles", Span(tile.end_micros.saturating_sub(start))),
@@ -97,6 +103,7 @@ pub(super) fn interval(tile: &ExplainedTile) -> String {
 
 /// The link to the page that lists the tile's events.
 pub(super) fn link(query: &PageQuery, tile: &ExplainedTile) -> String {
+    // The parameter `tile` is any time inside the tile. An empty value removes a parameter.
     let time = Timestamp(tile.start_micros.unwrap_or(tile.end_micros.saturating_sub(1)));
     query.with("events", "").with("listed-events", "").with("tile", &time.to_string()).link("explain")
 }

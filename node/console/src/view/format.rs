@@ -20,6 +20,7 @@ pub(crate) fn count(number: u64) -> String {
 pub(crate) fn estimate(number: f64) -> String {
     match number.abs() {
         0.0 => "0".to_owned(),
+        // Round through scientific notation, and print the result as a plain decimal.
         0.001..100.0 => format!("{number:.2e}").parse().unwrap_or(number).to_string(),
         size @ 100.0..1e15 => format!("{}{}", if number < 0.0 { "-" } else { "" }, count(size.round() as u64)),
         _ => format!("{number:.2e}"),

@@ -69,6 +69,7 @@ pub(super) fn section(
     features.retain(|feature| query.get("owner").is_none_or(|owner| owner == feature.metadata.owner));
 
     let chosen = FILTERS.iter().find(|filter| query.get(filter.name).is_some());
+    // An empty value removes a parameter, and `link("")` links to the current page.
     let unfiltered = FILTERS.iter().fold(query.clone(), |query, filter| query.with(filter.name, ""));
     let choices = html! {
         (choice(&unfiltered.link(""), chosen.is_none(), format!("all {}", features.len())))
@@ -115,6 +116,7 @@ fn feature_table(query: &PageQuery, definitions: &CurrentDefinitions, features: 
     table(query, "features", columns, features, |listed| {
         let FeatureName { view, feature } = listed.name;
         let served = listed.health.and_then(|health| health.served.as_ref());
+        // The population stability index (PSI) measures how far the served values have drifted from a reference.
         let psi = listed.health.and_then(|health| {
             let psi = health.psi?;
             Some(html! { @if health.has_drifted { (badge("drifted")) " " } (format!("{psi:.2}")) })

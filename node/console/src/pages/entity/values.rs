@@ -28,6 +28,7 @@ impl<'d> ViewValues<'d> {
         selected: DescribedView<'d>,
     ) -> Vec<Self> {
         let mut others: Vec<_> = definitions.views().collect();
+        // A view without join keys would match every entity, so it is shown only beside another such view.
         others.retain(|other| {
             other.name != selected.name
                 && other.join_keys.is_empty() == selected.join_keys.is_empty()
@@ -44,6 +45,7 @@ impl<'d> ViewValues<'d> {
     async fn fetch(calls: &NodeCalls, page: &PageQuery, view: DescribedView<'d>) -> Self {
         let mut keys = page.prefixed("key.");
         keys.retain(|name, _| view.join_keys.contains(name));
+        // The empty feature name requests all values of the view.
         let mut query = explain::target(page, view.name, "", &keys);
         for value in view.request {
             let name = format!("request.{}", value.name);

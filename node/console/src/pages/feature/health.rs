@@ -52,6 +52,7 @@ fn figures(reply: &GetFeatureHealthResponse, health: &FeatureHealth) -> Markup {
 }
 
 fn distribution(query: &PageQuery, reply: &GetFeatureHealthResponse, health: &FeatureHealth) -> Markup {
+    // The kind is `stored`, `previous_day`, or empty if there is no reference.
     let reference = match (health.reference_kind.as_str(), &reply.reference) {
         ("", _) => None,
         ("stored", Some(stored)) => Some(stored.file.as_str()),
@@ -128,6 +129,7 @@ fn histogram(health: &FeatureHealth) -> Markup {
 fn hours(query: &PageQuery, reply: &GetFeatureHealthResponse, hours: &[HealthHour]) -> Markup {
     // `since_micros` is the start of the previous hour, and the chart ends with the current one.
     let first = reply.since_micros - (HOURS - 2) * HOUR_MICROS;
+    // `shown` formats a value, and bars above `alarming` are highlighted.
     let chart = |label: &str, value: fn(&HealthHour) -> Option<f64>, shown: fn(f64) -> String, alarming: f64| {
         let bar = |hour: &HealthHour| {
             value(hour).map(|value| ChartBar {

@@ -40,11 +40,12 @@ impl ProblemList {
     fn add_node(&mut self, name: &str, status: &GetStatusResponse, may_quote_records: bool) {
         for obstacle in &status.obstacles {
             let time = format::duration(format::now_micros().saturating_sub(obstacle.since_micros));
-            // A node of 0.2.0 does not hide the error that follows the name of a sink, which may quote a record.
-            let sink =
+            // A sink's obstacle has the form `SINK: ERROR`, and the error may quote a record. A node of release 0.2.0
+            // does not hide the error, so it is cut off here.
+            let redacted =
                 obstacle.waiting_for.split(": ").next().filter(|_| obstacle.cause == "sink" && !may_quote_records);
             let help = if obstacle.help.is_empty() { String::new() } else { format!("; {}", obstacle.help) };
-            self.add(Bad, format!("{name} has waited {time} for {}{help}", sink.unwrap_or(&obstacle.waiting_for)));
+            self.add(Bad, format!("{name} has waited {time} for {}{help}", redacted.unwrap_or(&obstacle.waiting_for)));
         }
 
         for progress in &status.partitions {
@@ -84,6 +85,7 @@ impl ProblemList {
             let remedy = format!("`featuregrid import {source} FILES --until TIME` adds their events");
             self.add(Neutral, format!("The topic of `{source}` had already deleted records, or its import begins later than its events; {remedy}"));
         }
+        // The cluster's stored formats are older than this node supports. A node that knows only level 1 reports 0.
         if (1..status.newest_format_level).contains(&status.format_level) {
             self.add(Neutral, "When all nodes run this release, `featuregrid upgrade` raises the format level");
         }
@@ -140,6 +142,7 @@ impl ProblemList {
     }
 
     pub(super) fn into_markup(self) -> Markup {
+        // `Bad` and `Warning` sort before `Neutral`.
         let (serious, notes): (Vec<_>, Vec<_>) =
             self.messages.iter().take(PROBLEMS_MAX).partition(|(tone, _)| *tone < Neutral);
         html! {

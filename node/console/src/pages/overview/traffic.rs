@@ -47,7 +47,8 @@ fn read_figures(nodes: &[ReadTraffic]) -> Markup {
     }
 }
 
-/// Formats a latency as a bound, because a node knows only the upper edge of its histogram bucket.
+/// Formats a latency as a bound, because a node knows only the upper edge of its histogram bucket. `i64::MAX` stands
+/// for the last bucket, which is unbounded.
 fn latency(micros: i64) -> String {
     if micros == i64::MAX { "> 1 s".to_owned() } else { format!("≤ {} ms", micros as f64 / 1e3) }
 }

@@ -1,6 +1,9 @@
 //! Searches for keys in snapshot parts and health profiles, the two kinds of objects that an erasure does not rewrite.
 //!
-//! Snapshot parts are superseded by new base snapshots instead. Health profiles contain no entities. They keep only a
+//! A snapshot *part* is a file of *pages*, each with some state of one entity in one view. New snapshots supersede the
+//! old parts.
+//!
+//! A health *profile* summarizes the served values of a feature, and contains no entities. A profile keeps only a
 //! 32-bit hash of each served text, which reveals less than the key digest stored with the erasure itself.
 
 use std::cell::RefCell;
@@ -82,6 +85,7 @@ impl<'a> AggregateSearch<'a> {
         let Some(index) = get(footer.index())? else { return Ok(report) };
         let index = PartIndex::read(&footer, &index)?;
 
+        // `head.index` is the version of the definitions under which the part was written.
         let plan = self.history.plan(index.head.index).context("the control log lacks its definitions")?;
         let mut owners = self.owners.borrow_mut();
         let owners = owners.entry(plan.index).or_insert_with(|| PageOwners::new(plan, self.keys));

@@ -5,6 +5,10 @@
 //!
 //! A derived source *inherits* the records that its parent had before the derived source started. The values looked up
 //! for them are stored separately, in *fills*. So a parent's file is also examined for each such source.
+//!
+//! Records are stored in history files, in the *segments* of the logs of tables and derived sources, and in *imports*
+//! (past events uploaded from files). The imported rows of a source form a partition of their own. The key of an import
+//! file ends with `Some(first row)`, and the key of the import's index with `None`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +47,9 @@ const ERASURE_KNOWN_AFTER: Span = Span::seconds(120);
 
 pub(crate) struct ObjectExaminer<'a> {
     store: PassStore<'a>,
+    /// All plans (compiled definitions) that have been in force.
     history: &'a ActivationHistory,
+    /// The plan whose erasures name the keys.
     plan: &'a Arc<Plan>,
     schemas: &'a SharedSchemas,
     /// The state of a search; `None` if the pass rewrites objects.
@@ -74,6 +80,7 @@ impl<'a> ObjectExaminer<'a> {
         schemas: &'a SharedSchemas,
         search: Option<&'a AggregateSearch<'a>>,
     ) -> Self {
+        // `has_erasures` tells whether any record of the source can belong to an erased key, so any partition will do.
         let is_concerned =
             |id: &SourceId| search.is_some() || records::decoder(plan, PartitionId::import(*id)).has_erasures();
         Self {
@@ -104,6 +111,7 @@ impl<'a> ObjectExaminer<'a> {
 
     /// Whether an object that begins at this offset can have a record of the keys, or must be read for mentions.
     fn is_concerned(&self, partition: PartitionId, first: Offset) -> bool {
+        // Only records from before the erasure are erased. Without a known time, the earliest is assumed.
         self.plan.erasure_rules().may_erase(partition, first, Timestamp::MIN)
             && self.concerned.contains(&partition.source())
     }
@@ -116,6 +124,7 @@ impl<'a> ObjectExaminer<'a> {
         let starts = self.fills.keys().filter(is_child).filter_map(|id| {
             let partition = parent.in_source(*id);
             let past = &self.history.latest().plan.source(*id)?.past.derived;
+            // A derived source inherits all imported rows of its parent.
             Some((partition, if parent.is_import() { Offset::MAX } else { past.start_of(partition).next }))
         });
         starts.filter(|(partition, start)| first < *start && self.is_concerned(*partition, first)).collect()
@@ -197,10 +206,12 @@ impl<'a> ObjectExaminer<'a> {
     /// The id of a source; `None` if the source was added after the erasure, and so has never stored the erased
     /// records.
     fn source(&self, name: &str) -> anyhow::Result<Option<SourceId>> {
+        // A source that even the latest plan lacks is an error.
         self.history.latest().plan.sources.id_of(name).context("the definitions lack its source")?;
         Ok(self.plan.sources.id_of(name))
     }
 
+    /// `self.plan`, with its sources defined as they were when the record at `offset` was read.
     fn plan_at(&self, partition: PartitionId, offset: Offset) -> Arc<Plan> {
         Arc::new(self.plan.as_under(self.history.plan_at(partition, offset)))
     }
@@ -256,7 +267,7 @@ impl<'a> ObjectExaminer<'a> {
         let found = self.find(&plan, partition, None, name.from, |finder| {
             file.clone().for_each_block(&plan, finder.source(), |block| block.read(0..block.row_count(), finder))
         })?;
-        self.report(found, |new| history_file::rewrite(file.content, &new))
+        self.report(found, |replacements| history_file::rewrite(file.content, &replacements))
     }
 
     fn segment(&mut self, partition: PartitionId, first: Offset, content: &[u8]) -> anyhow::Result<ObjectReport> {
@@ -276,15 +287,17 @@ impl<'a> ObjectExaminer<'a> {
             from = until;
         }
 
+        // Such a record also contributed to other entities, and no longer does so in the same way. The header
+        // `REWRITTEN` keeps a replica from building its state from it.
         let feeds_others = self.plan.source(partition.source()).is_some_and(|source| source.has_enriched_records());
-        self.report(all, |mut new| {
+        self.report(all, |mut replacements| {
             if feeds_others {
-                for record in new.values_mut() {
+                for record in replacements.values_mut() {
                     record.add_header(RecordHeaders::REWRITTEN, "");
                 }
             }
             let records =
-                segment.records_from(0).map(|(at, old)| new.remove(&at.offset).unwrap_or_else(|| old.clone()));
+                segment.records_from(0).map(|(at, old)| replacements.remove(&at.offset).unwrap_or_else(|| old.clone()));
             segment.records = records.collect();
             Ok(segment.encode(FormatLevel::ERASURES)?)
         })
@@ -331,13 +344,14 @@ impl<'a> ObjectExaminer<'a> {
             found.mentions +=
                 others.filter(|row| block.cells(*row).into_iter().any(|cell| search.is_in_cell(cell))).count() as u64;
         }
-        self.report(found, |new| import_file::encode(content, &block, &new))
+        self.report(found, |replacements| import_file::encode(content, &block, &replacements))
     }
 
     /// Handles an import file that is unreadable because its index, which has the column names, is missing. If the file
     /// belongs to an unfinished upload that may predate the erasure, it is deleted, since the upload can be repeated.
     fn without_index(&self, object: &ListedObject, was_in_force: bool) -> anyhow::Result<ObjectReport> {
         if was_in_force || self.search.is_some() {
+            // `update` reads the file again, so this fails only if the file has not been deleted along with its index.
             return self.store.update(&object.key, |_| bail!("the index of its import is gone, or is not written yet"));
         }
 

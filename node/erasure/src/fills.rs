@@ -55,6 +55,7 @@ impl<'a> SourceFills<'a> {
         ObjectKey::LookupBlock(self.source.clone(), block)
     }
 
+    /// Registers the blocks of the fill that the control log entry `entry` began. A fill's index lists its blocks.
     pub(crate) fn add_index(&mut self, entry: ControlIndex, is_in_force: bool) -> anyhow::Result<()> {
         let Some(bytes) = self.store.get(&ObjectKey::FillIndex(self.source.clone(), entry), None)? else {
             return Ok(());
@@ -73,6 +74,7 @@ impl<'a> SourceFills<'a> {
         if !self.places.contains_key(&block)
             && let Some(bytes) = self.store.get(&self.key(block), None)?
         {
+            // Decoded only to detect damage.
             LookupBlock::decode(block, &bytes)?;
             self.places.insert(block, BlockPlace::of_block(&bytes).context("it belongs to no fill")?);
         }
@@ -113,10 +115,13 @@ impl<'a> SourceFills<'a> {
     /// Empties the entries that were found.
     pub(crate) fn erase_found(&mut self) -> anyhow::Result<()> {
         for (id, offsets) in std::mem::take(&mut self.found) {
+            // The cached blocks become outdated.
             self.open_place = None;
             self.store.update(&self.key(id), |bytes| {
                 let mut block = LookupBlock::decode(id, &bytes)?;
                 block.0.extend(offsets.iter().map(|offset| (*offset, Vec::new())));
+                // A block's id is the hash of its original content. `seal` adds a trailer that makes the new content
+                // valid under that id.
                 let replacement = Some(rewritten::seal(block.encode_at(self.places[&id])?, id.0));
                 Ok(ObjectReport { replacement, ..ObjectReport::default() })
             })?;

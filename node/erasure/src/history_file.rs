@@ -1,5 +1,5 @@
-//! Rewrites a Parquet file of the event history, replacing erased records with their *remains*: the line keeps its
-//! offset and its times, but loses its content.
+//! Rewrites a Parquet file of the event history, replacing erased records with their *remains*: the line (a Parquet
+//! row) keeps its offset and its times, but loses its content.
 
 use std::sync::Arc;
 
@@ -54,16 +54,16 @@ pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow:
         // Unchanged lines are copied in slices, between the replaced ones.
         let mut written = 0;
         for (line, offset) in offsets.context("it has no column `offset`")?.values().iter().enumerate() {
-            let Some(new) = replacements.get(&(*offset as Offset)) else { continue };
+            let Some(remains) = replacements.get(&(*offset as Offset)) else { continue };
             // A record that was exploded into several events has several lines, and is stored in the first.
             let is_first = last_replaced != Some(*offset);
             last_replaced = Some(*offset);
 
             let cells =
                 schema.fields().iter().zip(batch.columns()).map(|(column, cells)| match ColumnRole::of(column) {
-                    ColumnRole::Headers if is_first => header_cell(column, new),
+                    ColumnRole::Headers if is_first => header_cell(column, remains),
                     ColumnRole::Position => Ok(cells.slice(line, 1)),
-                    ColumnRole::Content if new.payload.is_some() => Ok(cells.slice(line, 1)),
+                    ColumnRole::Content if remains.payload.is_some() => Ok(cells.slice(line, 1)),
                     _ => Ok(new_null_array(column.data_type(), 1)),
                 });
             writer.write(&batch.slice(written, line - written))?;
@@ -82,6 +82,7 @@ fn with_room_for_remains(stored: &Schema) -> Schema {
     };
     let mut columns = Vec::from_iter(stored.fields().iter().map(|column| relaxed(column)));
     if columns.iter().all(|column| ColumnRole::of(column) != ColumnRole::Headers) {
+        // Underscores are prepended while a user's field has the same name.
         let mut name = "headers".to_owned();
         while columns.iter().any(|column| column.name().eq_ignore_ascii_case(&name)) {
             name.insert(0, '_');

@@ -2,6 +2,8 @@
 //!
 //! The pass lists a few folders at a time, and reads and writes in batches. It visits objects in the order of their
 //! paths, so that it can resume from a checkpoint after any interruption.
+//!
+//! A *fill* computes the looked-up values of past records. The values are stored in *blocks*, which an *index* lists.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -54,13 +56,14 @@ pub struct PassCheckpoints<'a> {
 }
 
 impl ObjectPass<'_> {
-    /// Applies the erasures of `plan`, and returns the problems. The history and all snapshots must have passed the
-    /// erasures, and no fill may run.
+    /// Applies the erasures of `plan`, and returns the problems. The event history and all snapshots must have reached
+    /// the offsets at which the erasures took effect, and no fill may run.
     pub fn rewrite(&self, plan: &Arc<Plan>, checkpoints: &PassCheckpoints<'_>) -> Result<Vec<String>, PastError> {
         Ok(self.run(plan, None, checkpoints)?.problems)
     }
 
     pub fn search(&self, keys: &[ErasureKey]) -> Result<ErasureFindings, PastError> {
+        // A plan with a pretended erasure of `keys`, so that the search matches records as a rewrite would.
         let plan = Arc::new(self.history.latest().plan.erasure_rules().searching(keys));
         let unrecorded = PassCheckpoints { done: "", save: &|_| Ok(()), on_erased: &|_| {} };
         self.run(&plan, Some(&AggregateSearch::new(self.history, keys)), &unrecorded)
@@ -146,6 +149,7 @@ impl RunningPass<'_> {
         let done = self.checkpoints.done;
         folders.retain(|folder| {
             let path = folder.path();
+            // The folder that contains the checkpoint also sorts before it, but is unfinished.
             let is_done = *path < *done && !done.starts_with(&path);
             !is_done && !skipped.iter().any(|skipped| path.starts_with(skipped))
         });
@@ -157,6 +161,7 @@ impl RunningPass<'_> {
         for object in listed {
             match self.examiner.must_read(&object.key) {
                 Ok(true) => needed.push(object),
+                // A snapshot part is never fetched whole or rewritten. A search reads it piece by piece.
                 Ok(false) if matches!(object.key, ObjectKey::Part(..)) => {
                     self.note(&object.key, self.examiner.search_part(&object))?;
                 }
@@ -226,8 +231,9 @@ impl RunningPass<'_> {
     }
 
     fn note(&mut self, key: &ObjectKey, report: anyhow::Result<ObjectReport>) -> Result<(), PastError> {
+        let is_rewrite = self.examiner.search.is_none();
         match report {
-            Ok(report) if self.examiner.search.is_none() => (self.checkpoints.on_erased)(report.found),
+            Ok(report) if is_rewrite => (self.checkpoints.on_erased)(report.found),
             Ok(report) => {
                 self.findings.add_found(key, report.found);
                 self.findings.add_mentions(key, report.mentions);

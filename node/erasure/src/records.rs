@@ -1,10 +1,15 @@
 //! Decides which records of one object belong to the erased keys, by decoding them as records of one source.
 //!
-//! In a derived source, the answer can depend on looked-up values. A record may have several versions of them: one in
-//! its header, and one in each stored *fill* (lookups computed later for past records). The version that a backfill
-//! would use decides whether the record is erased, and then all versions are erased with it. If only the entry of a
-//! superseded fill belongs to a key, that entry alone is erased. So the rows of a backfill do not depend on the
-//! progress of a pass.
+//! A *rewrite* replaces each such record by its *remains*, a placeholder with only its offset and its times. A *search*
+//! changes nothing, and also counts *mentions*: other records that contain the text of a key.
+//!
+//! A *derived source* adds looked-up values to the events of a parent source, and these values can tie a record to a
+//! key. A record may have several versions of them: one in its header, and one *entry* in each stored *fill* (lookups
+//! computed later for past records). An empty entry is one that has been erased.
+//!
+//! The version that a backfill would use decides: the entry of the fill in force, or else the header. If that version
+//! belongs to a key, the record and all its entries are erased. If only the entry of a superseded fill does, that entry
+//! alone is erased. So a backfill gets the same rows however far a rewrite has got.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +34,7 @@ pub(crate) struct RecordFinder<'a, 's> {
     /// The matcher for mentions of the keys; `None` if the pass rewrites objects.
     pub(crate) search: Option<&'a MentionSearch>,
     pub(crate) fills: Option<&'a mut SourceFills<'s>>,
+    /// The partition or import in which the records are numbered, by which their fill entries are found.
     pub(crate) sequence: RecordSequence,
     /// If a parent's records are read for a derived source: the offset at which the derived source's own records start.
     pub(crate) inherited_until: Option<Offset>,
@@ -86,27 +92,29 @@ impl<'a> RecordFinder<'a, '_> {
         }
 
         let has_own_lookups = self.inherited_until.is_none() && self.decoder.source_plan().is_derived();
-        let recorded = has_own_lookups.then(|| record.headers.last(RecordLookups::HEADER)).flatten();
+        let header_lookups = has_own_lookups.then(|| record.headers.last(RecordLookups::HEADER)).flatten();
         let mut remains_with = |lookups: Option<&[u8]>| {
             self.decoder.set_filled_lookups(lookups);
             remains_of(&mut self.decoder)
         };
         let Some(fills) = &mut self.fills else {
-            if let Some(remains) = remains_with(recorded) {
+            if let Some(remains) = remains_with(header_lookups) {
                 self.found.insert(record.offset, remains);
             }
             return Ok(());
         };
 
-        // An entry that is already erased may have belonged to any key, so a search ignores it.
+        // Entries are erased before their records, so in a rewrite, an erased entry in force makes the decoder erase
+        // the record too. A search ignores such an entry, because it may have belonged to any key.
         let is_rewrite = self.search.is_none();
         let entries = fills.entries(self.sequence, record.offset)?;
         let filled = entries.iter().find(|entry| entry.is_in_force && (is_rewrite || !entry.lookups.is_empty()));
-        let remains = remains_with(filled.map(|entry| &entry.lookups[..]).or(recorded));
+        let remains = remains_with(filled.map(|entry| &entry.lookups[..]).or(header_lookups));
 
-        let erases_all_entries = remains.is_some() || is_rewrite && record.is_erased();
+        // A rewrite also erases the entries of a record that is already remains.
+        let erases_all_entries = remains.is_some() || (is_rewrite && record.is_erased());
         for entry in entries.iter().filter(|entry| !entry.lookups.is_empty()) {
-            if erases_all_entries || !entry.is_in_force && remains_with(Some(&entry.lookups)).is_some() {
+            if erases_all_entries || (!entry.is_in_force && remains_with(Some(&entry.lookups)).is_some()) {
                 fills.mark_found(entry);
             }
         }
@@ -119,11 +127,13 @@ impl<'a> RecordFinder<'a, '_> {
 
 impl RecordVisitor for RecordFinder<'_, '_> {
     fn record(&mut self, source: SourceId, row: &FileRecord<'_>, _: RowOfBlock<'_>) -> anyhow::Result<()> {
+        // The closure would supply a missing offset, but stored rows always have one.
         let (_, record) = row.to_raw(self.decoder.plan(), source, |_| 0)?;
         self.schemas.prepare(&mut self.decoder, row, &record)?;
         self.raw(&record)
     }
 
+    /// Examines a row that has a column for each field instead of a payload.
     fn event(
         &mut self,
         source: SourceId,

@@ -24,6 +24,8 @@ pub(crate) struct SinkObjects<'a> {
     plan: &'a Plan,
     history: &'a ActivationHistory,
     name: String,
+    /// Set if the pass only searches, and then finds *mentions*: a key's text in the records of other keys. `None` if
+    /// the pass rewrites objects.
     search: Option<&'a MentionSearch>,
     /// The sink's join keys for which a value was erased, under all definitions that the sink has had.
     keys: Vec<SinkKey<'a>>,
@@ -65,6 +67,7 @@ impl<'a> SinkObjects<'a> {
 
     pub(crate) fn file(&self, content: Bytes) -> anyhow::Result<ObjectReport> {
         let file = StoredParquet::open(content)?;
+        // Erasures are numbered by their control log entries. The file names the last one that its writer knew, if any.
         let applied =
             ControlIndex(file.schema.metadata().get(SinkPlan::LAST_ERASURE).map_or(Ok(0), |text| text.parse())?);
 
@@ -105,6 +108,7 @@ impl<'a> SinkObjects<'a> {
         let mut writer = file.writer(file.schema.clone(), properties)?;
         for batch in file.batches()? {
             let batch = batch?;
+            // Copy the slices between the erased rows.
             let mut next = 0;
             for end in self.erased_rows(&batch, applied).into_iter().chain([batch.num_rows()]) {
                 writer.write(&batch.slice(next, end - next))?;

@@ -28,7 +28,7 @@ impl<'a> ReadTarget<'a> {
     /// `words` are the positional arguments.
     pub(super) fn parse(words: &[&'a str], selection: &'a SelectionArguments) -> anyhow::Result<Self> {
         // Without --service and --features, the first word names the view or the features.
-        let name_words = if selection.is_empty() { 1 } else { 0 };
+        let name_words = usize::from(selection.is_empty());
         let (first, pairs) = words.split_at(name_words);
         let names = match (first, &selection.service) {
             ([list], _) if list.contains([':', ',']) => {

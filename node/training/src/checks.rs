@@ -2,6 +2,10 @@
 //!
 //! `find` counts the rows whose values may be incomplete or may differ from the served ones, optionally after waiting
 //! for the history to catch up. `judge` turns these findings into warnings or an error.
+//!
+//! A spine row may record a read that a cluster has served. Such a row has a token (the next offset of each partition)
+//! and a control index (the version of the definitions). An import adds past events from files, and so changes what
+//! such a read would return.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -54,7 +58,7 @@ pub struct HistoryFindings {
     pub other_imports: BTreeMap<OtherImportCause, usize>,
     /// The number of rows with a feature that was served with partial coverage, but is computed from all events.
     served_partial: usize,
-    /// The number of rows that were served between the staged load of a table and its switch.
+    /// The number of rows that were served while `apply` was loading a table whose new rows were still hidden.
     served_while_staged: usize,
     /// The additional passes for rows whose imports were replaced. Always empty in a distributed run.
     #[serde(skip)]
@@ -91,6 +95,7 @@ impl HistoryChecks {
         events: &[EventInput],
         mode: TrainingMode,
     ) -> anyhow::Result<HistoryFindings> {
+        // Tables that are given as files replace their history. Each is one of the inputs.
         let replaced = replaced_tables(plan, events);
         let mut findings = HistoryFindings::default();
         for reader in histories(events) {
@@ -122,6 +127,7 @@ impl HistoryChecks {
 
         let mut warnings = Vec::new();
         match &findings.incomplete {
+            // The history is the only input, so the warning below does not apply.
             None if events.len() == 1 => {}
             None => warnings
                 .push("with several --events, nothing checks that the event history covers the spine".to_owned()),
@@ -159,6 +165,7 @@ impl HistoryChecks {
             ));
         }
 
+        // Spine rows from before the first load of a source with `row_key`, whose earlier row versions are unknown.
         let rows = &findings.tables.unversioned;
         if rows.count() > 0 {
             if self.incomplete != IncompletePolicy::Allow {
@@ -168,6 +175,7 @@ impl HistoryChecks {
             warnings.push(format!("{rows}; their values have partial_coverage"));
         }
 
+        // Spine rows that may need table rows which had expired before they were loaded.
         let expired = findings.tables.expired_lines();
         if !expired.is_empty() && self.incomplete != IncompletePolicy::Allow {
             bail!("{}, or --incomplete allow", expired.join("\n"));
@@ -186,6 +194,7 @@ impl HistoryChecks {
             }
 
             let pause = backoff.next_delay();
+            // Report the wait only before the first pause.
             if pause == CHECKS.first {
                 (self.on_wait)(&incomplete);
             }

@@ -50,9 +50,11 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingCompari
         }
 
         for column in &set.answers.columns {
+            let name = &column.name;
+            // The mark is the value's status and flags. There is no status if the row does not read the column's view.
             let mark = column.mark(row);
-            let (Some(status), name) = (mark.status(), &column.name) else { continue };
-            // The reply of a joined view has the tokens of its joins, but not their features.
+            let Some(status) = mark.status() else { continue };
+            // This column's view is an input of a joined view, whose reply does not include the features of its inputs.
             if column.is_joined && !want.features.contains_key(name) {
                 continue;
             }

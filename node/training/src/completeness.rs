@@ -1,5 +1,5 @@
-//! Finds the rows of a spine that are newer than the event history. Such rows would get plausible values that lack the
-//! latest events.
+//! Finds the rows of a spine (the requested keys and times) that are newer than the event history. Such rows would get
+//! plausible values that lack the latest events.
 //!
 //! A row states what it may see by a token (the next offset of each partition) or by a time. Both are compared with the
 //! coverage record, in which the cluster notes how far its history is complete.
@@ -55,6 +55,7 @@ impl IncompleteRows {
     /// The time that all sources that are behind have reached, if it is known.
     #[must_use]
     pub fn complete_until(&self) -> Option<Timestamp> {
+        // `None` is the minimum, so one unknown time makes the result unknown.
         self.sources.values().copied().min().flatten()
     }
 }
@@ -108,6 +109,7 @@ impl<'a> CompletenessCheck<'a> {
     pub(crate) fn run(&mut self) -> anyhow::Result<IncompleteRows> {
         self.coverage.merge(&self.reader.coverage()?);
         let incomplete = self.compare()?;
+        // The files are not inspected if only times are uncovered and the record lists all sources concerned.
         if incomplete.by_token == 0
             && incomplete.sources.keys().all(|source| self.coverage.sources.contains_key(source))
         {
@@ -123,6 +125,7 @@ impl<'a> CompletenessCheck<'a> {
         Ok(IncompleteRows { is_unwritten, ..incomplete })
     }
 
+    /// Extends the coverage of each partition to the end of its last file, if the record does not include that file.
     fn inspect_last_files(&mut self, source: &str) -> anyhow::Result<()> {
         for last in &self.reader.last_files(source)? {
             let coverage = self.coverage.sources.entry(source.to_owned()).or_default();
@@ -134,12 +137,14 @@ impl<'a> CompletenessCheck<'a> {
     }
 
     fn compare(&self) -> anyhow::Result<IncompleteRows> {
+        // Fails if the spine has the join keys of no view.
         self.spine.views(self.plan)?;
+        // Maps each read that a row makes, directly or for a join, to its view.
         let mut reads = self.spine.reads(self.plan);
         reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
 
-        // Map each source to the source whose history is read for it. A derived source uses the history of its parent
-        // if its lookups must be computed.
+        // Map each source to the source whose history is read for it. A derived source extends the events of a parent
+        // with looked-up values. Unless the cluster has recorded these values, the parent's history is read.
         let mut stored: Vec<SourceId> = self.plan.sources.ids().collect();
         for id in self.plan.derivations().derived_sources() {
             let uses_recorded = self.replaced.is_empty()
@@ -159,6 +164,8 @@ impl<'a> CompletenessCheck<'a> {
                 let coverage = self.coverage.sources.get(source);
                 let complete_until = coverage.and_then(|coverage| coverage.complete_until);
 
+                // As happened, a row needs all events before `as_of`; as known, those that had arrived by its cutoff.
+                // An unknown `complete_until` is less than any time.
                 let gap = match (cutoff, self.mode) {
                     (VisibilityCutoff::Token(token), _)
                         if !coverage.is_some_and(|coverage| {
@@ -202,6 +209,7 @@ fn covers(coverage: &SourceCoverage, source: SourceId, token: &OffsetVector) -> 
 /// Whether a cluster with the plan `served` has recorded all lookups that `plan` declares for a source (trace L15).
 pub(crate) fn is_recorded(plan: &Plan, id: SourceId, served: &Plan) -> bool {
     let source = &plan.sources[id];
+    // The cluster must serve a source of this name, which splits and dates its records in the same way.
     let known =
         served.sources.id_of(&source.name).and_then(|id| served.source(id)).filter(|known| !known.past.is_pending);
     let known =

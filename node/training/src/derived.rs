@@ -54,9 +54,11 @@ impl<'a> LookupSources<'a> {
     ) -> anyhow::Result<PreparedLookups> {
         let Self { plan, inputs, .. } = self;
         let mut prepared = PreparedLookups::default();
+        // `Timestamp::MAX` means that no query needs an event of the source.
         let is_queried = |source: &SourceId| scope.earliest_needed(*source) != Some(Timestamp::MAX);
         for id in plan.derivations().derived_sources().into_iter().filter(is_queried) {
             let source = &plan.sources[id];
+            // The cluster has recorded the values, so only those of its last fill must be opened.
             if source.past.derived.is_recorded
                 && let Some(reader) = histories(inputs).next()
             {

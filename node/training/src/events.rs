@@ -118,6 +118,7 @@ pub(crate) fn split<'p>(
 
     for groups in groups.chunk_by(|one, other| one.input == other.input) {
         let events = &inputs[groups[0].input];
+        // Reading a table changes the order, so reset it for each input.
         feed.order = options.order;
         if let EventInput::History(reader) = events {
             feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
@@ -147,5 +148,6 @@ fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'
     if plan.sources.iter().filter(|source| !source.is_derived()).count() != 1 {
         bail!("--events {argument}: write SOURCE=FILE, because the definitions have several sources: {available}");
     }
+    // Source 0 is either the only underived source, or derived from it.
     Ok((plan.sources.root_source(SourceId(0)), Path::new(argument)))
 }

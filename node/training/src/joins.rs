@@ -1,8 +1,11 @@
 //! Computes joined views in a training set.
 //!
-//! A joined view has no state: it combines the results of other views, its joins. A join reads its view with the
-//! spine's join keys, or with a `key` expression. Results are addressed by read index, which numbers all views, joined
-//! views and joins with a `key`.
+//! A joined view has no state: it combines the results of other views, its joins. A join reads its view with the join
+//! keys of the spine (the requested keys and times), or with a `key` expression.
+//!
+//! Each set of results is stored under a number, its *read index* (`read`). Every view and joined view has one. A join
+//! with a `key` has its own too, because it reads another entity; any other join uses the read index of its view. For
+//! example, with views 0 and 1 and joined view 2, a join of view 1 with a `key` has `view` 1 and `read` 3.
 
 use std::borrow::Cow;
 
@@ -64,12 +67,15 @@ impl<'a> SpineJoins<'a> {
         Ok(self.with_row(*read, row, results, |row| evaluator.key(keyed.join, row))?.flatten())
     }
 
-    /// Computes all results. A row has none if it lacks a join key, or if its `tokens` lack the view or a join.
+    /// Computes all joined views. A row gets no results if it lacks a join key, or if it records a served read (in the
+    /// column `tokens`) that did not include the joined view or one of its joins.
     pub(crate) fn evaluate(&self, results: &mut TrainingResults) -> anyhow::Result<()> {
         for (read, evaluator) in &self.views {
             for (number, row) in self.spine.rows.iter().enumerate() {
                 let has_all_joins = evaluator.view.joins.iter().all(|join| match join.key {
+                    // The key may be null, so it suffices that the row requests the join.
                     Some(_) => row.query(join.read).is_some(),
+                    // A column has a status only in the rows that have read its view.
                     None => {
                         results.of_view(join.read).first().is_none_or(|column| column.mark(number).status().is_some())
                     }
@@ -80,6 +86,7 @@ impl<'a> SpineJoins<'a> {
                     results.put(number, *read, &readings, EdgePrecision::Exact);
                 }
             }
+            // Put the new results into spine order.
             results.arrange([*read]);
         }
 

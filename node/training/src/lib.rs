@@ -6,6 +6,8 @@
 //! keys are features need a second *round*. A round has one pass, plus one for each earlier state of the imports that
 //! some rows were served with.
 //!
+//! A *read index* identifies the results of a view, a joined view, or a join with its own key.
+//!
 //! - Input: [`spine`] and [`events`].
 //! - What to compute: [`selection`] and `queries`; `joins` adds joined views.
 //! - Output: [`results`] holds the values, [`output`] writes them, and [`compare`] checks them against served values.
@@ -140,6 +142,7 @@ struct TrainingJob<'a> {
     events: &'a [EventInput],
     options: TrainingOptions,
     progress: &'a TrainingProgress,
+    /// Whether the events of all keys are replayed to count their duplicates, and not only those of queried keys.
     counts_all_keys: bool,
 }
 
@@ -149,6 +152,7 @@ struct EventPass<'a> {
     number: usize,
     is_first_of_round: bool,
     plan: &'a Arc<Plan>,
+    /// Whether the spine row with this number belongs to the pass.
     has_row: &'a dyn Fn(usize) -> bool,
 }
 
@@ -286,7 +290,7 @@ fn memory_beside(plan: &Plan, spine: &Spine, memory: usize) -> anyhow::Result<us
     })
 }
 
-/// Evaluates all queries, with a handler for each part.
+/// Evaluates all queries in parallel. The replay is split into independent parts, each of which gets one handler.
 fn replay<H: QueryHandler>(
     replay: &TrainingReplay<'_>,
     threads: usize,
@@ -303,10 +307,11 @@ fn replay<H: QueryHandler>(
     Ok(total)
 }
 
-/// Maps each query to its spine row and read index.
+/// Supplies the request values of queries, and stores their results.
 struct SpineQueries<'a, 'r> {
     plan: &'a Plan,
     spine: &'a Spine,
+    /// The spine row and the read index of each query.
     places: &'a [(u32, u16)],
     has_request_values: bool,
     results: &'a Mutex<(&'r mut TrainingResults, &'r mut SummaryBuilder)>,
@@ -319,9 +324,9 @@ impl QueryHandler for SpineQueries<'_, '_> {
         if !self.has_request_values {
             return TypedRequestColumns::default();
         }
-        let (row, view) = self.places[query];
+        let (row, read) = self.places[query];
         // Cannot fail: the values were validated when the query was built.
-        self.spine.request_values(self.plan, view.into(), row as usize).unwrap_or_default()
+        self.spine.request_values(self.plan, read.into(), row as usize).unwrap_or_default()
     }
 
     fn on_results(&mut self, batch: &ResultBatch) {

@@ -1,4 +1,5 @@
-//! Writes a training set: the spine's columns, a value and a status for each result, and flags.
+//! Writes a training set: the columns of the spine (the input table of keys and times), a value and a status for each
+//! result, and flags.
 //!
 //! Parts: `json`, `csv` and `parquet` write one format each, and `labels` types the spine's columns for Parquet.
 //! `formulas` finds the cells that a spreadsheet would run.
@@ -115,6 +116,7 @@ pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<Option<String>> {
 
 /// The flags of a row as JSON, or `None` if it has none.
 fn flags(set: &TrainingSet, row: usize) -> Option<String> {
+    // A mark is a value's status and flags, and is plain if no flag is set.
     let flagged = set.answers.columns.iter().filter(|column| !column.mark(row).is_plain());
     let flags: Vec<(&str, Vec<&str>)> =
         flagged.map(|column| (column.name.as_str(), column.mark(row).flags().collect())).collect();

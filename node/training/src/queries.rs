@@ -1,4 +1,5 @@
-//! Turns the rows of a spine into queries: one for each row and each view or join that the row reads.
+//! Turns the rows of a spine (the requested keys and times) into queries: one for each row and each view or join that
+//! the row reads.
 //!
 //! Queries are evaluated in rounds, each of which reads the events. A second round is only needed for joins whose keys
 //! depend on results of the first.
@@ -23,6 +24,7 @@ pub(crate) struct SpineQuery<'a> {
     pub(crate) view: usize,
     pub(crate) key: &'a [u8],
     pub(crate) as_of: Timestamp,
+    /// Which events the row may see.
     pub(crate) cutoff: &'a VisibilityCutoff,
     /// The row's request values, for on-demand features.
     pub(crate) sent: TypedRequestColumns,
@@ -34,12 +36,14 @@ pub(crate) struct QueryRound<'a> {
     joins: &'a SpineJoins<'a>,
     /// The views that are read with keys from the spine, each with the indexes of its key columns.
     direct: Vec<(usize, Vec<usize>)>,
+    /// The joins whose keys are computed by an expression.
     keyed: Vec<KeyedJoin>,
 }
 
 impl<'a> QueryRound<'a> {
     /// All rounds of a spine: one, or two if the key of a join is a feature.
     pub(crate) fn all(plan: &Plan, spine: &'a Spine, joins: &'a SpineJoins<'a>) -> anyhow::Result<Vec<Self>> {
+        // The argument of `keyed` tells whether the keys must wait for the results of the first round.
         let first = Self { spine, joins, direct: spine.views(plan)?, keyed: joins.keyed(false) };
         let second = Self { spine, joins, direct: Vec::new(), keyed: joins.keyed(true) };
         Ok(if second.keyed.is_empty() { vec![first] } else { vec![first, second] })
@@ -59,6 +63,7 @@ impl<'a> QueryRound<'a> {
         let mut bytes = Vec::new();
         for (number, row) in self.spine.rows.iter().enumerate() {
             let mut add = |read: usize, view: usize, key: &[u8]| {
+                // A row that records a served read requests only the views of that read.
                 let Some((as_of, cutoff)) = row.query(read) else { return Ok(()) };
                 let sent = self.spine.request_values(plan, read, number)?;
                 visit(SpineQuery { row: number, read, view, key, as_of, cutoff, sent })
@@ -90,6 +95,7 @@ impl<'a> QueryRound<'a> {
         bytes: &mut Vec<u8>,
     ) -> anyhow::Result<bool> {
         bytes.clear();
+        // A view without join keys has a single entity, whose key has no parts.
         if view.keys.is_empty() {
             key::encode([], bytes);
         }

@@ -57,10 +57,10 @@ impl TrainingTotals {
         known: TrainingMode,
     ) -> anyhow::Result<TrainingReport> {
         let mut all = EventTotals::default();
-        // The records of a source are only counted in the first round that has read them.
-        for mut round in self.events.into_values() {
-            round.facts.uncount(&mut round.findings.records, &all.facts);
-            all.append(round);
+        // The records of a source are only counted in the first pass that has read them.
+        for mut pass in self.events.into_values() {
+            pass.facts.uncount(&mut pass.findings.records, &all.facts);
+            all.append(pass);
         }
         let EventTotals { facts, findings: EventFindings { records, files } } = all;
         let counters = facts.counters();
@@ -79,6 +79,7 @@ impl TrainingTotals {
         lines.extend(warnings::about_erasures(plan, &facts));
         lines.extend_from_slice(&self.summary.warnings);
         let (summary, causes) = self.summary.finish(plan, known, &facts, &self.replay);
+        // `causes` explain missing values, which needs no explanation if there were no records at all.
         if counters.records > 0 {
             lines.extend(causes);
         }

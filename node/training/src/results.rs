@@ -2,6 +2,9 @@
 //!
 //! Rows are evaluated entity by entity, not in spine order. Results are appended and reordered at the end, one column
 //! at a time: writing each result directly to its row would cost a cache miss per column.
+//!
+//! The spine is the input table of keys and times. A *read index* (`read`) identifies the results of a view, a joined
+//! view, or a join with its own key. `edge` tells whether the evaluation time was rounded.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -34,6 +37,7 @@ pub struct TrainingColumn {
     pub(crate) is_joined: bool,
     /// One per row; zero if null or not requested.
     pub values: TrainingValues,
+    /// The status and flags of each value.
     marks: Vec<StatusAndFlags>,
     /// The values that do not fit the type of the column, by row.
     unfit: BTreeMap<usize, Value>,
@@ -99,7 +103,7 @@ impl StatusAndFlags {
         FeatureColumn::flag_names(self.bits())
     }
 
-    /// Whether no flag is set.
+    /// Whether no flag is set, apart from `NO_VALUE`, which is never printed.
     #[must_use]
     #[inline]
     pub fn is_plain(self) -> bool {
@@ -164,6 +168,7 @@ impl TrainingResults {
 
     fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
         let shown = spine.outputs(plan);
+        // Joined views also need the results of their inputs, which may not be in the output.
         let hidden = spine.reads(plan).into_keys().filter(|read| !shown.contains(read));
         let joins: Vec<usize> =
             spine.joined_views(plan).iter().flat_map(|(_, view)| &view.joins).map(|join| join.read).collect();
@@ -222,7 +227,7 @@ impl TrainingResults {
         }
     }
 
-    /// Like [`Self::put`]. Plain numbers go into their columns without being unpacked.
+    /// Like [`Self::put`], for readings whose numbers are packed into 64-bit words. Such numbers are copied directly.
     pub(crate) fn put_packed(&mut self, row: usize, read: usize, readings: PackedSlice<'_>, edge: EdgePrecision) {
         let edge_flag = if edge == EdgePrecision::Rounded { FeatureColumn::ROUNDED as u8 } else { 0 };
         for (at, column) in self.begin_row(row, read).iter_mut().enumerate() {
@@ -268,6 +273,7 @@ impl TrainingResults {
     pub(crate) fn retain_outputs(&mut self) {
         let mut all: Vec<_> = self.columns.drain(..).map(Some).collect();
         self.columns = self.outputs.iter().filter_map(|column| all[*column].take()).collect();
+        // A view's range of columns is only still valid if none of them has moved.
         self.views.retain(|_, view| view.columns.clone().all(|column| self.outputs.get(column) == Some(&column)));
     }
 
@@ -386,6 +392,7 @@ impl TrainingValues {
 fn heap_bytes(result_type: plan::ResultType) -> usize {
     match result_type {
         plan::ResultType::Vector(_) => result_type.vector_bytes(),
+        // Long lists are among those that were introduced with format level 4.
         plan::ResultType::List(list) if list.needs_level_four() => {
             usize::from(list.max)
                 * (size_of::<Value>() + if list.item == ValueType::Text { TEXT_ITEM_BYTES } else { 0 })

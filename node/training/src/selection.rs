@@ -14,7 +14,7 @@ pub enum FeatureSelection<'a> {
 
 #[derive(Debug, Default)]
 pub(crate) struct SelectedResults {
-    /// The read indexes of the views to compute; if empty, all whose join keys are columns.
+    /// The views to compute, as indexes among all readable views. If empty, all whose join keys are spine columns.
     pub(crate) views: Vec<usize>,
     /// The output columns in order, or `None` for whole views in the order of the plan.
     pub(crate) ordered: Option<Vec<ServiceResult>>,

@@ -4,6 +4,9 @@
 //! only appended events, a row is reproduced from a prefix of the present import. If they have replaced events, the row
 //! needs an additional pass over the events, with the import of its time. A warning counts the rows for which neither
 //! is possible.
+//!
+//! The spine is the input table of keys and times. A row that records a served read has a token (the next offset of
+//! each partition) and may have a control index: the number of the entry of the cluster's change log that was active.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,6 +98,8 @@ impl ServedImports {
 
     /// Groups the rows by the earlier imports that they need, and counts the rows for which these are unknown.
     fn group_rows(&mut self, plan: &Plan, spine: &Spine, history: &ActivationHistory) -> Vec<ImportPass> {
+        // The stages of a source tell which import it had at each control index. The default means that it never had
+        // one.
         let stages: Vec<ImportStages> =
             plan.sources.iter().map(|source| ImportStages::of(history, source.import_name())).collect();
         if stages.iter().all(|stages| *stages == ImportStages::default()) {
@@ -110,6 +115,7 @@ impl ServedImports {
                 Some((source, &stages[usize::from(source.0)], token))
             });
             let Some(index) = index.filter(|index| history.plan(*index).is_some()) else {
+                // Without a known index, only the offsets can show that the last import may have come after the read.
                 if tokens.any(|(source, stages, token)| stages.may_follow(token, source)) {
                     self.count(OtherImportCause::NoControlIndex, 1);
                 }
@@ -118,6 +124,7 @@ impl ServedImports {
 
             // An import takes effect with the entry that ends its backfill, so the entry before has the earlier one.
             let before = |replaced_at| history.iter().rev().map(|entry| entry.index).find(|index| *index < replaced_at);
+            // Select the sources whose import at the time of the read has been replaced since.
             let entries =
                 tokens.filter_map(|(source, stages, _)| Some((source, before(stages.served_at(index)?.replaced_at?)?)));
             let entries: BTreeMap<SourceId, ControlIndex> = entries.collect();
@@ -154,6 +161,7 @@ impl ImportPass {
                 return Ok(false);
             }
 
+            // A derived source uses the import of its parent, which `import_name` names.
             let imported = earlier.sources.id_of(source.import_name()).and_then(|id| earlier.source(id));
             match imported.map(|source| runtime.block_on(open_import(&**store, source))) {
                 Some(Err(PastError::Damaged(_))) => return Ok(false),

@@ -1,8 +1,11 @@
 //! The spine: the requested rows of a training set, with join keys, `as_of`, and optionally `token` or `known_at`.
 //! Other columns are passed through. The submodules hold the column type and the loader.
 //!
-//! Results are addressed by *read index*, which numbers the views of a plan, its joined views, and its joins with a
-//! `key`.
+//! A row's *cutoff* limits the events that it may see, either by a token (the next offset of each partition) or by a
+//! time. The column `tokens` has a separate time and token for each view.
+//!
+//! Results are addressed by *read index*. The views of a plan come first, so their read index is their index in
+//! `plan.views`. Joined views follow, which combine other views, and then their joins with a `key` expression.
 
 mod cells;
 mod load;
@@ -78,7 +81,7 @@ impl Budget<'_> {
 pub struct SpineRow {
     /// The evaluation time.
     pub as_of: Timestamp,
-    /// The visible events; by default, those applied at `as_of`.
+    /// The cutoff. By default, a row sees the events that had arrived at `as_of`.
     pub knowledge: VisibilityCutoff,
     /// The views of the column `tokens`. If there are any, they replace the two fields above.
     pub served: Box<[ServedView]>,
@@ -174,15 +177,15 @@ impl Spine {
             }
         }
 
-        let as_of = spine.time_column(time)?;
-        // Names usually match loosely. But if `as_of` is spelled exactly, a column such as `Token` is an ordinary
-        // label.
-        let is_exact = spine.columns[as_of].name == time;
+        let as_of_column = spine.time_column(time)?;
+        // Names usually match loosely. But if `as_of` is spelled exactly, the token columns must be too, and a column
+        // such as `Token` is only passed through.
+        let is_exact = spine.columns[as_of_column].name == time;
         let cutoff =
             |name| spine.column(name).filter(|at| has_cutoffs && (!is_exact || spine.columns[*at].name == name));
-        let token = cutoff(TOKEN);
-        let tokens = cutoff(tokens::TOKENS);
-        let known_at = spine.column(KNOWN_AT).filter(|_| has_cutoffs);
+        let token_column = cutoff(TOKEN);
+        let tokens_column = cutoff(tokens::TOKENS);
+        let known_at_column = spine.column(KNOWN_AT).filter(|_| has_cutoffs);
 
         let mut rows = Vec::with_capacity(count);
         for row in 0..count {
@@ -190,13 +193,17 @@ impl Spine {
                 let place = || format!("{}, column `{}`", spine.location(row), spine.columns[column].name);
                 spine.columns[column].cells.timestamp(row, notation.zone.as_deref()).with_context(place)
             };
-            let as_of = timestamp(as_of)?.with_context(|| format!("{}: `{time}` is missing", spine.location(row)))?;
-            let (served, bytes) = tokens::parse(plan, tokens.and_then(|column| spine.columns[column].cells.json(row)))
-                .with_context(|| format!("{}, column `{}`", spine.location(row), tokens::TOKENS))?;
+            let as_of =
+                timestamp(as_of_column)?.with_context(|| format!("{}: `{time}` is missing", spine.location(row)))?;
+            let (served, bytes) =
+                tokens::parse(plan, tokens_column.and_then(|column| spine.columns[column].cells.json(row)))
+                    .with_context(|| format!("{}, column `{}`", spine.location(row), tokens::TOKENS))?;
             budget.take(bytes)?;
 
-            let token = token.filter(|_| served.is_empty()).and_then(|column| spine.columns[column].cells.json(row));
-            let known_at = known_at.map(timestamp).transpose()?.flatten();
+            // `tokens` takes precedence over `token`, and `token` over `known_at`.
+            let token =
+                token_column.filter(|_| served.is_empty()).and_then(|column| spine.columns[column].cells.json(row));
+            let known_at = known_at_column.map(timestamp).transpose()?.flatten();
             let knowledge = match (token, known_at) {
                 (Some(token), _) => {
                     let place = || format!("{}, column `{TOKEN}`", spine.location(row));
@@ -350,12 +357,12 @@ impl Spine {
     }
 
     /// The request values of a row for a read index, from the columns with the declared names.
-    pub(crate) fn request_values(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
-        let sent = request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
+    pub(crate) fn request_values(&self, plan: &Plan, read: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
+        let sent = request::of_row(plan, read, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
             .with_context(|| self.location(row))?;
         let Some(zone) = self.zone.as_deref().filter(|_| !self.local_times.is_empty()) else { return Ok(sent) };
 
-        let values = plan.reads().readable(view).request().iter().enumerate().map(|(at, declared)| {
+        let values = plan.reads().readable(read).request().iter().enumerate().map(|(at, declared)| {
             let value = sent.row(0).get(at).clone();
             if self.local_times.contains(declared) { cells::in_zone(value, zone) } else { value }
         });
@@ -366,7 +373,8 @@ impl Spine {
     /// column of records.
     fn has_local_times(&self, RequestValue { name, records, .. }: &RequestValue) -> bool {
         let column = self.column(name).or_else(|| self.column(records.as_ref()?));
-        let field = records.as_ref().map_or("", |records| &name[records.len() + 1..]);
+        // FIELD of `RECORDS.FIELD`, or empty for a plain value.
+        let field = records.as_ref().map_or("", |records| &name[records.len() + ".".len()..]);
         column.is_some_and(|at| self.columns[at].cells.has_local_times(field))
     }
 
@@ -383,6 +391,7 @@ impl Spine {
     ) -> anyhow::Result<Option<T>> {
         let SpineColumn { name, cells } = &self.columns[column];
         let key = cells.key(row).with_context(|| format!("{}, column `{name}`", self.location(row)))?;
+        // The source's `reading` setting determines how a number is spelled in a key.
         let reading = plan.source_of(view).reading;
         Ok(key.and_then(|(text, is_number)| {
             let text = if is_number { reading.number_key(&text) } else { text.as_ref().into() };

@@ -1,7 +1,7 @@
 //! A training set as steps that an engine such as Spark runs as tasks. The engine moves `messages` between them.
 //!
-//! The spine is split into parts, the events into groups of files, and the keys into buckets. Events may also come from
-//! a *frame*: a data frame of the engine, whose parts are passed as files.
+//! The spine (the requested keys and times) is split into parts, the events into groups of files, and the keys into
+//! buckets. Events may also come from a *frame*: a data frame of the engine, whose parts are passed as files.
 //!
 //! - `decode` and `replay` compute the values, with the same code as on a single machine.
 //! - `spine` has the steps that run for each part of the spine, and `driver` those that run as a single task.
@@ -79,6 +79,7 @@ pub struct StepTask<'a> {
     pub output: &'a Path,
     /// The number of this task's part of the spine or of a frame.
     pub number: u32,
+    /// Counted from 0. A second round is needed for joins whose keys are results of the first.
     pub round: usize,
     pub buckets: u32,
     /// The approximate number of records in a group of files.
@@ -103,13 +104,14 @@ impl StepTask<'_> {
         let inbox = StepInbox::open(inbox)?;
         let Some(past) = inbox.past.clone() else { return self.run_with(step, inbox, outbox) };
 
-        // After `plan` has read the cluster's imports and erasures, every task applies them to its plan and spine.
+        // The step `plan` reads the cluster's imports and erasures (`past`). Every later task applies them.
         let read_spine = self.spine;
         let spine = |plan: &Plan| {
             let mut spine = read_spine(plan)?;
             past.limit_tokens(&mut spine, &[]);
             Ok(spine)
         };
+        // Erasures must be fetched from the store, and only matter for decoding.
         let plan = match step {
             TrainingStep::Decode => past.apply(&self.plan, self.events)?,
             _ => past.apply_without_erasures(&self.plan),

@@ -3,6 +3,9 @@
 //!
 //! An event's `applied_at` is the time at which it became visible to reads. In as-known mode, a row sees only the
 //! events that were applied before its cutoff.
+//!
+//! The spine is the table of requested keys and times. A read index (`read`) identifies a view, or a join that reads a
+//! view with its own key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,6 +91,7 @@ impl SummaryBuilder {
         let is_expired =
             |newest| view.longest_window().is_some_and(|window| window.begins_after(newest, context.evaluation_time));
         let is_missing = match view.missing {
+            // With `missing: empty`, the status does not reveal a missing entity, so check its newest event.
             MissingPolicy::Empty => context.newest_event.is_none_or(is_expired),
             MissingPolicy::NotFound => {
                 readings.iter().next().is_some_and(|first| first.status == ValueStatus::NotFound)
@@ -156,6 +160,7 @@ impl SummaryBuilder {
         self.rows += other.rows;
         self.times =
             self.times.into_iter().chain(other.times).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+        // These two are the same for all parts of the spine, so the first part sets them.
         if self.results == 0 {
             self.results = other.results;
             self.left_out = other.left_out;
@@ -205,7 +210,7 @@ impl SummaryBuilder {
 
             // Explain a view that has no value in any row.
             let found_nothing = counts.rows == counts.not_found;
-            if found_nothing && let Some(times) = spine_times {
+            if found_nothing && let Some((spine_start, spine_end)) = spine_times {
                 let cause = match first_applied(view, known, facts).filter(|_| entry.before_first_applied > 0) {
                     _ if counts.rows == 0 => format!(
                         "`{}` is null in all of them",
@@ -214,11 +219,11 @@ impl SummaryBuilder {
                     _ if !replay.matched_views.contains(&(at as u16)) => {
                         other_keys(&entry.name, counts.sample_key, &events)
                     }
-                    Some(first) if entry.event_times.is_none_or(|(oldest, _)| oldest < times.1) => format!(
+                    Some(first) if entry.event_times.is_none_or(|(oldest, _)| oldest < spine_end) => format!(
                         "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
                         entry.before_first_applied
                     ),
-                    _ => other_times(view, times.0, times.1, entry.event_times),
+                    _ => other_times(view, spine_start, spine_end, entry.event_times),
                 };
                 let state = if view.missing == MissingPolicy::Empty { "has no events" } else { "is NOT_FOUND" };
                 warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", entry.name));
@@ -268,6 +273,7 @@ impl SummaryBuilder {
 /// checked separately.
 fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestamp> {
     let source = plan.views[view].source;
+    // An event history is recognized by the `applied_at` of its records.
     if plan.sources.has_table_log(source) || facts.first_applied_from_log(source).is_some() {
         return None;
     }

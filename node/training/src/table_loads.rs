@@ -1,7 +1,10 @@
-//! Finds the rows of a spine that are older than the stored history of a table.
+//! Finds the rows of a spine (the requested keys and times) that are older than the stored history of a table.
 //!
 //! A table's history begins when a cluster first loads it, and omits rows that had already expired. The cursor of the
 //! table's loader records both times. Values for earlier spine rows may be wrong, so these rows are counted.
+//!
+//! A source with `row_key`, whose records replace each other, is loaded like a table. A table is *undated* if its rows
+//! have no timestamps.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,6 +26,7 @@ use crate::spine::Spine;
 pub(crate) struct TableLoads(BTreeMap<SourceId, LoaderCursor>);
 
 impl TableLoads {
+    /// Reads the cursors, except for the `replaced` tables, whose rows the user has given as files.
     pub(crate) fn read(plan: &Plan, reader: &HistoryReader, replaced: &[SourceId]) -> anyhow::Result<Self> {
         let mut cursors = BTreeMap::new();
         let served = reader.served_plan()?;
@@ -40,6 +44,7 @@ impl TableLoads {
                 continue;
             };
 
+            // The id is a hash of `row_key` and `delete_if`.
             let [declared, logged] = [Some(source), served.source(id)].map(|source| Some(source?.row_key()?.id));
             ensure!(
                 declared == logged,
@@ -57,7 +62,8 @@ impl TableLoads {
         Some(self.0.get(&table)?.first_load?.end)
     }
 
-    /// The time from which the history has all versions of the rows of a source with `row_key`.
+    /// The time from which the history has all versions of the rows of a source with `row_key`. `Timestamp::MAX` until
+    /// its first load has ended, and `Timestamp::MIN` for other sources.
     pub(crate) fn versions_from(&self, plan: &Plan, source: SourceId) -> Timestamp {
         let cursor = self.0.get(&source).filter(|_| plan.sources.has_row_key(source));
         cursor.map_or(Timestamp::MIN, |cursor| cursor.first_load.map_or(Timestamp::MAX, |load| load.time))
@@ -80,6 +86,7 @@ impl TableLoads {
 
             let from = self.versions_from(plan, *id);
             let is_early = |at: Timestamp, cutoff: &VisibilityCutoff| match (mode, cutoff) {
+                // A row with offsets reproduces a served read, which saw no earlier versions either.
                 (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => false,
                 (TrainingMode::AsKnown, VisibilityCutoff::At(known)) => at.min(*known) < from,
                 (TrainingMode::AsHappened, _) => at < from,
@@ -115,6 +122,7 @@ pub(crate) struct TableFindings {
 pub struct UnversionedRows(BTreeMap<(String, Timestamp), usize>);
 
 impl UnversionedRows {
+    /// The largest count of any source. A sum could count a row several times.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.values().copied().max().unwrap_or(0)

@@ -3,6 +3,9 @@
 //! A plan that is compiled from files does not include the cluster's imports, erasures, table loads and deleted
 //! records. `StoredPast` reads these facts and adds them to the plan. This file also counts the spine rows that,
 //! according to their column `control_index`, were served under other definitions or with partial coverage.
+//!
+//! The spine is the table of requested keys and times. `plan` is always the training set's own plan, and `served` one
+//! of the cluster. A feature has partial coverage while its window reaches events that are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -50,6 +53,7 @@ pub(crate) fn rows_of_other_definitions(
 
 /// Whether `served` has the sources and views of `plan`. It may have more, such as those of other teams.
 fn is_part_of(plan: &Plan, served: &Plan) -> bool {
+    // Ignore the source id, which depends on the order in which sources were added.
     let is_served = |view: &ViewPlan| {
         served.view(&view.name).is_some_and(|other| *view == ViewPlan { source: view.source, ..other.clone() })
     };
@@ -86,8 +90,8 @@ pub(crate) fn rows_served_partial(plan: &Plan, spine: &Spine, reader: &HistoryRe
     Ok(partial_rows)
 }
 
-/// The number of rows that were served while a backfill, which later switched, was loading one of their tables. Their
-/// tokens may cover staged records that were still hidden from reads.
+/// The number of rows that were served while a backfill, which later succeeded, was loading one of their tables. The
+/// offsets of such a row may cover staged records, which were loaded but still hidden from reads.
 pub(crate) fn rows_served_while_staged(plan: &Plan, spine: &Spine, reader: &HistoryReader) -> anyhow::Result<usize> {
     let Some(history) = reader.activations()? else { return Ok(0) };
     let reads = spine.reads(plan);
@@ -108,6 +112,7 @@ fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
         let same = served_view.features.iter().find(|other| other.name == feature.name)?;
         // Events that the source itself lacked are missing here too, because the import of that time is used.
         let lacked = served.source_of(served_view).newest_missing(Timestamp::MIN);
+        // From the time at which the feature is complete here to the time at which it became complete in the cluster.
         Some(same.whole_after(lacked)..served.feature_coverage().whole_from(served_view, same))
     };
     view.features.iter().filter_map(period).collect()
@@ -117,6 +122,7 @@ fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StoredPast {
     sources: BTreeMap<SourceId, StoredSourcePast>,
+    /// Which import each source had at each control index.
     imports: BTreeMap<SourceId, ImportStages>,
     /// The last entry of the control log that is active.
     latest: Option<ControlIndex>,
@@ -167,6 +173,7 @@ impl StoredPast {
             let mut backlog = reader.first_backlog()?;
             for (served_id, served) in (0..).map(SourceId).zip(&history.latest().plan.sources) {
                 let Some(id) = plan.sources.id_of(&served.name) else { continue };
+                // The cluster's earlier formats and recorded lookups are only used if its history is the only input.
                 let is_as_served = events.len() == 1 && plan.sources[id].format == served.format;
                 let stored = StoredSourcePast {
                     import: served.past.import.clone(),
@@ -203,7 +210,7 @@ impl StoredPast {
         let served = activations.and_then(|activations| activations.plan(index));
         plan.adopt_erasures(served.context("the control log with the erasures is gone")?);
 
-        // The offsets in a file are not those of the cluster.
+        // The offsets in a file are not those of the cluster, so erasures must not be matched by offset.
         let of_files = BTreeSet::from_iter(events.iter().filter_map(|input| input.source(&plan)));
         for at in 0..plan.sources.len() {
             if of_files.contains(&plan.sources.root_source(SourceId(at as u16))) {
@@ -242,6 +249,7 @@ impl StoredPast {
         }
 
         if !self.sources.is_empty() {
+            // Pass the new facts on to derived sources, and recompute which events the features lack.
             plan.inherit_pasts();
             plan.cover_from_start();
         }
@@ -293,7 +301,7 @@ impl EarlierPlan {
     }
 }
 
-/// The start and the fill of a derived source under `served`, if its lookups can be used.
+/// Where the cluster has stored the looked-up values of a derived source. Empty if they do not match `plan`.
 fn recorded_past(plan: &Plan, id: SourceId, served: &Plan) -> DerivedPast {
     let known = served.sources.id_of(&plan.sources[id].name).and_then(|id| served.source(id));
     let known = known.filter(|_| is_recorded(plan, id, served));

@@ -3,6 +3,9 @@
 //! Each lookup is a point-in-time read of a table or view, and is evaluated like a query of a training set. The key of
 //! a lookup may depend on another lookup, so a batch of events is answered in rounds. The looked-up sources are usually
 //! decoded only one time, and their rows are reused for all batches and rounds.
+//!
+//! `readable` is a plan with only the looked-up views. A value that may be approximate gets a mark, and a repair is a
+//! later run that recomputes marked values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,6 +41,7 @@ pub(super) struct PastAnswers<'a> {
     sources: LookupSources<'a>,
     source: SourceId,
     decoded: Option<DecodedSources>,
+    /// The number of events that have been answered.
     events: usize,
     /// For each lookup, the number of events for which it has found nothing.
     missed: BTreeMap<usize, usize>,
@@ -45,6 +49,7 @@ pub(super) struct PastAnswers<'a> {
 
 struct DecodedSources {
     rows: RowBuckets,
+    /// False if only the keys of one batch were decoded, so that the rows cannot be reused.
     has_all_keys: bool,
     facts: LookedUpFacts,
 }
@@ -68,12 +73,14 @@ pub(crate) struct PastRead {
     view: usize,
     pub(crate) key: Vec<u8>,
     time: Timestamp,
+    /// The request values, for on-demand features.
     sent: TypedRequestColumns,
 }
 
 /// The result of a read, as [`LookupEvaluator::accept`] takes it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PastAnswer {
+    /// Whether the time of the read was rounded.
     pub(crate) edge: EdgePrecision,
     pub(crate) readings: Vec<FeatureReading>,
 }
@@ -183,6 +190,7 @@ impl<'a> PastAnswers<'a> {
 pub(crate) fn looked_up_scope(readable: &Plan, from: Timestamp) -> QueryScope {
     let mut scope = QueryScope::new(TrainingMode::AsHappened);
     for view in &readable.views {
+        // A view's reach is the age of the oldest event that can affect a read, or `None` if that is unbounded.
         scope.reach(view.source, view.reach().map_or(Timestamp::MIN, |reach| from - reach));
     }
     scope
@@ -202,6 +210,7 @@ impl LookedUpFacts {
         let mut facts = Self { source, from, totals, expired: BTreeMap::new() };
         let derived_name = &plan.sources[source].name;
         let Some(reader) = histories(inputs).next() else {
+            // Without an event history, each looked-up source must be among the files.
             let read = facts.totals.facts.partitions.keys().map(|partition| partition.source());
             let known: Vec<SourceId> = read.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
             let Some(view) = readable.views.iter().find(|view| !known.contains(&plan.sources.root_source(view.source)))
@@ -237,6 +246,7 @@ impl LookedUpFacts {
         take: &TakeAnswers<'_>,
     ) -> anyhow::Result<()> {
         let mut queries = queries_of(evaluator, reads);
+        // Reads in the mode "as happened" have no clocks to pass, only the facts.
         queries.resolve(std::iter::empty(), &self.totals.facts);
         let handler = ReadHandler { evaluator, reads, expired: &self.expired, take };
         crate::replay(&TrainingReplay::new(&queries, rows, threads), threads, std::iter::repeat(handler)).map(drop)
@@ -261,6 +271,7 @@ impl LookedUpFacts {
 impl PastRead {
     /// The next read that `lookup` needs for `event`, from [`LookupEvaluator::next_read`].
     pub(crate) fn next(evaluator: &LookupEvaluator, event: &mut EventLookups, lookup: usize) -> Option<Self> {
+        // All past rows have arrived, so act as if the lookup had already waited as long as it may.
         let read = evaluator.next_read(event, lookup, LOOKUP_WAIT_MAX)?;
         let view = evaluator.selection(lookup)?.view;
         Some(Self { lookup, view, key: read.key, time: read.time.unwrap_or(event.time()), sent: read.sent })

@@ -1,7 +1,8 @@
 //! Runs the fill of one derived source: the first stage of a backfill, which computes the lookups of past events.
 //!
-//! A fill stores the looked-up values in blocks, which an index lists. A new fill starts from the blocks of the
-//! previous one, and only computes the values that are missing, approximate or outdated.
+//! A derived source extends the events of another source with looked-up values. A fill stores these values in blocks,
+//! which an index lists. A new fill starts from the blocks of the previous one, and only computes the values that are
+//! missing, approximate or outdated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::progress::TrainingProgress;
 use crate::{StoredPast, TrainingOptions};
 
 pub struct FillJob<'a> {
-    /// The activations up to the control entry that began the backfill.
+    /// The versions of the definitions, up to the one that began the backfill.
     pub history: &'a ActivationHistory,
     pub backfill: &'a BackfillPlan,
     pub source: SourceId,
@@ -56,6 +57,7 @@ impl FillJob<'_> {
         let mut earlier = reader.fills(&target.name).open(last)?;
 
         // Reuse the previous blocks, except those of imports that no longer exist, and end at the backfill's offsets.
+        // `settled` has the offsets at which the previous fill ended.
         let FillIndex { mut blocks, ends: settled, has_inherited, .. } = std::mem::take(&mut earlier.index);
         let imports: BTreeSet<_> =
             target.past.import.iter().flat_map(ImportedPast::intervals).map(|interval| interval.id).collect();
@@ -69,6 +71,7 @@ impl FillJob<'_> {
         let inputs = &[EventInput::History(reader)];
         let plan = definition::compile(&request.definitions, "the control log", None, ControlIndex(0))?;
         let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan, inputs)?;
+        // Stored records must still be decoded in the formats that the cluster used for them.
         for declared in &mut plan.sources {
             let id = served.sources.id_of(&declared.name).context("a source is gone")?;
             declared.format.clone_from(&served.sources[id].format);
@@ -76,6 +79,7 @@ impl FillJob<'_> {
         }
         let plan = &Arc::new(plan);
 
+        // The new plan may number its sources differently: `id` is for that plan, and `source` for the cluster's.
         let (id, reader) =
             plan.sources.id_of(&target.name).zip(histories(inputs).next()).context("the source is gone")?;
         let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;

@@ -3,6 +3,9 @@
 //! Records that need lookups are collected until a batch fills its share of the memory. A callback then answers the
 //! batch, and the values are stored by partition and offset. For a training set, all values are computed. For a fill
 //! (the first stage of a cluster's backfill), recorded values are reused where they are still valid.
+//!
+//! A derived source extends the events of its parent with looked-up values. An erasure removes all records of a key,
+//! including those in which the key only appears through a lookup. An erased record is stored with an empty value.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,6 +65,7 @@ struct BatchRecord {
     undecided: Vec<UndecidedEvent>,
 }
 
+/// An event that may turn out to be erased when its lookups are known.
 struct UndecidedEvent {
     log_timestamp: Timestamp,
     event_time: Option<Timestamp>,
@@ -117,6 +121,7 @@ impl<'a> LookupPass<'a> {
 
     pub(super) fn run(self, groups: &[FileGroup], prepared: &mut PreparedLookups) -> anyhow::Result<()> {
         let mut answers = PastAnswers::new(self.sources, self.id);
+        // A fill with no times to recompute only repairs approximate values.
         let is_repair = self.fill.is_some_and(|fill| fill.times().is_none());
         self.run_with(groups, prepared, &mut |evaluator, events| answers.complete(evaluator, events))?;
         if !is_repair {
@@ -150,6 +155,7 @@ impl<'a> LookupPass<'a> {
         Ok(())
     }
 
+    /// Whether `source` has the same records as the pass's source, as its parent does.
     fn has_records_of(&self, source: SourceId) -> bool {
         self.sources.plan.sources.root_source(source) == self.sources.plan.sources.root_source(self.id)
     }
@@ -174,6 +180,7 @@ impl<'a> LookupPass<'a> {
         let new_decoder =
             || RecordDecoder::without_views(Arc::clone(self.sources.plan), partition, PartitionPosition::start(0));
         let decoder = self.decoders.entry(partition).or_insert_with(new_decoder);
+        // Give the decoder the values that are known for this record: those of the previous fill, or none.
         match self.fill {
             Some(_) => self.earlier.prepare(decoder, offset)?,
             None => decoder.set_filled_lookups(Some(&RecordLookups::default().encode())),
@@ -228,6 +235,7 @@ impl<'a> LookupPass<'a> {
                 self.filled.set(self.source, partition, offset, Vec::new())?;
                 continue;
             }
+            // A newly computed value is only approximate if it has inherited that from the view that it was read from.
             if lookups.0.iter().flatten().any(LookupValue::needs_repair) {
                 self.filled.index.has_inherited = true;
             }

@@ -2,6 +2,9 @@
 //!
 //! A group is a unit of work: a path given by the user, or consecutive files of an import or of one history partition.
 //! Groups are serializable, so different processes can read the groups of one partition.
+//!
+//! An import consists of stored files of past events, sorted by time. A token is the next offset of each partition that
+//! a query may see. A derived source extends the records of its parent, or root source, with looked-up values.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -58,6 +61,7 @@ pub(crate) fn list(
     scope: &QueryScope,
     records: u64,
 ) -> anyhow::Result<Vec<FileGroup>> {
+    // The history of a table that is given as files is not read.
     let replaced = replaced_tables(plan, inputs);
     let mut groups = Vec::new();
     for (input, events) in inputs.iter().enumerate() {
@@ -69,16 +73,18 @@ pub(crate) fn list(
 
         let (store, runtime) = reader.store();
         for (id, source) in plan.sources.with_ids() {
-            // Find the earliest event time that a view needs from this source. `Timestamp::MAX` means that none is
-            // needed.
+            // A derived source whose lookups were not recorded is fed with the records of its parent.
             let gets_records = |view: &&ViewPlan| {
-                id == if plan.source_of(view).repeats_parent() {
+                let feeding_source = if plan.source_of(view).repeats_parent() {
                     plan.sources.root_source(view.source)
                 } else {
                     view.source
-                }
+                };
+                id == feeding_source
             };
-            let needed = plan
+            // Find the earliest event time that a view needs from this source. `Timestamp::MIN` means that all events
+            // are needed, and `Timestamp::MAX` that none is.
+            let earliest_times = plan
                 .views
                 .iter()
                 .filter(gets_records)
@@ -87,7 +93,7 @@ pub(crate) fn list(
             let is_parent =
                 plan.derivations().derived_sources().iter().any(|derived| plan.sources.root_source(*derived) == id);
             let unread = is_parent.then_some(Timestamp::MAX);
-            let Some(from) = needed.chain(unread).min() else { continue };
+            let Some(from) = earliest_times.chain(unread).min() else { continue };
             if replaced.contains(&id) {
                 continue;
             }
@@ -101,6 +107,7 @@ pub(crate) fn list(
             let ids_from = from - source.id_retention();
             if let Some(import) = runtime.block_on(open_import_from(&**store, source, ids_from))? {
                 let all = &import.index.files;
+                // Skip the files whose events all precede `ids_from`.
                 let first = import.index.split_at(ids_from).0.len();
                 for files in runs(first..all.len(), records, |at| all[at].first_row) {
                     add(GroupFiles::Import { source: id, from: ids_from, continues: files.start > first, files });
@@ -169,8 +176,9 @@ pub(crate) fn list_unfilled(
     if let Some(times) = times
         && let Some(import) = runtime.block_on(open_import_from(&**store, source, times.start))?
     {
+        // For each bound, the index of the first file that reaches it.
         let [first, last] = [times.start, times.end].map(|time| import.index.split_at(time).0.len());
-        // A file that ends later can still have a record with an earlier row.
+        // If one record yields rows with different times, any later file may still have a row within `times`.
         let last = if source.rows_have_own_times() { import.index.files.len() } else { last };
         groups.push(GroupFiles::Import {
             source: id,
@@ -245,7 +253,8 @@ impl FileGroup {
                     feed.start_partition(PartitionId::import(*source), PartitionStart { cursor, first_offset: None })?;
                 }
 
-                let order = feed.begin_file(false)?;
+                let is_unordered = false;
+                let order = feed.begin_file(is_unordered)?;
                 let listed = all[files.clone()].iter().map(|file| ListedImportFile { import: &import, file });
                 for (ListedImportFile { file, .. }, found) in ReadAhead::new(store, runtime, listed) {
                     let content = import.check(&**store, file, found?).map_err(PastError::of)?;

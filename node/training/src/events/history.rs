@@ -26,6 +26,7 @@ use super::needed_files::NeededFiles;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HistoryGroup {
     pub(super) partition: PartitionId,
+    /// The stored bounds of the partition's whole history.
     extent: PartitionExtent,
     files: Vec<ListedHistoryFile>,
     /// In the first group of a partition: the preceding file, whose records are not read.
@@ -83,12 +84,14 @@ impl HistoryGroup {
         for (at, (listed, found)) in files.enumerate() {
             let file = listed.check_found(&**store, found?)?;
             let footer = file.footer;
+            // A later group continues from its first footer. The previous group has checked for a gap before it.
             if at == 0 && first_offset.is_some() {
                 let cursor = LogCursor { next: footer.from.next, max: footer.from.max };
                 feed.start_partition(partition, PartitionStart { cursor, first_offset })?;
             } else {
                 self.check_gap(reader, before.as_ref(), Some(&footer.from), feed)?;
             }
+            // The file is a placeholder for records that never reached the history.
             if footer.is_missing {
                 let cause = "the topic deleted records before they were written to the event history";
                 self.report_missing(Path::new(&file.location), footer.to.next, footer.to.max, cause, feed)?;
@@ -126,6 +129,7 @@ impl HistoryGroup {
             return self.report_missing(Path::new(&reader.place()), missing.end, missing.newest_event, cause, feed);
         };
 
+        // A file is lost, which is an error without --allow-gap.
         reader.tolerate(&lost)?;
         let lacking = self.lacking(self.source(feed), missing.end, missing.newest_event);
         feed.missing(self.partition.source(), lacking)?;
@@ -146,6 +150,7 @@ impl HistoryGroup {
         let lacking = self.lacking(source, end, newest_event);
         feed.missing(self.partition.source(), lacking)?;
 
+        // `newest_missing(Timestamp::MIN)` is the newest event that the source lacks even without this gap.
         if newest_event < self.needed_from || lacking <= source.newest_missing(Timestamp::MIN) {
             return Ok(());
         }

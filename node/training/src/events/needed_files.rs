@@ -2,6 +2,9 @@
 //!
 //! History files are stored by day. To avoid listing all days, the search starts with those that the queries probably
 //! need, and then extends the selection to newer and older files as required.
+//!
+//! A file's name has its first offset. The file's footer has the partition's offset and maximum event time (`max`) at
+//! the start (`from`) and at the end (`to`) of the file.
 
 use std::collections::VecDeque;
 
@@ -26,7 +29,7 @@ pub(super) struct NeededRecords {
 }
 
 pub(super) struct NeededFiles {
-    /// The last file that is skipped.
+    /// The file directly before `files`, or `None` if there is no older file.
     pub(super) previous: Option<ListedHistoryFile>,
     /// The files to read, oldest first.
     pub(super) files: VecDeque<ListedHistoryFile>,
@@ -43,6 +46,7 @@ impl NeededFiles {
     ) -> Result<Self, PastError> {
         let store = &*history.store;
         let (mut older, mut newer) = history.split_at(UtcDay::of(needed.from - source.max_skew)).await?;
+        // `expected` only estimates the log time of the end. `extend_to` finds the real end.
         let last_day = UtcDay::of(needed.end.map_or(Timestamp::MAX, |end| end.expected));
         let files = newer.take_through(last_day).await?.into();
         let mut found = Self { files, previous: older.next().await?, reaches_end: true };

@@ -69,6 +69,7 @@ pub fn read_records(
     Ok(sampler.report.lines())
 }
 
+/// A decoder that treats all records of `source` as one partition, and yields rows only for the declared views.
 fn decoder_of(plan: &Arc<Plan>, source: SourceId) -> RecordDecoder {
     RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0)).without_row_view()
 }
@@ -77,6 +78,7 @@ struct RecordSampler<'a> {
     plan: &'a Arc<Plan>,
     schemas: SharedSchemas,
     decoders: BTreeMap<SourceId, RecordDecoder>,
+    /// A decoder for each derived source, which gets the records of its parent.
     derived: Vec<RecordDecoder>,
     report: InputReport,
     take: &'a mut dyn FnMut(AppendableRecord) -> anyhow::Result<()>,
@@ -100,6 +102,7 @@ impl RecordVisitor for RecordSampler<'_> {
             return Ok(());
         }
 
+        // Number the records consecutively, and skip the lateness check.
         let raw = RawRecord { offset: decoder.position().next, admit: true, ..raw };
         self.schemas.prepare(decoder, record, &raw)?;
         let mut newest = None;
@@ -108,7 +111,8 @@ impl RecordVisitor for RecordSampler<'_> {
             self.report.record(decoder, &raw, outcome, || row.at.to_string());
         }
 
-        // Collect the rows of this source and of the sources that are derived from it.
+        // Collect the rows of this source and of the sources that are derived from it. `cut` takes a decoder's new
+        // rows.
         let mut chunks = Vec::from_iter(decoder.cut());
         for derived in
             self.derived.iter_mut().filter(|other| self.plan.sources.root_source(other.partition().source()) == source)
@@ -128,9 +132,11 @@ impl RecordVisitor for RecordSampler<'_> {
                 admit: record.admit,
                 payload: raw.payload.map(<[u8]>::to_vec),
                 headers: record.headers.clone(),
+                // Only a record with an offset has a partition of its own.
                 partition: record.offset.map(|_| record.partition),
             },
             event_time: newest.filter(|_| outcome.is_some_and(|outcome| outcome.is_accepted())),
+            // Higher indexes belong to hidden views.
             rows: rows.filter(|(view, _)| *view < self.plan.views.len()).collect(),
         })
     }

@@ -1,8 +1,10 @@
 //! The last stage of reading events for a training set: adds blocks of records to the `TrainingHistory` in input order,
 //! and collects warnings for the user.
 //!
-//! Most records arrive with a draft, which another thread has decoded in advance. The others are decoded here. If the
-//! lookups of a derived source are computed, each record of its parent is decoded a second time for that source.
+//! Most records arrive with a draft, which another thread has decoded in advance. The others are decoded here.
+//!
+//! A derived source extends the events of its parent, or root source, with looked-up values. If no cluster has recorded
+//! these values, the source *repeats* its parent: each record of the parent is decoded a second time for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,6 +137,7 @@ impl<'a> EventSink<'a> {
         let schemas = &block.schemas;
         let repeating: Vec<SourceId> = self.lookups.repeating(plan).collect();
         let lookups = &mut self.lookups;
+        // The callback decodes the ranges of rows that have no usable draft.
         let accepted = self.history.add_batch(drafts, block.row_count(), |history, rows| {
             block.read(rows, &mut OrderedDecoder { plan, history, report, schemas, lookups, derived: None })
         })?;
@@ -144,6 +147,7 @@ impl<'a> EventSink<'a> {
             block.read(0..block.row_count(), &mut decoder)?;
         }
 
+        // Count the records that were added from drafts. `OrderedDecoder` has reported the others.
         report.add_plain(accepted.routed, accepted.unmatched);
         self.progress.records.add(block.row_count() as u64);
         for (partition, advances) in self.history.take_advances() {
@@ -180,6 +184,7 @@ struct OrderedDecoder<'a> {
 }
 
 impl OrderedDecoder<'_> {
+    /// The source for which a record of `source` is decoded, or `None` if the record is skipped.
     fn receiver(&self, source: SourceId) -> Option<SourceId> {
         self.derived
             .map_or(Some(source), |derived| (self.plan.sources.root_source(derived) == source).then_some(derived))
@@ -222,6 +227,7 @@ impl RecordVisitor for OrderedDecoder<'_> {
         let Some(source) = self.receiver(source) else { return Ok(()) };
         let (partition, event) =
             record.to_event(self.plan, source, fields, |partition| self.history.next(partition))?;
+        // Called only to register the partition and to supply the lookups.
         self.decoder(partition, event.offset)?;
 
         let outcome = self.history.event(partition, &event, record.applied_at)?;

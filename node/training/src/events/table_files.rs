@@ -15,6 +15,8 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
     let flags = feed.notation;
     let mut check = SourceCheck::new(plan, table, DiskSort::new()?);
     let InputFolder { files, incompleteness } = input::list_folder(path)?;
+    // `incompleteness` is a sign that an export has not finished. Only an undated table, whose rows have no timestamps,
+    // needs a complete export.
     let is_undated = plan.sources[table].table().is_some_and(|table| table.dated.is_none());
     let mut incompleteness = incompleteness.filter(|_| is_undated);
 
@@ -31,10 +33,10 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
             feed.warn(path, format!("it may not be complete, so a cluster would not load it; {why}"))?;
         }
         let mut sender = PayloadSender::new(file, feed)?;
-        check.read(input.path.display().to_string(), |check| {
+        check.read(input.path.display().to_string(), |check_row| {
             RowConverter::new(&input, &plan.sources[table]).read(rows, flags, &mut |line, record| {
                 sender.push(line, record.payload.as_deref().unwrap_or_default(), feed)?;
-                Ok(check(record)?)
+                Ok(check_row(record)?)
             })
         })?;
         sender.flush(feed)?;

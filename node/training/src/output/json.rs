@@ -1,4 +1,6 @@
 //! Writes a training set as JSON lines: the spine's columns, and objects with values, statuses and flags.
+//!
+//! The spine is the input table of keys and times. Labels are its columns, which are copied to the output.
 
 use std::io::{BufWriter, Write};
 
@@ -54,6 +56,7 @@ impl<'a> OutputLine<'a> {
         };
 
         for (name, column) in results {
+            // A result has no status if the row does not read its view.
             let Some(status) = column.mark(row).status() else { continue };
             line.features.0.push((name, to_json(&column.value(row))));
             let Some(statuses) = &mut line.status else { continue };
@@ -92,7 +95,9 @@ pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<
     Ok(out.flush()?)
 }
 
+/// The names and columns of the results that `eval` prints for a row.
 fn results_of_row<'s>(plan: &Plan, set: &'s TrainingSet, row: usize) -> (Vec<String>, Vec<&'s TrainingColumn>) {
+    // An explicit selection of features has the same names in every row.
     if set.spine.selected.ordered.is_some() {
         return set.answers.columns.iter().map(|column| (column.name.clone(), column)).unzip();
     }

@@ -1,4 +1,4 @@
-//! The columns of the spine as Arrow arrays, for Parquet output.
+//! Converts the columns of the spine (the input table of keys and times) to Arrow arrays, for Parquet output.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -46,6 +46,7 @@ pub(super) fn array(cells: &SpineCells, kind: &DataType, rows: Range<usize>) -> 
     let cells = match cells {
         SpineCells::Json(cells) => cells[rows].iter().map(|json| json.as_deref().filter(|json| *json != "null")),
         SpineCells::Arrow(_, batches) => {
+            // Each batch comes with the number of its first row. Find the batch that contains `rows.start`.
             let (first, array) = &batches[batches.partition_point(|(first, _)| *first <= rows.start) - 1];
             let skipped = rows.start - first;
             return array.slice(skipped, rows.len().min(array.len() - skipped));
@@ -65,6 +66,7 @@ pub(super) fn array(cells: &SpineCells, kind: &DataType, rows: Range<usize>) -> 
 /// ordinary column.
 pub(super) fn pandas_metadata(original: &str) -> Option<String> {
     let mut notes: Json = serde_json::from_str(original).ok()?;
+    // Drop the entries whose pandas name is not their Parquet name, such as an unnamed index.
     notes.get_mut("columns")?.as_array_mut()?.retain(|column| column["name"] == column["field_name"]);
     notes["index_columns"] = json!([]);
     notes["column_indexes"] = json!([]);

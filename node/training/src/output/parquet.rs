@@ -1,4 +1,5 @@
-//! Writes a training set as Parquet.
+//! Writes a training set as Parquet: the columns of the spine (the input table), a value and a status column for each
+//! result, and one column of flags. A *mark* is the status and the flags of one value.
 
 mod statuses;
 
@@ -42,6 +43,7 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
     let names = super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()));
     for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
+        // Build an empty array to find the column's type.
         fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
     }
 
@@ -71,6 +73,7 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
         for (field, column) in fields.iter().zip(&columns) {
             // A nested column has one writer for each of its leaves.
             let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
+            // Writers and descriptors have the same order, so this describes the next unused writer.
             let descriptor = &descriptors[descriptors.len() - unused.len()];
             jobs.push((field, *column, descriptor, unused.by_ref().take(leaves).collect::<Vec<_>>()));
         }
@@ -78,14 +81,14 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
         // Encoded columns stay in memory until they are appended in order, so only a few are encoded at a time.
         while !jobs.is_empty() {
             let wave = jobs.drain(..jobs.len().min(2 * set.threads));
-            let encode = |(field, column, descriptor, leaf_writers): (_, _, &ColumnDescPtr, _)| match column {
+            let encode_job = |(field, column, descriptor, leaf_writers): (_, _, &ColumnDescPtr, _)| match column {
                 Column::Statuses(column) => Ok(EncodedColumn::Statuses(Box::new(statuses::encode(
                     Arc::clone(descriptor),
                     column.marks(from..until),
                 )?))),
                 _ => encode(set, field, column, from..until, leaf_writers).map(EncodedColumn::Leaves),
             };
-            for encoded in parallel::map(set.threads, wave, || encode) {
+            for encoded in parallel::map(set.threads, wave, || encode_job) {
                 match encoded? {
                     EncodedColumn::Leaves(chunks) => {
                         for chunk in chunks {

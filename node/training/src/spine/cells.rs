@@ -1,4 +1,5 @@
-//! The columns of a spine, stored in their input representation so that the output has the same values and types.
+//! The columns of a spine, the input table of a training set. Cells are stored in their input representation, so that
+//! the output has the same values and types.
 
 use std::borrow::Cow;
 
@@ -65,11 +66,13 @@ impl SpineCells {
 
     /// A join key as text, and whether it is a number.
     pub(super) fn key(&self, row: usize) -> anyhow::Result<Option<(Cow<'_, str>, bool)>> {
+        // pandas turns integers into floats if their column has a null, so convert them back.
         Ok(Some(match self.cell(row).with_whole_floats() {
             TableCell::Null => return Ok(None),
             wrong @ (TableCell::Bool(_) | TableCell::Nested(_)) => {
                 bail!("{:.60} is not a key; keys are texts or numbers", wrong.into_json())
             }
+            // Parquet pads a decimal to the scale of its column, and these zeros are not part of the key.
             TableCell::Number(decimal) if matches!(self, Self::Arrow(..)) => {
                 (without_trailing_zeros(&decimal).to_owned().into(), true)
             }
@@ -120,6 +123,7 @@ pub(super) fn in_zone(mut value: TypedRequestValue, zone: &str) -> TypedRequestV
 
 fn parse_time(text: &str, zone: Option<&str>) -> anyhow::Result<Timestamp> {
     let with_offset = Timestamp::parse(text).or_else(|error| civil::parse_exported(text).ok_or(error));
+    // Without a zone, parsing as UTC only serves to give better advice.
     with_offset.or_else(|error| match civil::parse(text, zone.unwrap_or("UTC")) {
         Some(time) if zone.is_some() => Ok(time),
         Some(_) => bail!("{error}, or name the zone of such times, for example with `--zone UTC`"),

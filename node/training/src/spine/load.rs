@@ -1,4 +1,6 @@
-//! Loads the columns of a spine from a file or a folder, within a memory budget.
+//! Loads the columns of a spine (the input table of a training set) from a file or a folder, within a memory budget.
+//!
+//! Parquet columns remain Arrow arrays. The cells of CSV and JSON files are stored as JSON texts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -75,6 +77,7 @@ pub(super) fn load(
         match input::open(&file.path, &expected)? {
             FileRows::Json(rows) => loader.json(&file.path, rows)?,
             FileRows::Csv(mut table) => {
+                // Have the reader convert locale-specific numbers and dates.
                 table.rewrite(notations(plan, &table.names, &texts, as_of).into_iter(), notation);
                 loader.csv(&file.path, *table)?;
             }
@@ -189,6 +192,7 @@ impl SpineLoader<'_, '_> {
             }
 
             match &mut self.columns[column].cells {
+                // The first file with rows determines the type.
                 cells if self.origin.rows == 0 => *cells = SpineCells::Arrow(field.clone(), Vec::new()),
                 SpineCells::Arrow(first, _) if first.data_type() == field.data_type() => {}
                 _ => bail!("{file}, column `{name}`: earlier files lack it or have another type; use one schema"),

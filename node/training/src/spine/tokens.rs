@@ -1,5 +1,6 @@
-//! The column `tokens`: the evaluation time and the offsets at which each view of a row was served. One token for the
-//! row would not suffice, because its entities are in different ranges, which are at different offsets.
+//! The column `tokens` of a training set's input table: the evaluation time and the token (the next offset of each
+//! partition) at which each view of a row was served. One token for the row would not suffice, because its entities may
+//! be in different key ranges, which ingest at their own pace.
 
 use anyhow::{Context, ensure};
 use featuregrid_actors::training::VisibilityCutoff;
@@ -15,6 +16,7 @@ const FORM: &str = r#"write it as {"VIEW": {"as_of": TIME, "offsets": {"SOURCE":
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServedView {
+    /// The read index: the number of the view, joined view or join in the plan.
     view: usize,
     as_of: Timestamp,
     cutoff: VisibilityCutoff,
@@ -24,13 +26,15 @@ impl SpineRow {
     /// The evaluation time and the visible events of a read index; `None` if the row's `tokens` lack it.
     #[must_use]
     pub fn query(&self, view: usize) -> Option<(Timestamp, &VisibilityCutoff)> {
+        // Without `tokens`, the row's own time and cutoff apply to all views.
         if self.served.is_empty() {
             return Some((self.as_of, &self.knowledge));
         }
         self.served.iter().find(|served| served.view == view).map(|served| (served.as_of, &served.cutoff))
     }
 
-    /// Makes the first `rows` imported rows of a source visible to all tokens of this spine row.
+    /// Makes the first `rows` imported rows of a source visible to all tokens of this spine row. An import acts as an
+    /// extra partition, with row numbers as offsets.
     pub(crate) fn see_imported_rows(&mut self, source: SourceId, rows: Offset) {
         for cutoff in self.served.iter_mut().map(|served| &mut served.cutoff).chain([&mut self.knowledge]) {
             if let VisibilityCutoff::Token(token) = cutoff {
@@ -40,8 +44,8 @@ impl SpineRow {
     }
 }
 
-/// Returns the views of a cell and their approximate memory use. A cell without `offsets` has no views: it is a label,
-/// for which `tokens` is a common name.
+/// Returns the views of a cell and their approximate memory use. A cell without `offsets` has no views: it is user data
+/// that happens to be called `tokens`.
 pub(super) fn parse(plan: &Plan, cell: Option<Json>) -> anyhow::Result<(Box<[ServedView]>, usize)> {
     let views = match cell {
         Some(Json::String(text)) if text.starts_with('{') && text.contains("\"offsets\"") => {

@@ -1,7 +1,8 @@
 //! Finds the clock of each as-known query in a distributed training set.
 //!
-//! A query's clock, also called T, is the newest event time among all records of its source up to its visibility
-//! cutoff. A bucket cannot compute the clock, because it holds the records of only some keys.
+//! An as-known query sees only the records that had arrived by its *cutoff*, an offset or a time. The query's clock is
+//! the newest event time among all these records. The task that evaluates the query (its *bucket*) cannot compute the
+//! clock, because it holds the records of only some keys.
 //!
 //! `ProgressIndex` has the maximum event time before and after each group of files, which gives a lower bound. If the
 //! group that contains the cutoff could raise that bound, the cutoff is sent to the group's `clocks` task. This task
@@ -46,6 +47,7 @@ impl ProgressIndex {
         source: SourceId,
         cutoff_in: impl Fn(PartitionId) -> PartitionCutoff,
     ) -> (Timestamp, impl Iterator<Item = (u32, PartitionId, PartitionCutoff)>) {
+        // The last group whose first record is visible, which is the group that contains the cutoff.
         let last_seen = |(partition, spans): (&PartitionId, &Vec<GroupSpan>)| {
             let cutoff = cutoff_in(*partition);
             let seen = spans.partition_point(|span| cutoff.sees(span.first.0, span.first.1));

@@ -2,6 +2,8 @@
 //! rows of queried keys to their buckets.
 //!
 //! If the events need lookups that have no answers yet, the task only sends the reads, and is run again later.
+//!
+//! A bucket is the task that evaluates a share of the keys. Messages are addressed by step name and task number.
 
 use std::sync::Arc;
 
@@ -20,6 +22,7 @@ use crate::spill::TemporaryFile;
 const FRAME_PART_RECORDS: u64 = 1 << 32;
 
 struct DecodeMessages {
+    /// The sources and times that the queries need.
     scope: QueryScope,
     filter: Option<KeyFilter>,
     /// The files to decode, or `None` if the events are a part of a frame.
@@ -48,6 +51,7 @@ impl DecodeMessages {
 
 impl StepTask<'_> {
     pub(super) fn decode(&self, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        // A task that runs for the lookups of a derived source decodes only the views that this source looks up.
         let readable = match inbox.lookups_of {
             Some(source) => Arc::clone(self.evaluator(source)?.readable()),
             None => Arc::clone(&self.plan),
@@ -101,6 +105,8 @@ impl StepTask<'_> {
             facts.report(&mut lookups);
         }
 
+        // Advances are the records that raise a partition's maximum event time. From them, the step `clocks` finds the
+        // newest event time that each query can see.
         let mut sink = EventSink::new(history, lookups, &progress, |partition, advances| match group {
             Some(_) => outbox.send(("clocks", Some(number)), &StepMessage::Advances(partition, advances)),
             // A frame needs no clocks: in as-known mode only a table can be a frame, and its rows are used as they
@@ -114,6 +120,7 @@ impl StepTask<'_> {
             let (bucket, chunk) = chunk?;
             outbox.send(("replay", Some(bucket as u32)), &StepMessage::Rows(chunk))?;
         }
+        // The step `link` checks that consecutive groups fit together.
         let link = ("link", Some(0));
         outbox.send(link, &StepMessage::Decoded(group, Box::new(decoded)))?;
         let totals = TrainingTotals { spilled_bytes: file.len(), ..TrainingTotals::default() };

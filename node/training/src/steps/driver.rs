@@ -3,6 +3,9 @@
 //! - `plan` and `lookups` list the groups of files, and send each to a `decode` task.
 //! - `link` checks that each decoded group began where the previous one ended.
 //! - `finish` adds up the report.
+//!
+//! A message is addressed by step name and task number, where `None` means all tasks. The spine is the table of
+//! requested keys and times, and a scope lists the sources and times that are needed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -75,6 +78,8 @@ impl StepTask<'_> {
         self.send_groups(inbox.past.ok_or_else(misrouted)?, Some(source), scope, outbox)
     }
 
+    /// Lists the groups and sends them to `decode`. `lookups_of` is the derived source for whose lookups they are read,
+    /// or `None` if they are read for the spine.
     fn send_groups(
         &self,
         past: StoredPast,
@@ -114,6 +119,7 @@ impl StepTask<'_> {
     }
 
     pub(super) fn link(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
+        // The first message tells who planned the groups: `Scope` comes from `plan`, and `Oldest` from `lookups`.
         let planned = inbox.next().transpose()?;
         let Some(LinkedGroups { all, progress, spilled_bytes }) = link_groups(&self.plan, inbox, outbox)? else {
             return Ok(());
@@ -166,6 +172,7 @@ struct LinkedGroups {
 fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Option<LinkedGroups>> {
     let mut all = EventTotals::default();
     let mut progress = ProgressIndex::default();
+    // Where the groups so far have ended, and so where the next group of each partition must start.
     let mut ends: BTreeMap<PartitionId, PartitionStart> = BTreeMap::new();
     let mut is_linked = true;
     let mut spilled_bytes = 0;
@@ -183,6 +190,7 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
             let mut starts = BTreeMap::new();
             let mut has_right_starts = true;
             for (&partition, span) in &decoded.facts.partitions {
+                // The group's first record in the partition, and the time at which it became visible to reads.
                 let Some((offset, applied_at)) = span.first else { continue };
                 let start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
                 let end = ends.entry(partition).or_insert(start);

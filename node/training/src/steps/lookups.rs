@@ -1,5 +1,8 @@
 //! Computes the lookups of derived sources in a distributed training set, if no cluster has recorded them.
 //!
+//! A derived source extends events with values that it reads from other views. Keys are divided into buckets, and the
+//! engine (Spark) runs the tasks and moves their messages.
+//!
 //! The looked-up rows may be in any group of files or data frame, so a `decode` task cannot answer its own lookups:
 //!
 //! 1. A `decode` task that lacks answers sends only its reads, each to the bucket of its key.
@@ -60,6 +63,7 @@ pub(super) struct ReceivedAnswers {
     file: TemporaryFile,
     pages: BTreeMap<PageId, Vec<SpilledList>>,
     open_page: Option<PageId>,
+    /// The unused answers of `open_page`.
     open: BTreeMap<ReadId, PastAnswer>,
 }
 
@@ -95,6 +99,7 @@ impl ReceivedAnswers {
 
 /// Gives the events of one derived source in a task their answers, and sends the reads that have none.
 pub(super) struct ReadSender {
+    /// The id for the reads of the next event, still without a hash.
     next: ReadId,
     buckets: KeyBuckets,
     reads: ItemSender<(ReadId, PastRead)>,
@@ -108,6 +113,7 @@ impl ReadSender {
         Self { next, buckets, reads: ItemSender::new("answer", StepMessage::Reads), oldest: None }
     }
 
+    /// Applies the known answers to the next event. For each lookup, sends the first read that has no answer.
     pub(super) fn advance(
         &mut self,
         evaluator: &LookupEvaluator,
@@ -134,6 +140,7 @@ impl ReadSender {
     pub(super) fn finish(mut self, outbox: &mut StepOutbox) -> anyhow::Result<bool> {
         let Some(oldest) = self.oldest else { return Ok(true) };
         self.reads.flush(outbox)?;
+        // The step `lookups` has one task for each derived source, numbered by the source's id.
         outbox.send(("lookups", Some(self.next.source.0.into())), &StepMessage::Oldest(self.next.source, oldest))?;
         Ok(false)
     }

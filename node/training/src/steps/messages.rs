@@ -4,6 +4,8 @@
 //! The engine (Spark) passes a task the messages for the step `all`, then the broadcasts for its step (target -1), then
 //! the messages for its own number in ascending `order`. The engine never looks into `data`, which only the same
 //! release can read.
+//!
+//! Tasks work on a *part* of the spine (the requested keys and times), a *group* of event files, or a *bucket* of keys.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -49,11 +51,13 @@ pub(super) enum StepMessage {
     Past(StoredPast, Option<SourceId>),
     /// The [`KeyFilter::hash`] of some queried entities.
     Keys(Vec<u64>),
+    /// The sources and times that the queries need.
     Scope(QueryScope),
     Findings(HistoryFindings),
     Filter(KeyFilter),
     Group(GroupTask),
     Rows(EventChunk),
+    /// The records that have raised the maximum event time of a partition.
     Advances(PartitionId, Vec<ClockAdvance>),
     /// The result of a `decode` task. The group is `None` for a part of a data frame.
     Decoded(Option<GroupTask>, Box<EventTotals>),
@@ -85,11 +89,13 @@ pub(super) struct SentQuery {
     pub(super) id: QueryId,
     /// The part of the spine that gets the result.
     pub(super) part: u32,
+    /// Identifies the results. Equal to `view`, except for a join with its own key.
     pub(super) read: usize,
     pub(super) view: usize,
     pub(super) key: Vec<u8>,
     pub(super) as_of: Timestamp,
     pub(super) cutoff: VisibilityCutoff,
+    /// The request values, for on-demand features.
     pub(super) sent: TypedRequestColumns,
     /// A lower bound for the query's clock.
     pub(super) clock: Timestamp,
@@ -176,6 +182,7 @@ impl StepOutbox {
 
     /// Orders the following messages after those of lower-numbered groups, and after all messages from other steps.
     pub(super) fn order_as_group(&mut self, group: u32) {
+        // The low 32 bits count the messages. The high bits are 0 for other steps.
         self.order = (i64::from(group) + 1) << 32;
     }
 

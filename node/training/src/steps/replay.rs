@@ -1,5 +1,8 @@
 //! The step `replay` of a distributed training set: replays the rows of one bucket of keys, evaluates their queries,
 //! and sends each result to the task that holds its part of the spine.
+//!
+//! The spine is the table of requested keys and times. Independently of its parts, the replay is also split into parts,
+//! which run on several threads.
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
@@ -21,8 +24,11 @@ use crate::summary::SummaryBuilder;
 /// What a query needs after it was passed to the replay.
 struct PendingQuery {
     id: QueryId,
+    /// The part of the spine that gets the result.
     part: u32,
+    /// The number of the view or join whose results are requested.
     read: usize,
+    /// The request values, for on-demand features.
     sent: TypedRequestColumns,
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Tasks keep no state, so each step reads its spine rows again and receives the results of the earlier rounds. A
 //! result is matched to its row by a hash of the query.
+//!
+//! The spine is the table of requested keys and times. A second round is needed for joins whose keys are results of the
+//! first. Messages are addressed by step name and task number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,8 +47,8 @@ impl StepTask<'_> {
             Ok(())
         })?;
 
-        let plan = ("plan", Some(0));
-        outbox.send(plan, &StepMessage::Scope(queries.scope().clone()))?;
+        let to_plan_step = ("plan", Some(0));
+        outbox.send(to_plan_step, &StepMessage::Scope(queries.scope().clone()))?;
         let mut keys = ItemSender::new("plan", StepMessage::Keys);
         for hash in queries.entity_hashes() {
             keys.push(outbox, 0, hash)?;
@@ -54,7 +57,7 @@ impl StepTask<'_> {
 
         if self.round == 0 {
             let findings = self.checks.find(&self.plan, &spine, self.events, self.options.known)?;
-            outbox.send(plan, &StepMessage::Findings(findings))?;
+            outbox.send(to_plan_step, &StepMessage::Findings(findings))?;
         }
         Ok(())
     }
@@ -73,6 +76,8 @@ impl StepTask<'_> {
             let SpineQuery { read, view, key, as_of, cutoff, sent, .. } = query;
             let bucket = buckets.of(KeyHash::of(key)) as u32;
             let source = self.plan.views[view].source;
+            // The cutoff limits the events that the query sees: by a token (the next offset of each partition) or by a
+            // time.
             let cutoff = match cutoff {
                 VisibilityCutoff::Token(token) => {
                     VisibilityCutoff::Token(self.plan.sources.token_of(source, token).into_owned())
@@ -83,6 +88,7 @@ impl StepTask<'_> {
             // The clock is the newest event time that the query can see. The step `clocks` may raise this lower bound.
             let mut clock = Timestamp::MIN;
             if self.options.known == TrainingMode::AsKnown {
+                // Open groups are the groups of files in which the cutoff lies, and which may raise the bound.
                 let (lower_bound, open_groups) =
                     progress.locate(source, |partition| cutoff.in_partition(as_of, partition));
                 clock = lower_bound;
@@ -112,10 +118,11 @@ impl StepTask<'_> {
 
     fn read_spine(&self) -> anyhow::Result<Spine> {
         let spine = (self.spine)(&self.plan)?;
+        // Fail if the spine and its values do not fit into memory.
         memory_beside(&self.plan, &spine, self.options.memory).map(|_| spine)
     }
 
-    /// Visits the queries of this round, and returns the round's read indexes.
+    /// Visits the queries of this round, and returns the numbers of the views and joins that the round reads.
     fn for_each_query(
         &self,
         spine: &Spine,

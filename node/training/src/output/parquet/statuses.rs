@@ -101,6 +101,7 @@ fn hybrid_run(values: &[u8], width: usize) -> Vec<u8> {
     let Some((first, rest)) = values.split_first() else { return run };
 
     // The lowest bit of the run's header is 0 for a repeated value, and 1 for bit-packed groups.
+    // A slice starts with its own tail only if each value equals the next.
     let are_all_equal = values.starts_with(rest);
     if are_all_equal {
         varint::put(&mut run, (values.len() as u128) << 1);
@@ -109,6 +110,7 @@ fn hybrid_run(values: &[u8], width: usize) -> Vec<u8> {
     }
 
     varint::put(&mut run, (values.len().div_ceil(8) as u128) << 1 | 1);
+    // Eight values of `width` bits fill `width` bytes, with the first value in the lowest bits.
     for group in values.chunks(8) {
         let bits = group.iter().rfold(0, |bits, value| bits << width | u64::from(*value));
         run.extend((0..width).map(|byte| (bits >> (8 * byte)) as u8));

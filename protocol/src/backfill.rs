@@ -57,7 +57,8 @@ impl FillRequest {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceBackfill {
-    /// The source's newest event time (T). A new feature reuses an existing column only if it is complete at this time.
+    /// The source's newest event time. A new feature reuses existing state only if that state has all events of the
+    /// feature's window at this time.
     pub clock: Timestamp,
     /// The time of the newest event that the prepared views will lack; [`Timestamp::MIN`] if they lack none.
     pub newest_missing: Timestamp,

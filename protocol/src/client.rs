@@ -170,6 +170,7 @@ impl Client {
     /// # Errors
     /// As [`Self::get_features`].
     pub async fn read(&self, request: GetFeaturesRequest) -> Result<FeatureMatrix, Status> {
+        // Send the id of the cached layout for these names, so that the node can omit the layout from its reply.
         let mut hasher = Xxh3Default::new();
         (&request.views, &request.service, &request.features).hash(&mut hasher);
         let known = self.0.layouts.lock().get(&hasher.finish()).cloned().unwrap_or_default();
@@ -253,7 +254,7 @@ impl ClientState {
             let began = std::time::Instant::now();
             let order = self.routes.load().order(request);
             match self.send(order, encoded.clone()).await {
-                // A transport error after so long may come from a missed ping.
+                // Only a transport error has a `source`. After so long, it may come from a missed ping.
                 Err(status) if status.source().is_some() && began.elapsed() >= KEEP_ALIVE_INTERVAL => {}
                 answered => return answered,
             }
@@ -262,6 +263,7 @@ impl ClientState {
 
     /// Sends an encoded request to the nodes in order, and hedges if a node is slow.
     async fn send(&self, mut order: Vec<String>, request: Bytes) -> Result<GetFeaturesResponse, Status> {
+        // Each request adds a fraction of a retry to the budget.
         self.budget.lock().earn();
         self.unresponsive_nodes().order(&mut order);
 

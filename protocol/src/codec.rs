@@ -114,7 +114,8 @@ impl StoredRecord for Manifest {
     }
 }
 
-// Version 3 also selects the rules of the lease, so that a release that would misjudge it cannot read it.
+// Version 3, which has the list of fingerprints, also means that the holder renews the lease by reading it instead of
+// rewriting it. An older release would take such a lease for expired, and so must be unable to decode it.
 impl StoredRecord for Lease {
     const KIND: u16 = 2;
     const VERSION: u16 = 3;
@@ -125,6 +126,7 @@ impl StoredRecord for Lease {
     }
 
     fn fingerprints(&self) -> Option<FingerprintList> {
+        // The mutation is a deliberate bug that only tests enable.
         let lasts =
             self.record.positions().map(|position| position.last.filter(|_| !enabled(Mutation::A9LeaseLacksLast)));
         (self.renewal == LeaseRenewal::Read).then(|| lasts.collect())
@@ -255,6 +257,7 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
     };
     if !rest.is_empty() {
         let fingerprints: FingerprintList = decode_body(rest, T::NAME)?;
+        // A list is only valid if the header has a higher version than the record would have without it.
         let is_newer = version > record.version();
         let slots = record.fingerprint_slots();
         if !is_newer || slots.len() != fingerprints.len() {

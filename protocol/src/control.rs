@@ -4,6 +4,9 @@
 //! The control log is the numbered sequence of changes to a cluster. An entry proposes a change, and its decision
 //! either aborts the change or activates it at certain offsets. Stored variants never change, so a higher format level
 //! adds new variants instead of new fields.
+//!
+//! The format level is the version of what the nodes of a cluster may write. A backfill computes features from past
+//! events, and an import is a backfill that adds past events from files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +26,7 @@ use crate::time::Timestamp;
 pub struct ControlEntry {
     pub index: ControlIndex,
     pub change: ControlChange,
-    /// The incarnation that prepared the entry.
+    /// The node process that prepared the entry.
     pub coordinator: Incarnation,
     /// Distinguishes two attempts to write the same index.
     pub nonce: Nonce,
@@ -99,6 +102,7 @@ impl ControlChange {
         start_offsets: OffsetVector,
         mut request: BackfillRequest,
     ) -> Self {
+        // `request.import` and `request.fill` are not serialized with the request, so they move to other fields.
         match request.import.take() {
             import if !request.fill.is_empty() => {
                 let fill = Box::new(std::mem::take(&mut request.fill));
@@ -114,6 +118,7 @@ impl ControlChange {
                 return Self::Import { definitions, request: Box::new(request), import: Box::new(import) };
             }
             Some(import) => {
+                // Level 3 stores the import with its source.
                 let source = request.sources.entry(import.source).or_insert(SourceBackfill::at(Timestamp::MIN));
                 source.import = Some(import.at_level_three());
             }

@@ -58,10 +58,11 @@ use crate::time::Timestamp;
 /// The JSON schema of a definitions file, for editors. It covers the structure; only [`compile()`] resolves names.
 pub const SCHEMA: &str = include_str!("definition/schema.json");
 
-/// Compiles definitions as control entry `index`, following `previous`. `file` is the name used in messages.
+/// Compiles definitions as entry `index` of the control log, the numbered changes of a cluster. `file` is the name used
+/// in messages.
 ///
-/// The result depends only on the control log. Features that exist in `previous` keep their columns and ladders; new
-/// columns start at `index`.
+/// The result depends only on the control log. Features that exist in the `previous` plan keep their state; new state
+/// starts at `index`.
 ///
 /// # Errors
 /// All errors in the file.
@@ -107,7 +108,7 @@ pub fn compile_backfill(
     backfill_target(request, served, index, || compiler.compile(&request.definitions, file))
 }
 
-/// The plan after a backfill: the compiled definitions, plus the imports, coverage and fills that the request adds.
+/// The plan after a backfill: the compiled definitions, plus what the request adds to the past of each source.
 fn backfill_target(
     request: &BackfillRequest,
     served: &Plan,
@@ -117,22 +118,26 @@ fn backfill_target(
     // An import that only appends events keeps all existing state, so nothing is compiled.
     let is_addition = request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition);
     let mut plan = match is_addition {
+        // `after_end(false)` cancels any running backfill.
         true => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
         false => compile()?,
     };
 
     for (source, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
+        // The newest event that the backfill cannot read, or `Timestamp::MIN` if none is missing.
         let newest_missing = request.sources.get(&source).map_or(Timestamp::MIN, |source| source.newest_missing);
         if served.source(source).is_none() {
             past.newest_deleted = newest_missing;
         }
         if let Some(import) = request.import.as_ref().filter(|import| import.source == source) {
             past.import = Some(import.apply(past.import.as_ref()));
+            // The source's maximum event time never falls below its newest imported event.
             past.clock_floor = past.clock_floor.max(import.newest);
         }
         plan.coverage.push(CoverageStart { since: index, source, newest_missing });
     }
 
+    // Derived sources take over the imports of their parents. A fill recomputes their lookups for past events.
     plan.inherit_pasts();
     for source in FillPlan::all(served, &plan, request).into_keys() {
         plan.sources[source].past.derived.fill = Some(index);

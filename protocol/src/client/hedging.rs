@@ -43,6 +43,8 @@ pub async fn hedged<N: Clone + Ord, T, F: Future<Output = Option<T>>>(
         // The hedge timer runs only if a request has just been sent and another node is left.
         let waited = match next.filter(|_| untried.len() > 0) {
             Some(node) => {
+                // A slow node is only marked as unresponsive if its count of replies to any request has not grown
+                // meanwhile.
                 let replies = unresponsive.lock().replies(&node);
                 let waited = tokio::time::timeout(hedge_after, in_flight.next()).await;
                 if waited.is_err() {
@@ -54,6 +56,7 @@ pub async fn hedged<N: Clone + Ord, T, F: Future<Output = Option<T>>>(
         };
 
         let cause = match waited {
+            // A request has ended without a result.
             Ok(Some(None)) => RetryCause::Failover,
             // Either a request has succeeded, or none is left in flight.
             Ok(result) => return result.flatten(),

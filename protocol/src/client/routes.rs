@@ -8,7 +8,7 @@ use crate::wire::v1::{GetFeaturesRequest, Member, Range};
 pub(super) struct RoutingTable {
     /// Addresses of the members that are not down, or the seeds until members are known.
     addresses: Vec<String>,
-    /// Per range, indexes into `addresses`: the owner, then the nodes of its placement.
+    /// For each range of key hashes, indexes into `addresses`: the owner, then the nodes that should have a replica.
     holders: Vec<Vec<usize>>,
 }
 
@@ -44,9 +44,10 @@ impl RoutingTable {
     /// is the owner.
     pub(super) fn order(&self, request: &GetFeaturesRequest) -> Vec<String> {
         let mut scores = vec![0; self.addresses.len()];
-        let mut spread = 0;
+        let mut last_hash = 0;
         for hash in key_hashes(request) {
-            spread = hash.0 as usize;
+            last_hash = hash.0 as usize;
+            // There are 2^bits ranges, and that many bits of the hash select one.
             let bits = RangeId::bits_of(self.holders.len());
             let holders = self.holders.get(RangeId::of(hash, bits).index()).map_or(&[][..], Vec::as_slice);
             for (rank, place) in holders.iter().enumerate() {
@@ -57,7 +58,7 @@ impl RoutingTable {
         let count = self.addresses.len().max(1);
         let mut order: Vec<usize> = (0..self.addresses.len()).collect();
         // Break ties by key hash to spread the load.
-        order.sort_by_key(|place| (std::cmp::Reverse(scores[*place]), (place + spread) % count));
+        order.sort_by_key(|place| (std::cmp::Reverse(scores[*place]), (place + last_hash) % count));
         order.into_iter().map(|place| self.addresses[place].clone()).collect()
     }
 }

@@ -3,6 +3,10 @@
 //! Most entries are just compiled. A backfill takes two entries. The first keeps the served plan, and adds hidden
 //! *prepared views* in which the new state (ladders of tiles) is built from past events. The second is the *switch*,
 //! which replaces the served plan with the backfill's *target* plan.
+//!
+//! An entry takes effect at an activation point, `at`, which has an offset and a maximum event time for each partition.
+//! `after_end(has_switched)` records the end of the running backfill, if there is one. A derived source extends the
+//! events of its parent with looked-up values, and a loader writes them to a log with the parent's offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +51,7 @@ pub(super) fn next_plan_with(
     compile: impl FnOnce(EntryCompiler<'_>, &str) -> Result<Plan, DefinitionErrors>,
 ) -> Result<Plan, DefinitionErrors> {
     let index = entry.index;
+    // A derived source and its parent must change at the same offsets.
     let at = &previous.map_or_else(|| at.clone(), |previous| previous.derivations().aligned(at));
     let mut plan = match (&entry.change, previous) {
         (change, Some(served)) if let Some(request) = change.backfill_request() => {
@@ -64,6 +69,7 @@ pub(super) fn next_plan_with(
     if let Some(request) = entry.change.erasure().cloned() {
         plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len() });
     }
+    // The first entry of a cluster whose topics had already deleted records.
     if let ControlChange::TruncatedGenesis { newest_deleted, .. } = &entry.change {
         for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
             source.past.newest_deleted = newest_deleted.get(&id).copied().unwrap_or(source.past.newest_deleted);
@@ -90,6 +96,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     for source in &mut target.sources {
         source.level = level;
     }
+    // Record where the log was when the import began. Lower format levels have no such cutover.
     if level >= FormatLevel::IMPORT_INTERVALS
         && let Some(import) = &request.import
     {
@@ -106,6 +113,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     let mut partitions = request.partitions.clone();
     let views: Vec<ViewPlan> = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
         Some(import) => {
+            // An import that only adds events affects all ladders of the source's views.
             let affected = target.views.iter().filter(|view| target.sources.root_source(view.source) == import.source);
             affected.map(|view| prepared(view, 0, index, &partitions)).collect()
         }
@@ -122,6 +130,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
         }
     };
 
+    // Drop the partitions that have nothing to read before the entry.
     partitions.retain(|partition, read| partition.is_import() || read.start.next < at.offsets.get(*partition));
     // The fill (the lookups of past events) waits until the event history has all records before the entry.
     for (partition, read) in partitions.iter_mut().filter(|(id, _)| target.sources.is_derived(id.source())) {
@@ -149,6 +158,8 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
         }
     }
 
+    // What is loaded into a table for this backfill stays hidden until the switch. A row view is the internal table of
+    // a source with `row_key`.
     for table in views.iter().filter(|view| view.table.is_some()) {
         let source = &mut plan.sources[table.source];
         if table.is_row_view() {
@@ -160,6 +171,7 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
         source.past.unserved_stages.insert(index);
     }
 
+    // Reserve an interval of virtual offsets for the backfill, large enough for its longest partition or import.
     let imported = target.sources.iter().filter_map(|source| source.past.import.as_ref()).map(ImportedPast::rows);
     let longest = at.offsets.0.values().copied().chain(imported).max().unwrap_or(0);
     let offsets = plan.backfills.begin(level, longest);
@@ -209,6 +221,7 @@ fn prepared(
     let moved =
         |feature: &FeaturePlan| Some(FeaturePlan { ladder: feature.ladder.checked_sub(existing)?, ..feature.clone() });
     let of_source = partitions.iter().filter(|(partition, _)| partition.source() == view.source);
+    // The intervals stay open until the switch.
     let intervals = of_source.map(|(partition, read)| (*partition, read.start.next..Offset::MAX)).collect();
     let features = match existing {
         0 => view.features.clone(),

@@ -1,4 +1,9 @@
 //! Compares two consecutive plans and describes how each difference affects feature values.
+//!
+//! A plan is compiled definitions. The *results* of a view are its aggregated features, followed by its derived ones. A
+//! feature reads one *column* of a *ladder* (a set of stored aggregates), and each column aggregates one *measure* (a
+//! filter and an input). The id of the first measure identifies the view's source, keys and filter. A *pending* source
+//! is in the plan but not served.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -147,7 +152,6 @@ pub fn lost_coverage<'p>(
     new: &'p Plan,
     clock: impl Fn(&ViewPlan) -> Timestamp,
 ) -> Vec<LostCoverage<'p>> {
-    // The id of the first measure identifies the view's rows: their source, keys and filter.
     let rows = |view: &ViewPlan| (view.source, view.measures.first().map(|measure| measure.id));
     let mut lost = Vec::new();
     for view in &new.views {
@@ -250,6 +254,7 @@ impl ChangeCollector {
             return;
         }
 
+        // `ids` is where the view's event ids are stored, which changes only if all its state is rebuilt.
         if now.is_backfilled_at(index) && now.ids() != before.ids() {
             self.add(ChangeKind::Changed, format!("view {}", now.name), new_state_effect);
         }
@@ -265,6 +270,7 @@ impl ChangeCollector {
         let new = signatures(now);
         for (place, (name, signature)) in new.iter().enumerate() {
             let subject = format!("feature {}:{name}", now.name);
+            // A result that starts at this change has no earlier state.
             let effect = if start_index(now, place) == index { new_state_effect } else { ChangeEffect::Immediate };
             match old.iter().find(|(other, _)| other == name) {
                 None => self.add(ChangeKind::Added, subject, effect),
@@ -274,6 +280,7 @@ impl ChangeCollector {
         }
 
         for (place, (name, _)) in old.iter().enumerate().filter(|(_, (name, _))| now.result_index(name).is_none()) {
+            // Nothing is deleted for a derived result, which has no state, or if the feature's measure is still stored.
             let is_retained = before.features.get(place).is_none_or(|feature| {
                 let column = before.measures[before.ladders[feature.ladder].columns[feature.column].measure].id;
                 has_column(now, column)
@@ -307,6 +314,7 @@ impl ChangeCollector {
             let subject = format!("sink {}", sink.name);
             match old.sink(&sink.name) {
                 None => self.add(ChangeKind::Added, subject, ChangeEffect::FromActivation),
+                // The sink cannot resume from its earlier log positions.
                 Some(before) if !sink.continues(before) => {
                     self.add(ChangeKind::Changed, subject, ChangeEffect::FromActivation)
                 }
@@ -326,6 +334,7 @@ impl ChangeCollector {
     fn metadata(&mut self, old: &Plan, new: &Plan) {
         for kind in ObjectKind::ALL {
             let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.declared_names(kind)));
+            // A table is also a source, but is only reported as a view.
             for name in before.intersection(&now).filter(|name| kind != ObjectKind::Source || !new.has_table(name)) {
                 let [old_results, new_results] = [old, new].map(|plan| {
                     let view = plan.reads().readable_index(name).filter(|_| kind == ObjectKind::View);
@@ -347,6 +356,7 @@ impl ChangeCollector {
     }
 
     fn tables(&mut self, old: &Plan, new: &Plan) {
+        // A row view is the internal table of a source with `row_key`.
         for rows in old.row_views.iter().filter(|rows| new.view(&rows.name).is_none()) {
             self.add(ChangeKind::Removed, format!("source {}", old.source_of(rows).name), ChangeEffect::StateDeleted);
         }
@@ -359,13 +369,14 @@ impl ChangeCollector {
             };
 
             let [old_source, new_source] = [old.source_of(before), new.source_of(table)];
+            // In order: the same rows are loaded in another way; the state is rebuilt; or only other settings change.
             let effect =
                 if before.measures == table.measures && old_source.loading_rules() != new_source.loading_rules() {
                     ChangeEffect::Load
                 } else if before.ladders != table.ladders {
                     ChangeEffect::Backfill(Timestamp::MIN)
                 } else if old_source.format != new_source.format
-                    || old_source.table() != new_source.table() && !table.is_row_view()
+                    || (old_source.table() != new_source.table() && !table.is_row_view())
                     || !before.results().eq(table.results())
                 {
                     ChangeEffect::Immediate

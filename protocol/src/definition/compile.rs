@@ -6,6 +6,10 @@
 //! - `derived_source` orders the derived sources, and `lookups` resolves each of them.
 //! - `unchanged` rejects changes of immutable settings.
 //! - `row_key` has the rules for sources with changing rows, and `record_keys` finds the key fields for erasures.
+//!
+//! A source's id is its index in `sources`, and never changes. A source that is not served, because it was removed or
+//! only a running backfill has added it, stays in the plan as *pending*. A source *has segments* if its log is in the
+//! object store: tables, sources with `row_key`, and derived sources, which add looked-up values to a parent's events.
 
 mod canonical;
 mod constant;
@@ -87,15 +91,15 @@ pub(super) fn plan(
     service::check_views(draft, errors);
 
     // Plan the sources, and then their views. Derived sources remain `None` for now.
-    let plans = (0..).map(SourceId).zip(&sources).map(|(id, draft)| {
+    let plans = (0..).map(SourceId).zip(&sources).map(|(id, source_draft)| {
         let before = previous.and_then(|plan| plan.source(id));
-        let Some(draft) = draft else {
+        let Some(source_draft) = source_draft else {
             return before.filter(|source| may_be_absent(source)).map(absent);
         };
-        let key = row_key::resolve(draft, &mut fields[usize::from(id.0)], errors);
-        let plan = source_plan(draft, key, origin.past_of(id))?;
+        let key = row_key::resolve(source_draft, &mut fields[usize::from(id.0)], errors);
+        let plan = source_plan(source_draft, key, origin.past_of(id))?;
         if let Some(before) = before {
-            row_key::check_unchanged(draft, &plan, before, errors);
+            row_key::check_unchanged(source_draft, &plan, before, errors);
         }
         Some(plan)
     });
@@ -128,6 +132,7 @@ pub(super) fn plan(
     let joined_views = joined::resolve_all(draft, &views, errors);
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
     let project = draft.project.as_ref().map(|project| project.value.clone()).unwrap_or_default();
+    // New definitions cancel any running backfill.
     let backfills = previous.map(|previous| previous.backfills.after_end(false)).unwrap_or_default();
     let row_views =
         (0..).map(SourceId).zip(&sources).filter_map(|(id, source)| table::row_view(&project, id, source, origin));
@@ -162,8 +167,8 @@ fn plan_view(
     errors: &mut ErrorCollector,
 ) -> ViewPlan {
     let table::PlanOrigin { previous, index, backfill } = origin;
-    // Also check the size limits without the previous plan. A training set plans the view from scratch, which puts the
-    // large features into the tiles of all windows.
+    // Also check the size limits without the previous plan. A training set plans the view from scratch, so that all its
+    // windows share their tiles (stored aggregates), and large features then need more memory.
     let anew = (previous.is_some() && view.has_large_tiles()).then(|| view.clone());
     let planned = planning::plan(view, previous, slack, index, backfill, errors);
     if errors.is_empty()
@@ -186,7 +191,7 @@ fn sources_by_id<'d>(
     let known = previous.map_or(&[][..], |plan| &plan.sources);
     let mut sources: Vec<Option<&SourceDraft>> = known.iter().map(|source| find(&source.name)).collect();
     for (source, _) in known.iter().zip(&sources).filter(|(source, found)| found.is_none() && !may_be_absent(source)) {
-        // A source's offsets are part of every token and page, and an unused source costs almost nothing.
+        // A source's offsets are part of replies and of stored state, and an unused source costs almost nothing.
         let message = format!(
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
             quoted(&source.name)
@@ -220,6 +225,7 @@ fn may_be_absent(source: &SourcePlan) -> bool {
     source.past.is_pending || source.has_segments()
 }
 
+/// The plan of a known source that the definitions omit. The source counts as removed only if it was ever served.
 fn absent(source: &SourcePlan) -> SourcePlan {
     let was_removed = source.past.was_removed || !source.past.is_pending;
     SourcePlan { past: SourcePast { is_pending: true, was_removed, ..source.past.clone() }, ..source.clone() }
@@ -227,6 +233,7 @@ fn absent(source: &SourcePlan) -> SourcePlan {
 
 /// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
 fn check_topics(known: &[SourcePlan], sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) {
+    // An omitted event source still occupies its topic.
     let pending = known
         .iter()
         .zip(sources)

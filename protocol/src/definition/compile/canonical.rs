@@ -23,7 +23,7 @@ pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
     ViewId(xxh3_64([text("view"), text(project), text(view), text(entity)].concat().as_bytes()))
 }
 
-/// The id of the hidden view in which the backfill of entry `index` prepares ladders for `view`.
+/// The id of the hidden view in which the backfill that began at `index` builds new state for `view`.
 pub(in crate::definition) fn prepared_id(view: ViewId, index: ControlIndex) -> ViewId {
     ViewId(xxh3_64(format!("prepared {} {}", view.0, index.0).as_bytes()))
 }
@@ -134,6 +134,7 @@ fn path(slot: FieldSlot, fields: &FieldResolver<'_>) -> String {
 /// The type of a key field, where it affects the key.
 fn key_type(field: &FieldPlan) -> String {
     match field.scale() {
+        // An encoded number depends on its scale. Otherwise the type only matters from `reading: 2` on.
         Some(scale) if field.rules.encoding.is_some() => format!(" scale {scale};"),
         _ if field.rules.reading == ReadingVersion::One || field.kind.is_none() => String::new(),
         Some(_) => " number".to_owned(),

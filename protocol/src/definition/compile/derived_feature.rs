@@ -23,6 +23,7 @@ pub(super) fn resolve(
 ) -> Option<Vec<DerivedFeature>> {
     let results: Vec<_> = view.features.iter().flat_map(draft::FeatureDraft::result_names).collect();
     let results = results.iter().map(|name| name.value.as_str());
+    // A sequence is a list with several fields for each event. Map the name of each of its windows to these fields.
     let is_sequence = |feature: &&draft::FeatureDraft| {
         !feature.fields.is_empty()
             && feature.operator.as_ref().is_some_and(|(operator, _)| operator.list_length().is_some())
@@ -48,10 +49,11 @@ pub(super) struct FormulaScope<'d> {
     pub(super) derived: &'d [draft::DerivedDraft],
     /// The declared request values, or `None` if their section is invalid.
     pub(super) request: Option<&'d [draft::RequestValueDraft]>,
+    /// False if a feature is invalid. Unknown names are then not reported, because they may refer to that feature.
     pub(super) are_results_known: bool,
     /// The fields of each list of records among the results.
     pub(super) sequences: &'d BTreeMap<String, Vec<String>>,
-    /// The formulas of a joined view may be lists, and use `as_of()`.
+    /// Whether the view is a joined view, which combines other views. Only its formulas may be lists or use `as_of()`.
     pub(super) is_joined: bool,
 }
 
@@ -150,6 +152,7 @@ impl<'d> DerivedResolver<'d> {
 
         self.resolve_dependencies(formula, path, errors)?;
         let (formula, result_type) = match &formula.shape {
+            // In a joined view, a bare name passes its input through, whatever the type.
             SyntaxKind::Name(name) if view.is_joined && self.record_fields(name).is_empty() => {
                 let (input, result_type) = self.find(name)?;
                 (Expression::input(input, result_type.item()), result_type)
@@ -205,6 +208,7 @@ impl<'d> DerivedResolver<'d> {
         errors: &mut ErrorCollector,
     ) -> Option<()> {
         let name = used.value.as_str();
+        // A whole list of records is a feature or a request value, so it has no dependencies.
         if !self.record_fields(name).is_empty() {
             return Some(());
         }
@@ -212,6 +216,7 @@ impl<'d> DerivedResolver<'d> {
             return self.resolve_request_value(used, name, errors);
         }
         if self.result_indexes.contains_key(name) {
+            // Fails silently if the result has no type, because its error has been reported.
             return self.find(name).map(drop);
         }
         if let Some(at) = self.drafts.get(name).copied() {

@@ -1,4 +1,7 @@
 //! Resolves the fields of a source. A field's type is declared, computed, or inferred from its first use.
+//!
+//! A field is either read from a path in the record, or computed by an expression. A *slot* is the index of a field
+//! with a path. A type class is a coarse type: boolean, number, text or timestamp.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -230,7 +233,8 @@ impl NameResolver for FieldResolver<'_> {
                     return reject(errors, word.at, message);
                 }
 
-                // With `reading: 2`, a number must declare its type. Report this only at the first use.
+                // If the source has the stricter setting `reading: 2`, a number must declare its type. Report this only
+                // at the first use.
                 if let Some(field) = self.field(slot).filter(|field| field.rules.reading == ReadingVersion::Two)
                     && first == TypeClass::Number
                     && known.is_none()

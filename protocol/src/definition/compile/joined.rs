@@ -24,7 +24,8 @@ pub(super) fn resolve_all(
     let mut all: Vec<_> = file.joined_views.iter().filter_map(|draft| resolve(draft, file, views, errors)).collect();
     all.sort_by(|left, right| left.name.cmp(&right.name));
 
-    // Each join with a `key` gets its own read index, after those of all views and joined views.
+    // `read` is the number under which a join's results are stored. A join without `key` uses the index of its view.
+    // Each join with a `key` gets its own number, after those of all views and joined views.
     let first = views.len() + all.len();
     let keyed = all.iter_mut().flat_map(|view| &mut view.joins).filter(|join| join.key.is_some());
     for (join, read) in keyed.zip(first..) {
@@ -102,6 +103,7 @@ pub(super) fn find_view(
     let LocatedText { at, value: name } = &join.view;
     let declared = || file.view_names();
     let owner = format!("{noun} {}", quoted(&join.name.value));
+    // `file.views` is `None` if that section is invalid, in which case any name may be right.
     if declared().any(|known| known == name) || file.views.is_none() {
         return views.iter().position(|view| view.name == *name);
     }
@@ -114,7 +116,8 @@ pub(super) fn find_view(
     None
 }
 
-/// The distinct names `JOIN.RESULT` of all formulas. A sequence stands for its fields, and is added to `sequences`.
+/// The distinct names `JOIN.RESULT` of all formulas. A sequence (a list of records) yields one input for each of its
+/// fields, and is added to `sequences`.
 fn find_inputs(
     draft: &JoinedViewDraft,
     joined: &[&ViewPlan],

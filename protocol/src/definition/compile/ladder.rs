@@ -12,7 +12,7 @@ use crate::limits;
 use crate::plan::LadderLevel;
 use crate::time::Span;
 
-/// The tail edge of a window that a ladder must cover.
+/// The old end, or tail edge, of a window that a ladder must cover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WindowRequirement {
     /// How far back the window reaches.
@@ -47,6 +47,7 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
             errors.add(finest.hop_at.unwrap_or(finest.at), message);
             return None;
         }
+        // The finest hop is a multiple of the step, or there is no window: add a first level for the newest events.
         _ => levels.push(LadderLevel { hop: step, span: Span(0) }),
     }
 
@@ -81,7 +82,7 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
             }
         }
 
-        // A window that is only coarser, not longer, gets the few tiles its coarser tail edge needs.
+        // Spans never decrease from level to level, even if this window is only coarser and not longer.
         let span = levels.last().map_or(window.span, |last| last.span.max(window.span));
         levels.push(LadderLevel { hop: window.hop, span });
         level_origin = Some(window);

@@ -71,6 +71,7 @@ impl LookupScope<'_> {
         let uses = find_uses(lookups, computed, errors);
         let views =
             lookups.iter().map(|lookup| joined::find_view("lookup", &lookup.join, self.file, self.views, errors));
+        // Collect in two steps, here and below, so that all errors are reported and not only the first.
         let views: Option<Vec<usize>> = Vec::from_iter(views).into_iter().collect();
         let views = views.filter(|_| errors.len() == errors_before)?;
 
@@ -181,6 +182,7 @@ impl LookupResolver<'_, '_> {
         1 + earlier.map(|lookup| self.round(lookup)).max().unwrap_or(0)
     }
 
+    /// Resolves each join key of `view`: from the lookup's `key`, or else from the field of the same name.
     fn key(&mut self, join: &JoinDraft, view: &ViewPlan) -> Option<Vec<JoinKey>> {
         let owner = format!("lookup {}", quoted(&join.name.value));
         let written = join.key.as_deref().unwrap_or_default();
@@ -228,6 +230,7 @@ impl LookupResolver<'_, '_> {
         reject(self.errors, name.at, format!("{owner}: the source has no field {}, {purpose}", quoted(&name.value)))
     }
 
+    /// Adds the fields for one name `LOOKUP.RESULT`, which must be a single value.
     fn add_input(
         &mut self,
         used: &LocatedText,
@@ -237,6 +240,7 @@ impl LookupResolver<'_, '_> {
     ) -> Option<()> {
         let (_, name) = used.value.split_once('.')?;
         let result = view.result_index(name);
+        // A sequence (a list of records) has no result index, but is a known name. The next check rejects it.
         if result.is_none() && view.sequence_fields(name).is_empty() {
             let message = format!("there is no result {} in {}", quoted(name), quoted(&view.name));
             self.errors.add_unknown(used.at, message, name, view.results());
@@ -260,13 +264,19 @@ impl LookupResolver<'_, '_> {
         };
         let value = field(&used.value, "value", field_kind(of, is_wide(source, view, result)));
         let mark = field(&format!("{}.mark", used.value), "mark", FieldKind::Text);
-        let lookup = self.derived.lookups.len();
-        self.derived.inputs.push(LookupInput { id, lookup, result: name.to_owned(), slot: self.slots.len() });
+        let lookup_index = self.derived.lookups.len();
+        self.derived.inputs.push(LookupInput {
+            id,
+            lookup: lookup_index,
+            result: name.to_owned(),
+            slot: self.slots.len(),
+        });
         self.slots.extend([value.clone(), mark.clone()]);
         self.fields.add_lookup(value, mark);
         Some(())
     }
 
+    /// Binds each request value that `result` needs to the event's field of the same name.
     fn request_values(
         &mut self,
         used: &LocatedText,

@@ -49,8 +49,9 @@ pub(super) fn plan(
     let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
     let before = previous_view.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
     let before = before.filter(|before| backfill.is_none_or(|request| !request.rebuild.contains(&before.name)));
-    // With `row_key`, state is only reused if the measures are the same. Each measure can reject a row, which must then
-    // not be retracted from any column (trace U8).
+    // With `row_key`, a replaced row is subtracted again, so state is only reused if the measures are the same. Each
+    // measure can reject a row, which must then not be subtracted from any column (trace U8). The mutation is a
+    // deliberate bug that only tests enable.
     let retracts =
         previous.is_some_and(|plan| plan.sources.has_row_key(view.source)) && !enabled(Mutation::U8KeepsColumns);
     let ids = |measures: &[Measure]| BTreeSet::from_iter(measures.iter().map(|measure| measure.id));
@@ -63,6 +64,7 @@ pub(super) fn plan(
     let mut assignments: Vec<Option<usize>> =
         view.results.iter().map(|result| earlier.as_ref()?.choose(&candidates, &view, result)).collect();
     // If existing and new ladders together would exceed the limit, a backfill rebuilds all of them.
+    // An existing ladder is identified by `Ok(index)`, and a new one by `Err(kind)`.
     let ladders = view.results.iter().zip(&assignments).map(|(result, at)| at.ok_or(result.ladder_kind()));
     if backfill.is_some() && count_distinct(ladders) > limits::LADDERS_PER_VIEW_MAX {
         assignments.fill(None);
@@ -152,9 +154,12 @@ fn backfilled(
     before: Option<&ViewPlan>,
     backfill: Option<ControlIndex>,
 ) -> Option<ViewBackfill> {
+    // A ladder's first column counts its rows, and so is as old as the ladder.
     let is_new = |ladder: &LadderPlan| ladder.columns.first().map(|rows| rows.since) == backfill;
     let earlier = before.and_then(|before| before.backfilled.clone());
     match backfill.filter(|_| ladders.iter().any(is_new)) {
+        // `ids` is where event ids are stored for deduplication. A view that is rebuilt completely takes over those of
+        // the hidden view in which the backfill prepares it.
         Some(since) if ladders.iter().all(is_new) => {
             Some(ViewBackfill { since, ids: prepared_id(view.id, since), intervals: Vec::new() })
         }
@@ -198,6 +203,7 @@ impl ResolvedResult {
 
     /// How far before the evaluation time the windows start. Ignores lifetime windows that were limited to `ttl`.
     fn reach(&self, ttl: Span) -> Option<Span> {
+        // A window's `tail` describes its old end, and is `None` if the window is unbounded.
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
         let baseline = baseline.filter(|window| window.tail().is_none_or(|tail| tail.span != ttl));
         let main = Some(self.named.window).filter(|_| !self.named.is_lifetime);
@@ -255,6 +261,7 @@ impl CandidateLadder {
     /// Whether the levels cover the result's windows, and the row accumulators that they need exist since the ladder's
     /// start.
     fn covers(&self, view: &ResolvedView, result: &ResolvedResult) -> bool {
+        // Every row column satisfies `NOTHING`, so that yields the ladder's start.
         let rows = |needs| self.since(view, 0, needs);
         let reaches = result.windows().all(|window| self.shape.covers(window, result.named.shift));
         reaches && rows(result.row_accumulators()) == rows(AccumulatorSet::NOTHING)
@@ -316,12 +323,15 @@ impl EarlierView<'_> {
         // After a backfill, a later ladder may have the longer history, but an unchanged feature must stay in its
         // ladder.
         let is_backfilled = self.view.backfilled.is_some();
+        // Smallest first: ladders that have a suitable column; after a backfill, the feature's own ladder and then the
+        // one that lacks the fewest events; and finally the oldest column.
         let order = |at: &usize| {
             let rank = is_backfilled.then(|| (unchanged != Some(*at), missing(*at)));
             (since(*at).is_none(), rank, since(*at))
         };
         let chosen = (0..candidates.len()).filter(|at| candidates[*at].covers(view, result)).min_by_key(order)?;
 
+        // In a backfill, a new result reuses a column only if no event of its window is missing.
         let Some(clock) = self.clock else { return Some(chosen) };
         let whole_from = first_whole_time(missing(chosen)?, result.operator, result.named.window, result.named.shift);
         (unchanged.is_some() || whole_from <= clock).then_some(chosen)

@@ -20,12 +20,15 @@ pub(super) fn resolve(
 ) {
     let declared = draft.entities.iter().flatten().flat_map(|entity| entity.join_keys.iter().flatten());
     let of_entities = BTreeSet::from_iter(declared.map(|name| name.value.clone()));
+    // A join key that was ever erased must still be recognized, even if no entity has it any more.
     let names = &of_entities | plan.erasures.join_keys();
 
     for (id, fields) in (0..).map(SourceId).zip(fields) {
         let keys = keys_of(plan, id, fields, &names);
+        // The source whose offsets the records have: the parent of a derived source, or else the source itself.
         let log = Some(plan.sources.root_source(id));
         let source = &mut plan.sources[id];
+        // A pending source is not in the current definitions.
         if !source.past.is_pending {
             source.past.keys.declared = keys;
             source.past.keys.without_entity = &names - &of_entities;
@@ -45,6 +48,7 @@ fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
             // A removed key remains, except that of a lookup or of a table: later records belong to other entities.
             return key.lookup.is_none() && !now.is_table();
         };
+        // A plain field is referenced by an index, which may shift, so only its definition is compared.
         let are_fields = matches!((&key.value, &new.value), (JoinKey::Field(_), JoinKey::Field(_)));
         let is_unchanged = (are_fields || key.value == new.value) && key.fields(earlier_source).eq(new.fields(now));
         !is_unchanged

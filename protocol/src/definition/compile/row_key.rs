@@ -47,6 +47,7 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
         refuse(max_age.at, "`max_age`", &no_times("remove it, and `count` the rows of such a window"));
     }
 
+    // The results of each feature are consecutive, and share its operator and input.
     let mut results = view.results.iter();
     for feature in &draft.features {
         let feature_results: Vec<_> = results.by_ref().take(feature.result_names().count()).collect();
@@ -115,6 +116,7 @@ pub(super) fn check_unchanged(draft: &SourceDraft, now: &SourcePlan, before: &So
     }
 }
 
+/// Whether the formats are equal, except that `now` may have additional schema overrides.
 fn only_gains_schemas(before: &RecordFormat, now: &RecordFormat) -> bool {
     let (RecordFormat::Binary(before), RecordFormat::Binary(now)) = (before, now) else { return before == now };
     before.overrides.iter().all(|schema| now.overrides.contains(schema))

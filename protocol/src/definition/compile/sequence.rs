@@ -50,6 +50,7 @@ fn value(
         let advice = "define an expression under `fields` of the source; the time of the event is `event_time`";
         return reject(errors, name.at, format!("{} is not the name of a field; {advice}", quoted(&name.value)));
     }
+    // `view::value` rejects timestamps, which cannot be aggregated, but a sequence may contain them.
     if source.class(&name.value) == Some(TypeClass::Timestamp) {
         return source.resolve(name, None, errors);
     }

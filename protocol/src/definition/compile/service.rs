@@ -9,6 +9,7 @@ use crate::plan::{Plan, ServicePlan, ServiceResult};
 
 /// Reports entries that name an unknown view.
 pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut ErrorCollector) {
+    // The section of views is invalid, so their names are unknown.
     if draft.views.is_none() {
         return;
     }
@@ -38,8 +39,9 @@ pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCol
         let Some(at) = plan.reads().readable_index(name) else { continue };
         let view = plan.reads().readable(at);
 
-        let mut matching = view.results().enumerate().filter(|(at, result)| {
-            wanted.is_none_or(|wanted| wanted == *result || view.sequence_of(*at) == Some(wanted))
+        // The name of a sequence (a list of records) selects the results of all its fields.
+        let mut matching = view.results().enumerate().filter(|(index, result)| {
+            wanted.is_none_or(|wanted| wanted == *result || view.sequence_of(*index) == Some(wanted))
         });
         let first = matching.next();
         if let (None, Some(wanted)) = (first, wanted) {
@@ -47,12 +49,19 @@ pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCol
             errors.add_unknown(entry.at, message, wanted, view.results());
         }
 
-        for (result, name) in first.into_iter().chain(matching) {
-            let before = *seen.entry(name).or_insert(at);
-            let is_new = before == at && !results.contains(&ServiceResult { view: at, result });
+        for (result, result_name) in first.into_iter().chain(matching) {
+            let first_provider = *seen.entry(result_name).or_insert(at);
+            let is_new = first_provider == at && !results.contains(&ServiceResult { view: at, result });
             if !is_new {
                 // Report one duplicate per entry; its other results often have the same error.
-                report_duplicate(service, entry, name, plan.reads().readable(before).name(), view.name(), errors);
+                report_duplicate(
+                    service,
+                    entry,
+                    result_name,
+                    plan.reads().readable(first_provider).name(),
+                    view.name(),
+                    errors,
+                );
                 break;
             }
             results.push(ServiceResult { view: at, result });

@@ -91,9 +91,10 @@ fn resolve(
     }
 
     // The first listed view determines the source and the entity whose events trigger the sink.
-    let (at, ServiceResult { view: first, .. }) = *features.first()?;
-    let Some(first) = plan.views.get(first).filter(|view| view.table.is_none()) else {
-        let name = quoted(plan.reads().readable(first).name());
+    let (at, ServiceResult { view: first_index, .. }) = *features.first()?;
+    // Joined views are numbered after `plan.views`, so `get` does not find them.
+    let Some(first) = plan.views.get(first_index).filter(|view| view.table.is_none()) else {
+        let name = quoted(plan.reads().readable(first_index).name());
         let advice = "list a feature view first, whose events trigger the sink";
         return reject(errors, at, format!("{name} is a table or a joined view, which has no events; {advice}"));
     };
@@ -103,6 +104,8 @@ fn resolve(
         return reject(errors, at, format!("{} {why}", quoted(&first.name)));
     }
 
+    // Values can only be computed up to `slack` in the past, and half of that is reserved for takeovers and backlogs.
+    // The mutation is a deliberate bug that only tests enable.
     let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
     let wait = record.wait.as_ref().map_or(source.allowed_lateness.min(wait_max), |wait| wait.value);
     let sink = SinkPlan {
@@ -151,6 +154,7 @@ fn results(entry: &LocatedText, plan: &Plan, errors: &mut ErrorCollector) -> Vec
         errors.add_unknown(entry.at, message, name, known);
     }
 
+    // Resolve the entry like a service that has only this entry.
     let single = crate::definition::draft::ServiceDraft { entries: vec![entry.clone()], name: entry.clone() };
     super::service::resolve(&single, plan, errors).results
 }

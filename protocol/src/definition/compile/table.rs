@@ -1,7 +1,8 @@
 //! Resolves the keys and the results of a table, and plans its view.
 //!
-//! A table is stored like a feature view with one measure and one lifetime ladder. A source with `row_key` gets a
-//! hidden view of the same shape, its row view, which holds the newest record of each row key.
+//! A table is stored like a minimal feature view. Such a view has one measure (normally a filter and an input), which
+//! here only carries an id, and one ladder (the layout of an entity's state), which never expires. A source with
+//! `row_key` gets a hidden view of the same shape, its row view, which holds the newest record of each row key.
 
 use super::fields::FieldResolver;
 use super::{canonical, view};
@@ -30,7 +31,8 @@ pub(super) struct PlanOrigin<'a> {
 }
 
 impl PlanOrigin<'_> {
-    /// The `SourcePast` that a source of the new definitions inherits from the previous plan.
+    /// The facts, such as imports, that a source inherits from the previous plan. A declared source is served, and so
+    /// is not pending.
     pub(super) fn past_of(self, source: SourceId) -> SourcePast {
         let before = self.previous.and_then(|plan| plan.source(source));
         SourcePast { is_pending: false, ..before.map(|before| before.past.clone()).unwrap_or_default() }
@@ -92,6 +94,7 @@ fn plan_view(
     let ResolvedTable { name, entity, source, keys, row, rows } = table;
     let view_id = canonical::view_id(project, &name, &entity);
     let is_rebuilt = backfill.is_some_and(|backfill| backfill.rebuild.contains(&name));
+    // The previous view, if its state can be reused.
     let before =
         previous.and_then(|plan| plan.view(&name)).filter(|before| before.measures[0].id == rows && !is_rebuilt);
     let new_backfill =
@@ -141,7 +144,7 @@ fn results(
     let results: Vec<_> = source.fields.as_ref()?.iter().filter(is_result).map(result).collect();
     let results: Vec<TableField> = results.into_iter().collect::<Option<_>>()?;
 
-    // Each value needs one more byte for its null flag.
+    // Only vectors count with their size. Each value also needs one byte for its null flag.
     let bytes: usize = results.iter().map(|field| field.value.result_type().vector_bytes() + 1).sum();
     let problem = match results.len() {
         0 => "has no results; add a `type` to the fields that reads return".to_owned(),

@@ -76,6 +76,8 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
         require_unchanged(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, errors);
     }
 
+    // `reading` is the version of the parsing rules. A change also alters the timestamp field, which is not reported
+    // again.
     let is_same_reading = draft.reading.value == before.reading;
     require_unchanged(draft.reading.at, "reading", &before.reading.name(), is_same_reading, errors);
     if let Some(time) = draft.event_timestamp.as_ref().filter(|_| is_same_reading) {

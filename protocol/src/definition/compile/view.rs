@@ -2,6 +2,9 @@
 //!
 //! A measure is a filter and an input value that are aggregated. Features with the same filter and input use the same
 //! measure, whatever their operators and windows.
+//!
+//! A feature has one *result* for each of its windows. A *sequence* is a feature that keeps several fields of each
+//! event, and has one result for each window and field.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,6 +79,7 @@ pub(super) fn resolve(
     let result_types: Vec<Option<ResultType>> = features
         .iter()
         .flat_map(|(feature, measured)| {
+            // A feature that is not a sequence has no fields, but still one result per window.
             let field_indexes = feature.results.iter().flat_map(|_| 0..feature.fields.len().max(1));
             field_indexes.map(|at| {
                 let resolved = measured.as_ref()?;
@@ -98,7 +102,7 @@ pub(super) fn resolve(
 
     let mut results = Vec::new();
     for (feature, measured) in features {
-        let ResolvedFeature { operator, measure, fields, default } = measured?;
+        let ResolvedFeature { operator, measure, fields: sequence_fields, default } = measured?;
         let measure = measures.index(with_id(measure));
         if measure == limits::MEASURES_PER_VIEW_MAX {
             let message = format!(
@@ -108,14 +112,18 @@ pub(super) fn resolve(
             return reject(errors, feature.name.at, message);
         }
 
-        // A feature has one result per window. A sequence has one per window and field.
-        let each = feature.results.iter().flat_map(|named| (0..fields.len().max(1)).map(move |at| (named, at)));
-        results.extend(each.zip(feature.result_names()).map(|((named, at), name)| ResolvedResult {
-            operator,
-            measure,
-            default: default.clone(),
-            named: NamedWindow { name: LocatedText { at: named.name.at, ..name }, ..named.clone() },
-            field: fields.get(at).map(|field| SequenceField { sequence: named.name.value.clone(), ..field.clone() }),
+        let each =
+            feature.results.iter().flat_map(|named| (0..sequence_fields.len().max(1)).map(move |at| (named, at)));
+        results.extend(each.zip(feature.result_names()).map(|((named, at), name)| {
+            ResolvedResult {
+                operator,
+                measure,
+                default: default.clone(),
+                named: NamedWindow { name: LocatedText { at: named.name.at, ..name }, ..named.clone() },
+                field: sequence_fields
+                    .get(at)
+                    .map(|field| SequenceField { sequence: named.name.value.clone(), ..field.clone() }),
+            }
         }));
     }
 
@@ -132,6 +140,7 @@ pub(super) fn resolve(
     }
 
     let mut derived = derived?;
+    // Formulas over wide (38-digit) results must be computed with that precision too.
     let is_wide =
         |result: &ResolvedResult| matches!(measures.list[result.measure].items(), MeasureType::WideDecimals(_));
     wide::widen_derived(&mut derived, results.iter().map(is_wide).collect());
@@ -277,6 +286,7 @@ fn measured(
     let record = sequence::resolve(feature, *operator, fields, errors)?;
     let value = match argument {
         None if record.fields.is_empty() => None,
+        // The input of a sequence is its fields, packed into one record.
         None => {
             Some((Expression::call(ExpressionFunction::Record, record.packed, ValueType::Text), MeasureType::Records))
         }
@@ -400,6 +410,7 @@ pub(super) fn value(
         if operator.takes_wide_decimals() {
             return Some((value, MeasureType::WideDecimals(scale)));
         }
+        // A wide (38-digit) value that is explicitly converted counts as an ordinary number.
         if !wide::is_conversion(&value) {
             let message = format!(
                 "`{}` does not take decimal(38, {scale}), only sum, mean, min and max do; convert it to at most 18 digits, for example decimal(... / 1e9, 4)",

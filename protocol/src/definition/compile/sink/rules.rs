@@ -1,4 +1,7 @@
 //! Rejects combinations of sink settings that cannot work. Each rule returns the reason if the sink violates it.
+//!
+//! A sink *follows the log* unless reads trigger it, and is a *cache* if it writes to Redis. A sink's values are
+//! numbered slots, of which the first `columns` are sent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +39,8 @@ fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option
         _ if !sink.follows_log() && (sink.is_cache() || sink.is_transactional() || sink.pauses_ingest) => {
             "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger"
         }
-        // The other replicas answer only after their backlog, which would wait for this sink.
+        // A view of another entity or source is read from other replicas. These answer only after their backlog, which
+        // would wait for this sink.
         _ if sink.pauses_ingest && sink.views.iter().any(|view| view.is_joined) => {
             "`behind: pause` needs views of one entity and source; remove it"
         }
@@ -50,6 +54,7 @@ fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option
         SinkDestination::Kafka(_) if feeds_itself(sink, plan, others) => {
             "its topic feeds its own source, so each record would trigger another; choose another topic"
         }
+        // `inputs` are the slots that come from the event, so this finds event fields among the columns.
         SinkDestination::Redis(_)
             if sink.model.is_some() || sink.inputs.iter().any(|(slot, _)| *slot < sink.columns) =>
         {
@@ -68,7 +73,7 @@ fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option
     Some(why.to_owned())
 }
 
-/// Values can be computed only within the slack, and half of it is reserved for takeovers and backlogs.
+/// Values can only be computed up to `slack` in the past, and half of that is reserved for takeovers and backlogs.
 fn beyond_slack(key: &str, delay: Span, sink: &SinkPlan) -> Option<String> {
     let most = Span(sink.slack.0 / 2);
     (delay > most).then(|| format!("`{key}` can be at most half of the source's `slack`; write {most} or less"))
@@ -77,6 +82,7 @@ fn beyond_slack(key: &str, delay: Span, sink: &SinkPlan) -> Option<String> {
 /// Whether the sink's records reach its own source, directly or through the sinks of other sources. Records that reach
 /// a parent source also reach its derived sources.
 fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool {
+    // The event source that reads a sink's topic. Sources with segments, such as tables, are not event sources.
     let fed_source = |sink: &SinkPlan| match &sink.destination {
         SinkDestination::Kafka(KafkaDestination { topic, connection: None, .. }) if sink.follows_log() => plan
             .sources
@@ -111,6 +117,7 @@ fn always_empty(sink: &SinkPlan, plan: &Plan) -> Option<String> {
 
 /// Rejects a model input that the model's tensors cannot represent.
 fn model_input(sink: &SinkPlan) -> Option<String> {
+    // The protocol `Instances` sends plain JSON, which can hold any value. A `matrix` holds only numbers.
     let model = sink.model.as_ref().filter(|model| model.protocol != ModelProtocol::Instances)?;
     let unfit = model.inputs.iter().map(|slot| &sink.slots[*slot]).find(|slot| match slot.of {
         ResultType::Scalar(of) => of == ValueType::Text && model.matrix.is_some(),

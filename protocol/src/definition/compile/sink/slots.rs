@@ -3,6 +3,9 @@
 //! A slot is a position in the list of values that a sink computes for one record. The first slots are the columns that
 //! the sink sends. Later slots hold auxiliary values, such as the inputs of conditions and the previous values of
 //! features.
+//!
+//! A *cache* is a sink that writes to Redis. A *read index* numbers the views of `plan.views` and then the joined
+//! views, so `plan.views.get` returns `None` for a joined view.
 
 use crate::definition::compile::fields::FieldResolver;
 use crate::definition::draft::sink::{BodyDraft, ModelDraft, RecordDraft, SinkDraft};
@@ -73,15 +76,19 @@ impl<'p> SlotResolver<'p> {
             self.add_model(model, first_feature, errors);
         }
         self.add_inexact_input(features, errors);
+        // The event time is the last column.
         self.sink.columns = self.push(SinkPlan::EVENT_TIMESTAMP, ResultType::Scalar(ValueType::Timestamp)) + 1;
 
         for ((at, feature), view) in features.iter().zip(views) {
             self.add_request_values(*at, view, errors);
+            // To detect a change, the feature's previous value is needed too.
             if self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache() {
                 self.feature(view, feature.result, true);
             }
         }
 
+        // With a table or a joined view, the event's offset does not determine the values. `tokens` then has the
+        // offsets at which each view was read.
         let has_no_events = |view: &SinkView| {
             self.plan.views.get(view.view).is_none_or(|stored| self.plan.sources.has_table_log(stored.source))
         };
@@ -125,6 +132,7 @@ impl<'p> SlotResolver<'p> {
     /// feature read and no model call.
     fn add_condition(&mut self, expression: Expression) {
         match expression.kind {
+            // A condition on previous values is negated, so it cannot be split.
             ExpressionKind::Call(ExpressionFunction::And, parts) if !self.reads_previous => {
                 for part in parts {
                     self.add_condition(part);
@@ -181,6 +189,7 @@ impl<'p> SlotResolver<'p> {
         }
 
         let plan = self.plan.reads().readable(view);
+        // For a sink, any view of another entity or source counts as joined.
         let is_joined = self
             .plan
             .views
@@ -231,7 +240,8 @@ impl<'p> SlotResolver<'p> {
         let value = self.fields.resolve(field, wanted, errors)?;
         let of = ResultType::Scalar(value.of);
         let input = EventInput::Value(value);
-        if let Some((slot, _)) = self.sink.inputs.iter().find(|(_, known)| *known == input && name != field.value) {
+        let is_reference = name != field.value;
+        if let Some((slot, _)) = self.sink.inputs.iter().find(|(_, known)| *known == input && is_reference) {
             return Some(*slot);
         }
         let slot = self.push(name, of);
@@ -277,6 +287,7 @@ impl<'p> SlotResolver<'p> {
         }
     }
 
+    /// Adds the column that flags approximate looked-up values, if a view of the features uses lookups.
     fn add_inexact_input(&mut self, features: &[(TextLocation, ServiceResult)], errors: &mut ErrorCollector) {
         let has_lookups = |view| self.plan.reads().stored_views(view).any(|stored| stored.uses_lookups());
         let Some((at, _)) = features.iter().find(|(_, feature)| has_lookups(feature.view)) else { return };

@@ -211,7 +211,7 @@ impl<'a> ObjectExaminer<'a> {
         Ok(self.plan.sources.id_of(name))
     }
 
-    /// `self.plan`, with its sources defined as they were when the record at `offset` was read.
+    /// `self.plan`, with the record formats that were in force at `offset`.
     fn plan_at(&self, partition: PartitionId, offset: Offset) -> Arc<Plan> {
         Arc::new(self.plan.as_under(self.history.plan_at(partition, offset)))
     }

@@ -48,6 +48,7 @@ impl DefinitionInput {
         let files = self.files()?;
 
         let mut values = VariableValues::new();
+        // The `FILE:LINE` of each value that comes from a variable file.
         let mut places = VariableValues::new();
         for path in &self.variable_files {
             let file = path.display().to_string();
@@ -125,8 +126,11 @@ impl LoadedDefinitions {
     #[must_use]
     pub fn request(&self) -> v1::ApplyRequest {
         let only = self.set.owner().is_some();
+        // A single file that equals the merged text is not sent twice.
         let files = self.files.iter().filter(|file| only || self.files.len() > 1 || file.text != self.set.text());
         v1::ApplyRequest {
+            // With `--only`, the merged text has just one team's objects, and must not be taken for the whole
+            // definitions.
             definitions: if only { String::new() } else { self.set.text().to_owned() },
             file: self.set.name().to_owned(),
             files: files.cloned().map(|DefinitionFile { name, text }| v1::DefinitionFile { name, text }).collect(),

@@ -66,6 +66,8 @@ impl<'p> EventFile<'p> {
     }
 
     pub fn open(&self) -> anyhow::Result<FileRows> {
+        // All column names that the file may use for a field or for a part of a log record. These identify a CSV
+        // header.
         let fields = columns::named_slots(self.source).flat_map(|(name, field)| columns::candidates(name, field));
         let log = LogColumn::ALL.map(|column| column.name().to_owned());
         let columns: Vec<String> = fields.map(|(name, _)| name).chain(log).collect();
@@ -74,11 +76,11 @@ impl<'p> EventFile<'p> {
         input::open(self.path(), &expected)
     }
 
-    /// Whether a table's file holds log records rather than plain rows. Plain rows may also have columns named `offset`
-    /// and `payload`, so they are recognized by the table's other declared columns.
+    /// Whether a file for a table source holds log records rather than plain rows. Plain rows may also have columns
+    /// named `offset` and `payload`, so they are recognized by the table's other declared columns.
     pub fn has_log_records(&self, rows: &mut FileRows) -> anyhow::Result<bool> {
         let has = |columns: &[String], name: &str| input::names::find(columns.iter(), name).is_some();
-        let is_log = |columns: &[String]| {
+        let has_offset_and_payload = |columns: &[String]| {
             [LogColumn::Payload, LogColumn::Offset].iter().all(|column| has(columns, column.name()))
         };
         let columns: Vec<String> = match rows {
@@ -90,12 +92,13 @@ impl<'p> EventFile<'p> {
             FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
         };
 
-        let is_of_log =
+        let is_log_column =
             |name: &str| LogColumn::ALL.iter().any(|column| column.name() == name) || KCAT_COLUMNS.contains(&name);
         // History files also have the declared columns, but they have a log timestamp as well.
-        let has_rows = self.source.columns().into_iter().any(|name| !is_of_log(name) && has(&columns, name))
+        let has_plain_rows = self.source.columns().into_iter().any(|name| !is_log_column(name) && has(&columns, name))
             && !has(&columns, LogColumn::LogTimestamp.name());
-        Ok(!has_rows && (matches!(rows, FileRows::Json(_)) || is_log(&columns)))
+        // JSON has already passed the check of `is_log_record` above.
+        Ok(!has_plain_rows && (matches!(rows, FileRows::Json(_)) || has_offset_and_payload(&columns)))
     }
 
     pub fn read_rows(self, rows: FileRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {

@@ -109,6 +109,7 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
     // Text that does not begin like JSON is CSV, unless it has no known header and seems to hold one record per line.
     let head = text.head().trim_ascii();
     let layout = if expected.plain_lines { JsonLayout::Lines } else { JsonLayout::detect(head) };
+    // `Lines` is also the layout of text that is not JSON at all.
     if !head.is_empty() && !head.starts_with(b"{") && layout == JsonLayout::Lines {
         let csv = CsvLayout::detect(text.head(), expected.columns);
         // JSON lines may begin with a tombstone or a damaged record.

@@ -160,6 +160,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
         })
     }
 
+    /// Adds a row that has a column for each field, by building a payload from it.
     fn event(
         &mut self,
         source: SourceId,

@@ -15,7 +15,7 @@ use crate::input::{members, names};
 pub(super) struct AddedMembers<'a> {
     declared: Vec<DeclaredMember<'a>>,
     /// Whether the first row needs added members. If not, rows that have all declared names are not parsed here.
-    is_usual: bool,
+    expects_additions: bool,
 }
 
 struct DeclaredMember<'a> {
@@ -29,34 +29,38 @@ struct DeclaredMember<'a> {
 }
 
 impl<'a> AddedMembers<'a> {
+    /// `first` is the file's first row. `is_tabular` means that the file is a JSON array of rows, whose names are
+    /// matched as loosely as CSV columns, without a warning.
     pub(super) fn new(
         file: &EventFile<'a>,
         first: &JsonMembers<'_>,
-        is_table: bool,
+        is_tabular: bool,
         feed: &mut EventFeed<'_, '_>,
     ) -> anyhow::Result<Self> {
         let declared = named_slots(file.source).enumerate().filter_map(|(slot, (name, field))| {
+            // The first step of a field's path is the top-level member that it reads.
             let (RecordPart::Payload, [PathStep::Name(step), rest @ ..]) = (field.from, &*field.path) else {
                 return None;
             };
+            // `constants` are the `name=value` folders. A value is converted to the type that the field needs.
             let value = file.input.constants.iter().find(|(constant_name, _)| names::are_alike(constant_name, step));
             let constant = value.and_then(|(_, value)| value.clone()).map(|value| {
                 FieldUse::of(file.plan, file.id, file.source, slot).typed(TableCell::Text(value.into()), field)
             });
-            let field = (is_table && rest.is_empty()).then_some(name);
+            let field = (is_tabular && rest.is_empty()).then_some(name);
             Some(DeclaredMember { name: step, key: format!("\"{step}\":"), field, constant })
         });
-        let added = Self { declared: declared.collect(), is_usual: false };
+        let added = Self { declared: declared.collect(), expects_additions: false };
 
-        for member in added.declared.iter().filter(|member| !is_table && !first.contains_key(member.name)) {
+        for member in added.declared.iter().filter(|member| !is_tabular && !first.contains_key(member.name)) {
             if let Some(alias) = added.alias(member, first) {
                 let warning = format!("`{alias}` is read as `{}`; in a topic, names must match exactly", member.name);
                 feed.warn(file.path(), warning)?;
             }
         }
 
-        let is_usual = !added.missing_in(first).is_empty();
-        Ok(Self { is_usual, ..added })
+        let expects_additions = !added.missing_in(first).is_empty();
+        Ok(Self { expects_additions, ..added })
     }
 
     /// The undeclared member of `row` whose name resembles the name of `member` or of its field.
@@ -70,6 +74,7 @@ impl<'a> AddedMembers<'a> {
     fn missing_in<'r>(&'r self, row: &JsonMembers<'r>) -> Vec<(&'r str, TableCell<'r>)> {
         let missing = self.declared.iter().filter(|member| !row.contains_key(member.name));
         let value = |member: &'r DeclaredMember<'a>| match self.alias(member, row) {
+            // `Nested` holds JSON text, which is written out unchanged.
             Some(alias) => Some(TableCell::Nested(row[alias].get().into())),
             None => member.constant.clone(),
         };
@@ -91,7 +96,7 @@ impl<'a> AddedMembers<'a> {
     /// The payload with the added members, or `None` if none are added. Every row is checked, because writers such as
     /// Spark omit null members, so the first row need not show all names.
     pub(super) fn extend(&self, payload: &str) -> Option<String> {
-        if !self.is_usual && self.has_all_members(payload) {
+        if !self.expects_additions && self.has_all_members(payload) {
             return None;
         }
 

@@ -28,6 +28,7 @@ pub struct RecordBlock<'p> {
 
 pub enum BlockRows<'p> {
     Json(JsonBlock<'p>),
+    /// Rows of a CSV or Parquet file.
     Table(TableBlock<'p>),
     Import(ImportBlock<'p>),
 }
@@ -53,6 +54,7 @@ impl RecordBlock<'_> {
 
 type SchemaFn = dyn FnMut(&NeededSchema) -> anyhow::Result<Arc<ParsedSchema>> + Send;
 
+/// Fetches the schemas that binary records, such as Avro, refer to. Shared by all decoding threads.
 #[derive(Clone)]
 pub struct SharedSchemas(Arc<Mutex<SchemaFn>>);
 

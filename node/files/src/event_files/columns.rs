@@ -1,4 +1,5 @@
-//! Finds the fields of a source among the columns of a table, and converts their cells for the decoder.
+//! Finds the fields of a source among the columns of a table (here: a CSV or Parquet file), and converts their cells
+//! for the decoder. A cell is *untyped* if it is text from CSV or from a folder name.
 //!
 //! The decoder takes one value for each *slot* of a source: the declared fields, then the event timestamp, then the
 //! event id if there is one.
@@ -34,7 +35,8 @@ pub(super) fn dotted(path: &[PathStep]) -> String {
     steps.collect::<Vec<_>>().join(".")
 }
 
-/// The names that the column of a field may have, best first, each with the rest of the path.
+/// The names that the column of a field may have, best first, each with the path that remains inside the cell. For the
+/// field `city` at the path `address.town`, these are `address.town`, then `address` (leaving `town`), then `city`.
 pub(super) fn candidates<'p>(name: &str, field: &'p FieldPlan) -> Vec<(String, &'p [PathStep])> {
     let steps = if field.from == RecordPart::Payload { field.path.len() } else { 0 };
     let by_path = (1..=steps).rev().map(|at| (dotted(&field.path[..at]), &field.path[at..]));
@@ -55,7 +57,8 @@ impl FieldUse {
     /// Infers the use of a slot from all keys and expressions that read it.
     pub(super) fn of(plan: &Plan, id: SourceId, source: &SourcePlan, slot: usize) -> Self {
         let mut expressions = Vec::new();
-        // Derived sources read the same cells.
+        // A source and those derived from it read the same cells. Only declared fields need this search, because the
+        // uses of the event time and the event id are fixed.
         let is_related = |other: SourceId| {
             plan.sources.root_source(other) == plan.sources.root_source(id) && slot < source.fields.len()
         };
@@ -178,7 +181,8 @@ impl<'p> FieldColumn<'p> {
     ) -> Result<Self, String> {
         let exact = |name: &str| columns.iter().position(|column| column == name);
         let mut candidates = candidates(name, field);
-        // In a table that was written by field name, the path of one field may be the name of another.
+        // If every slot has a column under its field name, paths are ignored, because the path of one field may be the
+        // name of another.
         if candidates.iter().any(|(candidate, _)| candidate != name)
             && named_slots(source).all(|(name, _)| exact(name).is_some())
         {
@@ -190,6 +194,7 @@ impl<'p> FieldColumn<'p> {
             .iter()
             .find_map(|(name, rest)| Some((exact(name)?, *rest)))
             .or_else(|| candidates.iter().find_map(|(name, rest)| Some((names::find(columns.iter(), name)?, *rest))));
+        // The error is the best candidate's name.
         let (column, rest) = place.ok_or_else(|| candidates.swap_remove(0).0)?;
         Ok(Self { column, field, rest, usage })
     }
@@ -231,7 +236,7 @@ impl<'p> FieldColumn<'p> {
         } else if is_untyped {
             fields.push(self.field(self.typed(column.cell(row), true)));
         } else {
-            // Each type of column writes the field itself, which saves copies through memory.
+            // Writing the field in place, inside the inlined closure, saves a copy for each cell.
             let field = fields.push_mut(DecodedField::Missing);
             column.with_cell(
                 row,
@@ -273,8 +278,8 @@ impl<'p> FieldColumn<'p> {
     /// Follows the remaining path inside a cell.
     fn inside<'a>(&self, cell: TableCell<'a>, rest: &[PathStep], is_untyped: bool) -> DecodedField<'a> {
         match self.typed(cell, is_untyped) {
-            // If the path continues but the cell is not JSON, the cell is the value itself: the field's own column just
-            // has the name of the path's first step.
+            // Only JSON is searched for the rest of the path. Any other cell is the value itself, as in a column `user`
+            // that holds the field at `user.id`.
             TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && json.starts_with(['{', '[']) => {
                 follow_json(&json, rest)
             }

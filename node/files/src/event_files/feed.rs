@@ -29,7 +29,7 @@ pub enum InputPiece<'p> {
 pub struct EventFeed<'a, 'p> {
     pub plan: &'p Plan,
     pub mode: TrainingMode,
-    /// Whether the rows of tables have the columns that no field needs.
+    /// Whether the rows of CSV and Parquet files also include the columns that no field needs.
     pub reads_all_columns: bool,
     /// The order of events that the user requested; `None` selects the default for each file.
     pub order: Option<EventOrder>,
@@ -39,7 +39,8 @@ pub struct EventFeed<'a, 'p> {
 }
 
 impl<'p> EventFeed<'_, 'p> {
-    /// Sets and returns the order of the next file. `is_unordered` holds for tables without offsets.
+    /// Sets and returns the order of the next file. `is_unordered` holds for tabular files without offsets. By default,
+    /// their events are ordered by time if the mode (`AsHappened`) ignores when events arrived.
     pub fn begin_file(&mut self, is_unordered: bool) -> anyhow::Result<EventOrder> {
         let by_time = is_unordered && self.mode == TrainingMode::AsHappened;
         let order = self.order.unwrap_or(if by_time { EventOrder::Time } else { EventOrder::Arrival });

@@ -1,4 +1,5 @@
-//! The files of an import: their format, and how their rows become records.
+//! The files of an import (past events that a user has uploaded): their format, and how their rows become records. A
+//! *table* here is the column layout of an uploaded CSV or Parquet file.
 //!
 //! A file is zstd. It holds one frame for each row: the event time (i64), a length (u32), both little-endian, and an
 //! [`ImportedRow`] in bincode. A row of a table has all its cells, so that later definitions can use other columns.
@@ -116,10 +117,11 @@ impl<'p> ImportReader<'p> {
         row: RowOfBlock<'_>,
         visitor: &mut impl RecordVisitor,
     ) -> anyhow::Result<()> {
-        let place = FileRecord {
+        let metadata = FileRecord {
             partition: PartitionId::import(self.source).number(),
             offset: Some(offset),
             applied_at: Some(time),
+            // Imported rows bypass the lateness check.
             admit: true,
             ..FileRecord::default()
         };
@@ -127,7 +129,11 @@ impl<'p> ImportReader<'p> {
         match codec::decode_body(encoded, ROW)? {
             ImportedRow::Record { payload, is_json, key, headers, log_timestamp } => {
                 let [payload, key] = [payload, key].map(|bytes| bytes.map(Into::into));
-                visitor.record(self.source, &FileRecord { payload, is_json, key, headers, log_timestamp, ..place }, row)
+                visitor.record(
+                    self.source,
+                    &FileRecord { payload, is_json, key, headers, log_timestamp, ..metadata },
+                    row,
+                )
             }
             ImportedRow::Cells { table, cells } => {
                 let TablePlaces { typed, slots, former } =
@@ -137,7 +143,7 @@ impl<'p> ImportReader<'p> {
                 };
                 let places = slots.iter().map(|place| place.as_ref().ok()).chain(former.iter().map(Option::as_ref));
                 let fields = places.map(|place| place.and_then(field).unwrap_or(DecodedField::Missing));
-                visitor.event(self.source, &place, &fields.collect::<Vec<_>>(), row)
+                visitor.event(self.source, &metadata, &fields.collect::<Vec<_>>(), row)
             }
         }
     }
@@ -192,8 +198,8 @@ impl<'p> ImportBlock<'p> {
     /// Encodes the file again with some rows replaced. Replaced rows keep their times.
     pub fn encode_with(&self, replacements: &BTreeMap<Offset, TableRecord>) -> anyhow::Result<Vec<u8>> {
         let mut frames = Vec::with_capacity(self.frames.len());
-        for (number, (time, place)) in (self.first_row..).zip(&self.rows) {
-            let stored = &self.frames[place.clone()];
+        for (number, (time, byte_range)) in (self.first_row..).zip(&self.rows) {
+            let stored = &self.frames[byte_range.clone()];
             let new = replacements.get(&number).map(|new| ImportedRow::replace(stored, new)).transpose()?;
             write_frame(&mut frames, *time, new.as_deref().unwrap_or(stored))?;
         }
@@ -207,10 +213,10 @@ impl<'p> ImportBlock<'p> {
 
     pub fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
         for index in rows {
-            let (time, place) = self.rows[index].clone();
+            let (time, byte_range) = self.rows[index].clone();
             let at = &RowLocation::Row(&self.path, index);
             self.reader
-                .read(&self.frames[place], self.first_row + index as u64, time, RowOfBlock { index, at }, visitor)
+                .read(&self.frames[byte_range], self.first_row + index as u64, time, RowOfBlock { index, at }, visitor)
                 .with_context(|| at.to_string())?;
         }
         Ok(())

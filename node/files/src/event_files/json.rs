@@ -1,4 +1,5 @@
-//! Reads events from JSON: payloads, or log records. The first row determines which.
+//! Reads events from JSON. The rows are either bare payloads, or *log records*, which wrap a payload with its offset
+//! and other metadata, as `kcat -J` prints them. The first row determines which.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -28,23 +29,29 @@ const KCAT_TIMESTAMP: &str = "ts";
 pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
     let Some(first) = rows.next().transpose()? else { return Ok(()) };
     let first_members = members(&first.1).unwrap_or_default();
-    let is_log = is_log_record(&file, &first.1);
-    let is_table = rows.layout == JsonLayout::Array && !is_log;
-    let order = feed.begin_file(is_table)?;
+    let has_log_records = is_log_record(&file, &first.1);
+    // An array of payloads is treated like a CSV file: its rows have no order of arrival, and names match loosely.
+    let is_tabular = rows.layout == JsonLayout::Array && !has_log_records;
+    let order = feed.begin_file(is_tabular)?;
 
-    let added =
-        if is_log { AddedMembers::default() } else { AddedMembers::new(&file, &first_members, is_table, feed)? };
+    let added_members = if has_log_records {
+        AddedMembers::default()
+    } else {
+        AddedMembers::new(&file, &first_members, is_tabular, feed)?
+    };
+    // Whether the payloads must be decoded as JSON rather than in the source's format.
     let is_json = match file.source.format {
         RecordFormat::Text => false,
         // kcat prints Avro as JSON if it has the registry.
-        _ if is_log => member(&first_members, "payload").is_some_and(|payload| payload.starts_with('{')),
+        _ if has_log_records => member(&first_members, "payload").is_some_and(|payload| payload.starts_with('{')),
+        // For a CSV source, the lines are either JSON objects or raw CSV records, which have no members.
         RecordFormat::Csv(_) => !first_members.is_empty(),
         RecordFormat::Json | RecordFormat::Binary(_) => true,
     };
     // A producer that sends the file line by line also sends its byte order mark. So the mark is restored, and the
     // source's `reading` setting decides its effect, as in a topic.
-    let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !is_log;
-    let reader = Arc::new(JsonReader { file, order, is_log, is_json, restores_mark, added });
+    let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !has_log_records;
+    let reader = Arc::new(JsonReader { file, order, has_log_records, is_json, restores_mark, added_members });
 
     let mut rows = [Ok(first)].into_iter().chain(rows).peekable();
     while rows.peek().is_some() {
@@ -57,14 +64,21 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     Ok(())
 }
 
-/// Sends the payloads that the loader of a table would make of a file, in blocks.
+/// Sends JSON payloads in blocks. The caller has already converted the rows of a table source's file to them.
 pub struct PayloadSender<'p>(JsonBlock<'p>);
 
 impl<'p> PayloadSender<'p> {
     pub fn new(file: EventFile<'p>, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<Self> {
         let order = feed.begin_file(false)?;
-        let added = AddedMembers::default();
-        let reader = Arc::new(JsonReader { file, order, is_log: false, is_json: true, restores_mark: false, added });
+        let added_members = AddedMembers::default();
+        let reader = Arc::new(JsonReader {
+            file,
+            order,
+            has_log_records: false,
+            is_json: true,
+            restores_mark: false,
+            added_members,
+        });
         Ok(Self(JsonBlock { reader, text: String::new(), rows: Vec::new() }))
     }
 
@@ -84,12 +98,13 @@ struct JsonReader<'p> {
     file: EventFile<'p>,
     order: EventOrder,
     /// Whether the rows are log records, with an offset and a payload, rather than bare payloads.
-    is_log: bool,
+    has_log_records: bool,
     /// The payloads are JSON, whatever the format of their source is.
     is_json: bool,
     /// Whether the file's byte order mark is put back in front of the first line.
     restores_mark: bool,
-    added: AddedMembers<'p>,
+    /// Supplies declared members that a payload lacks, from a similarly named member or a `name=value` folder.
+    added_members: AddedMembers<'p>,
 }
 
 pub struct JsonBlock<'p> {
@@ -117,17 +132,17 @@ impl JsonBlock<'_> {
     }
 
     pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
-        let JsonReader { ref file, order, is_log, is_json, restores_mark, ref added } = *self.reader;
+        let JsonReader { ref file, order, has_log_records, is_json, restores_mark, ref added_members } = *self.reader;
         for index in rows {
             let (line, place) = self.rows[index].clone();
             let at = RowLocation::Line(file.path(), line);
             let text = &self.text[place];
-            let mut text = added.extend(text).map_or(Cow::Borrowed(text), Cow::Owned);
+            let mut text = added_members.extend(text).map_or(Cow::Borrowed(text), Cow::Owned);
             if restores_mark && line == 1 {
                 text.to_mut().insert(0, '\u{feff}');
             }
 
-            let record = if is_log { log_record(&text, order) } else { payload_record(&text, file) };
+            let record = if has_log_records { log_record(&text, order) } else { payload_record(&text, file) };
             record
                 .and_then(|record| {
                     visitor.record(file.id, &FileRecord { is_json, ..record }, RowOfBlock { index, at: &at })
@@ -149,20 +164,22 @@ fn has_offset_and_payload(row: &JsonMembers<'_>) -> bool {
     has(LogColumn::Offset) && [LogColumn::Payload, LogColumn::PayloadBase64].into_iter().any(has)
 }
 
-/// Whether a row is a log record. A bare event may also have members `offset` and `payload`, but is recognized by its
-/// event time.
+/// Whether a row is a log record. A bare event may also have members `offset` and `payload`. Such an event is
+/// recognized by having its event time and members that no log record has, unless the row is kcat's output.
 pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
     let row = &members(text).unwrap_or_default();
     let time = &file.source.event_timestamp;
     let has_time = time.from == RecordPart::Payload && follow_json(text, &time.path) != DecodedField::Missing;
     let is_of_kcat = ["topic", "partition", KCAT_TIMESTAMP].iter().all(|name| row.contains_key(*name));
     let has_others = row.keys().any(|name| LogColumn::ALL.iter().all(|column| column.name() != name));
-    has_offset_and_payload(row) && (is_of_kcat || !has_others || !has_time)
+    let is_bare_event = has_time && has_others && !is_of_kcat;
+    has_offset_and_payload(row) && !is_bare_event
 }
 
 /// Wraps a bare payload. In a source with `row_key`, the payload may also carry the log timestamp, as a tabular file
 /// can.
 fn payload_record<'t>(text: &'t str, file: &EventFile<'_>) -> anyhow::Result<FileRecord<'t>> {
+    // The line `null` is a tombstone.
     let mut record = FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() };
     let time = file.source.row_key().and_then(|_| member(&members(text).ok()?, LogColumn::LogTimestamp.name()));
     if let Some(time) = time {

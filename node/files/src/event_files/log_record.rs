@@ -80,7 +80,9 @@ pub struct FileRecord<'a> {
     pub partition: u32,
     pub offset: Option<Offset>,
     pub log_timestamp: Option<Timestamp>,
+    /// When the record became visible to reads.
     pub applied_at: Option<Timestamp>,
+    /// Whether the record bypasses the lateness check.
     pub admit: bool,
     pub payload: Option<Cow<'a, [u8]>>,
     /// The payload is JSON, whatever the format of its source is.
@@ -115,9 +117,10 @@ impl<'a> FileRecord<'a> {
 
         let raw = RawRecord {
             offset: self.offset.unwrap_or_else(|| next(partition)),
-            // Without a log timestamp, a record is neither in the future nor late by append time.
+            // Two checks compare the event time with the log timestamp, and a record without one must pass both: `MAX`
+            // keeps it from being in the future, and `admit` from being late.
             log_timestamp: self.log_timestamp.unwrap_or(Timestamp::MAX),
-            admit: self.admit || self.log_timestamp.is_none() && by_append_time,
+            admit: self.admit || (self.log_timestamp.is_none() && by_append_time),
             payload: self.payload.as_deref(),
             key: self.key.as_deref(),
             headers: RecordHeaders::new(&self.headers),
@@ -126,7 +129,8 @@ impl<'a> FileRecord<'a> {
         Ok((partition, raw))
     }
 
-    /// Like [`Self::to_raw`], with a value for each slot of the source in place of a payload.
+    /// Like [`Self::to_raw`], with decoded values in place of a payload. In `fields`, the event timestamp follows the
+    /// source's declared fields.
     #[inline]
     pub fn to_event<'f>(
         &self,

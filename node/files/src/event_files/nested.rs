@@ -25,6 +25,7 @@ impl<'p> ListColumn<'p> {
         let Some([PathStep::Name(name), ..]) = source.explode.as_deref() else { return Ok(None) };
         let Some(column) = names::find(columns.iter(), name) else { return Ok(None) };
 
+        // `rest` is the part of a field's path inside its cell, so the column must stand for exactly the first step.
         let is_top_level_member = |place: &FieldColumn<'_>| {
             place.field.from == RecordPart::Payload && place.field.path.len() == place.rest.len() + 1
         };

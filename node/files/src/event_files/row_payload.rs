@@ -1,4 +1,7 @@
 //! Converts a row of a CSV or Parquet file to a record payload, from which the source decodes the same field values.
+//!
+//! A field's *place* is its column, and the `rest` of its path inside the cell. The field at `address.town` has the
+//! rest `town` in a column `address`, and no rest in a column `address.town`.
 
 use std::borrow::Cow;
 
@@ -66,10 +69,11 @@ pub(super) fn write(
         );
 
         let (path, cell) = match &cells[place.column] {
+            // The field is inside a JSON cell, which is copied whole.
             TableCell::Nested(json) | TableCell::Text(json)
                 if !place.rest.is_empty() && json.starts_with(['{', '[']) =>
             {
-                // Unlike a payload, a table may spell the names of members in another way.
+                // Member names match loosely in a file, but exactly in a payload, where the value would be lost.
                 let is_found = follow_json(json, place.rest) != DecodedField::Missing;
                 ensure!(
                     is_found || *value == DecodedField::Missing,
@@ -107,6 +111,7 @@ pub(super) fn write(
     }
 }
 
+/// The cell to write for a value; `None` if a payload cannot represent the value.
 fn cell_of<'a>(place: &FieldColumn<'_>, value: &'a DecodedField<'_>) -> Option<TableCell<'a>> {
     Some(match value {
         DecodedField::Missing | DecodedField::Null => TableCell::Null,
@@ -115,6 +120,8 @@ fn cell_of<'a>(place: &FieldColumn<'_>, value: &'a DecodedField<'_>) -> Option<T
         DecodedField::Float(_) | DecodedField::Number(_) | DecodedField::Decimal { .. } => {
             TableCell::Number(value.text()?)
         }
+        // Numeric text becomes a JSON number if the field is used as one. Without a `notation`, the text must stay as
+        // written.
         DecodedField::Text(text)
             if place.usage == FieldUse::Number && place.notation(false).is_some() && is_number(text) =>
         {

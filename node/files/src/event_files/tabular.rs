@@ -30,6 +30,7 @@ pub(super) fn read_csv<'p>(
 ) -> anyhow::Result<()> {
     let layout = TableLayout::new(file, table.names.clone(), Vec::new(), feed)?;
     let selected = (0..table.names.len()).collect();
+    // Converts local notations of numbers and dates, such as a decimal comma, while the rows are read.
     table.rewrite(layout.notations(), feed.notation);
 
     let reader = Arc::new(TableReader { layout, selected, location: |path, line| RowLocation::Line(path, line) });
@@ -88,6 +89,7 @@ impl TableBlock<'_> {
         self.batch.numbers.len()
     }
 
+    /// The column names, and how many leading columns have a type, as an import stores them.
     pub fn header(&self) -> ImportTable {
         ImportTable { columns: self.reader.layout.names.clone(), typed: self.reader.layout.types.len() }
     }
@@ -115,10 +117,12 @@ impl TableBlock<'_> {
     }
 
     pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
+        // `places` has the column of each field, and is empty if the rows have payloads. `log` has the columns with
+        // parts of a log record, such as the offset. Columns from `types.len()` on are untyped text.
         let TableLayout { file, types, fields: places, log, list, row_number, .. } = &self.reader.layout;
         let columns = self.columns.get_or_init(|| self.all_columns());
         let mut fields = Vec::with_capacity(places.len());
-        let others = if self.reader.layout.reads_all_columns { &self.reader.layout.names[..] } else { &[] };
+        let extra_names = if self.reader.layout.reads_all_columns { &self.reader.layout.names[..] } else { &[] };
 
         for index in rows {
             let at = &(self.reader.location)(file.path(), self.batch.numbers[index]);
@@ -128,14 +132,17 @@ impl TableBlock<'_> {
                 record.set_from(*part, &columns[*column], index).with_context(|| at.to_string())?;
             }
 
-            // A history file has one row per event of an exploded record, and only the first has the payload.
+            // A record can be *exploded* into one event per list item. A history file then has one row per event, and
+            // only the first has the payload.
             let is_further_row = |column: usize| matches!(columns[column].cell(index), TableCell::Int(1..));
             if record.payload.is_none() && row_number.is_some_and(is_further_row) {
                 continue;
             }
 
+            // A row with a list column to explode is turned into a JSON payload, which the decoder explodes.
             if let Some(list) = list {
-                record.payload = Some(list.payload(places, others, columns, types.len(), index).into_bytes().into());
+                record.payload =
+                    Some(list.payload(places, extra_names, columns, types.len(), index).into_bytes().into());
                 record.is_json = true;
             }
             if places.is_empty() || list.is_some() {
@@ -150,6 +157,7 @@ impl TableBlock<'_> {
             for field in places {
                 field.read(&columns[field.column], index, field.column >= types.len(), &mut fields);
             }
+            // Erasures also need the key fields of earlier definitions.
             for field in &self.reader.layout.former {
                 match field {
                     Some(field) => field.read(&columns[field.column], index, field.column >= types.len(), &mut fields),

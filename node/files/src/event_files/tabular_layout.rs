@@ -1,5 +1,8 @@
 //! Works out what each column of a CSV or Parquet event file means. The rows are either log records with a payload
 //! column, or events with one column for each field of the source.
+//!
+//! A folder named `name=value` in the file's path adds a *constant* column. A source that *explodes* a list makes one
+//! event from each of its items.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +21,7 @@ use crate::input::{ColumnKind, names};
 pub(super) struct TableLayout<'p> {
     pub(super) file: EventFile<'p>,
     pub(super) order: EventOrder,
+    /// Whether columns that no field needs are read too, as for an import.
     pub(super) reads_all_columns: bool,
     /// The file's own columns, and then those from folder names.
     pub(super) names: Vec<String>,
@@ -52,7 +56,7 @@ impl<'p> TableLayout<'p> {
             }
         }
         let source = file.source;
-        // The rows of an undated table need no time.
+        // A table source without `timestamp` needs no time column, so a null one stands in for it.
         if !source.has_own_times() && names::find(names.iter(), "event_timestamp").is_none() {
             names.push("event_timestamp".to_owned());
             constants.push(None);
@@ -90,14 +94,17 @@ impl<'p> TableLayout<'p> {
                 .zip(&layout.types)
                 .position(|(name, kind)| name == "row" && *kind == DataType::Int32);
         } else {
-            // A reader of all columns passes on cells, and leaves erasures to the cluster.
+            // Only erasures need former key fields. A reader of all columns sends the rows to the cluster, which
+            // applies the erasures.
             if !feed.reads_all_columns {
                 layout.former = FieldColumn::former(feed.plan, layout.file.id, source, &layout.names);
             }
             layout.list =
                 ListColumn::find(source, &layout.names, &layout.fields).with_context(|| path.display().to_string())?;
         }
-        if source.rows_share_ids() && !feed.reads_all_columns && !layout.fields.is_empty() && layout.list.is_none() {
+        // The events of an exploded record may share its id. Written as separate rows, they would be deduplicated.
+        let has_one_event_per_row = !layout.fields.is_empty() && layout.list.is_none();
+        if source.rows_share_ids() && !feed.reads_all_columns && has_one_event_per_row {
             feed.warn(path, "each row is a record, so rows with the same `event_id` and key are duplicates".into())?;
         }
 
@@ -107,14 +114,15 @@ impl<'p> TableLayout<'p> {
 
         // Select the columns with record metadata, and warn about missing ones that fields depend on.
         for column in LogColumn::ALL.into_iter().filter(|column| column.applies_to(order)) {
-            let is_log = layout.fields.is_empty();
-            let is_declared = |part| is_log && source.slots().any(|field| field.from == part);
+            let has_log_records = layout.fields.is_empty();
+            let is_declared = |part| has_log_records && source.slots().any(|field| field.from == part);
             let (is_read, is_needed) = match column {
-                LogColumn::Payload | LogColumn::PayloadBytes | LogColumn::PayloadBase64 => (is_log, false),
-                LogColumn::Key => (is_log, is_declared(RecordPart::Key)),
-                LogColumn::Headers => (is_log, is_declared(RecordPart::Headers)),
-                // In a plain table, names such as `source` and `partition` have other meanings.
-                _ => (is_log || order == EventOrder::Arrival, false),
+                LogColumn::Payload | LogColumn::PayloadBytes | LogColumn::PayloadBase64 => (has_log_records, false),
+                LogColumn::Key => (has_log_records, is_declared(RecordPart::Key)),
+                LogColumn::Headers => (has_log_records, is_declared(RecordPart::Headers)),
+                // In a file of events that are ordered by time, names such as `source` and `partition` have other
+                // meanings.
+                _ => (has_log_records || order == EventOrder::Arrival, false),
             };
             match layout.find(column) {
                 Some(index) if is_read => layout.log.push((column, index)),
@@ -130,10 +138,11 @@ impl<'p> TableLayout<'p> {
     /// The index of a column of the log. A declared field takes precedence.
     fn find(&self, column: LogColumn) -> Option<usize> {
         let has = |name: &str| self.names.iter().any(|existing| existing == name);
-        // The event history has columns for fields too. If one has the name, the record's column begins with `_`.
+        // A history file has columns for fields too. If a field is named `key`, the record's key is in `_key`, so such
+        // columns are told apart by their type.
         let is_history = !self.types.is_empty() && ["payload", "applied_at", "event_timestamp"].into_iter().all(has);
         let is_binary =
-            column == LogColumn::PayloadBytes || is_history && matches!(column, LogColumn::Key | LogColumn::Headers);
+            column == LogColumn::PayloadBytes || (is_history && matches!(column, LogColumn::Key | LogColumn::Headers));
         let index = if is_binary {
             self.names.iter().zip(&self.types).position(|(name, kind)| {
                 name.trim_start_matches('_') == column.name() && matches!(kind, DataType::Binary | DataType::List(_))
@@ -146,10 +155,11 @@ impl<'p> TableLayout<'p> {
 
     /// The columns that hold only numbers or only times.
     pub(super) fn notations(&self) -> impl Iterator<Item = (usize, ColumnKind)> {
-        let event_time = self.file.source.fields.len();
+        // The event time follows the declared fields.
+        let event_time_slot = self.file.source.fields.len();
         let mut kinds = BTreeMap::new();
         for (slot, field) in self.fields.iter().enumerate() {
-            let notation = field.notation(slot == event_time);
+            let notation = field.notation(slot == event_time_slot);
             // A column that is also a key or a text stays as it is written.
             let kind = kinds.entry(field.column).or_insert(notation);
             *kind = Option::and(*kind, notation);

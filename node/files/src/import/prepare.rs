@@ -66,6 +66,8 @@ impl PreparedImport {
         let mut import = Self { index, counts: checker.counts, warnings, content };
         let mut frames = Vec::new();
         let mut rows = 0;
+        // Without `--from`, the start is `Timestamp::MIN`. A hole is a suspiciously long time without events. The
+        // bounds of an interval are added like events, so that a hole at either end is found.
         let is_interval = options.from > Timestamp::MIN;
         let mut holes = HoleFinder::new(is_interval.then(|| options.until - options.from));
         if is_interval {
@@ -91,6 +93,7 @@ impl PreparedImport {
         Ok(import)
     }
 
+    /// Compresses and appends one file of encoded rows. `end` is the number of rows packed so far, including these.
     fn add_file(&mut self, frames: &[u8], end: u64, newest: Timestamp) -> io::Result<()> {
         let file = zstd::bulk::compress(frames, zstd::DEFAULT_COMPRESSION_LEVEL)?;
         self.content.append(&file)?;
@@ -129,6 +132,7 @@ pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, Classified
     }
 }
 
+/// The error message if no row is imported. `counts.times` spans all valid rows, also those outside the interval.
 fn nothing_to_import(counts: &ImportCounts, options: &ImportOptions) -> Option<String> {
     let ImportOptions { from, until, .. } = *options;
     (counts.imported == 0).then(|| match (counts.times, from) {

@@ -60,6 +60,7 @@ pub(super) struct RowChecker<'p> {
     reader: ImportReader<'p>,
     trial: TrialDecoder<'p>,
     recent_ids: BTreeSet<u64>,
+    /// The distinct column layouts of the CSV and Parquet files.
     pub(super) tables: Vec<ImportTable>,
     pub(super) sorter: RowSorter,
     pub(super) counts: ImportCounts,
@@ -84,7 +85,8 @@ impl<'p> RowChecker<'p> {
         options: &'p ImportOptions,
         schemas: SharedSchemas,
     ) -> anyhow::Result<Self> {
-        // The node leaves out erased rows, so the same files are the same import before and after an erasure.
+        // Erased rows are not filtered here but by the node, so that the same files give the same import before and
+        // after an erasure.
         let decoder = RecordDecoder::new(Arc::clone(plan), PartitionId::import(source), PartitionPosition::start(0))
             .without_erasures();
         Ok(Self {
@@ -110,12 +112,14 @@ impl<'p> RowChecker<'p> {
         &self.trial.report
     }
 
+    /// The warnings about values that the decoder has rounded.
     pub(super) fn take_rounding(&mut self) -> Vec<String> {
         self.trial.decoder.take_rounding().lines(self.trial.decoder.source_plan())
     }
 
     pub(super) fn add_block(&mut self, block: &RecordBlock<'_>) -> anyhow::Result<()> {
         block.read(0..block.row_count(), &mut BlockChecker { checker: self, block, table: None })?;
+        // Discard the decoder's output, which would otherwise accumulate.
         self.trial.decoder.cut();
         Ok(())
     }
@@ -136,6 +140,7 @@ impl<'p> RowChecker<'p> {
         let Self { trial, counts, options: ImportOptions { from, until, skip_invalid, .. }, .. } = self;
         let encoded = imported.encode()?;
         trial.times.clear();
+        // Decoding fills `trial.times` and `trial.problem`. The row's time is not known yet, so `MIN` is a placeholder.
         self.reader.read(&encoded, counts.rows, Timestamp::MIN, row, trial)?;
         counts.rows += 1;
 
@@ -152,7 +157,8 @@ impl<'p> RowChecker<'p> {
         }
 
         for time in &trial.times {
-            counts.times = Some(counts.times.map_or((*time, *time), |(old, new)| (old.min(*time), new.max(*time))));
+            counts.times =
+                Some(counts.times.map_or((*time, *time), |(oldest, newest)| (oldest.min(*time), newest.max(*time))));
         }
         let inside = trial.times.iter().copied().filter(|time| (*from..*until).contains(time));
         let Some(time) = inside.clone().max() else {
@@ -169,12 +175,14 @@ impl<'p> RowChecker<'p> {
         self.sorter.push(time, &encoded).context(NO_SPACE)
     }
 
-    /// Rejects a repeated event id if the events of an exploded record share theirs. Each row of a flat table is a
-    /// separate record, so such rows would be dropped as duplicates.
+    /// Rejects a repeated event id if the source explodes a record into several events that share its id. Each row of a
+    /// flat file is a separate record, so such rows would be dropped as duplicates.
     fn check_id(&mut self, fields: &[DecodedField<'_>]) -> anyhow::Result<()> {
         let source = self.trial.decoder.source_plan();
-        let plan = source.event_id.as_ref().filter(|_| source.rows_share_ids());
-        let Some(id) = plan.zip(fields.last()).and_then(|(plan, id)| id.text().or_else(|| id.key(plan))) else {
+        let id_field = source.event_id.as_ref().filter(|_| source.rows_share_ids());
+        // The event id is the last field.
+        let Some(id) = id_field.zip(fields.last()).and_then(|(id_field, id)| id.text().or_else(|| id.key(id_field)))
+        else {
             return Ok(());
         };
 
@@ -227,6 +235,7 @@ impl TrialDecoder<'_> {
         let Some(outcome) = outcome else { return };
         self.report.record(&self.decoder, record, outcome, || row.at.to_string());
         self.problem = match outcome {
+            // A dead letter that has passed the time checks counts as accepted, and is imported.
             RecordOutcome::Dead(_) if !outcome.is_accepted() => self
                 .decoder
                 .explainer()
@@ -249,8 +258,8 @@ impl RecordVisitor for TrialDecoder<'_> {
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
         self.schemas.prepare(&mut self.decoder, record, &raw)?;
         let outcome = self.decoder.record_and_inspect(&raw, |event| self.times.extend(event.event_time));
-        // A copied event history contains the remains of erased records. These are stored like the remains that the
-        // node creates.
+        // A copied event history contains placeholders for erased records, which have only their event times. These are
+        // imported too.
         self.times.extend(self.decoder.erased_times().map(|times| times.newest));
         self.judge(&raw, outcome, row);
         Ok(())

@@ -1,4 +1,6 @@
 //! A stable sort of rows by time that needs little memory: sorted runs in a temporary file, and one merge.
+//!
+//! In the file, each row is a frame: its time (i64), its length (u32) and its bytes.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -2,6 +2,10 @@
 //!
 //! Each upload stores files of rows in time order, and an index of these files. A source's imported past consists of
 //! *intervals* of time, each with a range of rows from one upload. `StoredImport` joins them into one sequence.
+//!
+//! So a row has two numbers: one in its upload, where an interval covers `stored`, and one in the sequence, where the
+//! interval begins at `first_row`. An upload's id is the checksum of its index. The object key of a file ends with
+//! `Some(first row)`, and the key of the index with `None`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,6 +50,7 @@ struct FileOrigin {
     first_row: Offset,
     /// The number of rows in the file that precede the interval.
     skipped: usize,
+    /// The column layouts that the rows of the upload refer to.
     tables: Arc<[ImportTable]>,
 }
 
@@ -119,6 +124,7 @@ impl StoredImport {
 
         cut.row = interval.first_row;
         let precedes_all_rows = import.oldest.is_some_and(|oldest| time <= oldest);
+        // `Timestamp::MIN` is no real boundary: the first file is then read, which yields the time of the oldest row.
         let precedes_interval = Timestamp::MIN < time && time <= interval.from;
         if precedes_all_rows || precedes_interval {
             return Ok(cut);
@@ -205,9 +211,9 @@ fn check(
     Err(DamagedObject::new(store, key, problem.to_owned(), remedy).into())
 }
 
-/// The stored objects of imports that differ from their checksums, apart from those that are `checked`. Training sets
-/// from tokens read replaced imports while they exist. A missing object is not reported as damaged, because the janitor
-/// deletes replaced imports.
+/// The stored objects of imports that differ from their checksums, apart from those that are `checked`. Replaced
+/// imports are included, because a training set that reproduces past reads may use them. A missing object is not
+/// reported, because replaced imports are eventually deleted.
 pub async fn damaged_imports(
     store: &dyn ObjectStore,
     checked: &BTreeSet<ObjectKey>,

@@ -1,4 +1,6 @@
 //! Lists and downloads a file or a folder in a user's S3 bucket. All methods block.
+//!
+//! File names are relative to the tree's key, so the empty name is the object at that key itself.
 
 use std::fs::File;
 use std::path::{Component, Path};
@@ -71,6 +73,7 @@ impl BucketTree {
     /// The key for a relative name, which may begin with `../`.
     fn key_of(&self, name: &str) -> String {
         let (levels, rest) = split_ascent(name);
+        // Remove one trailing component of the key for each `../`.
         path_below(self.key.rsplitn(levels + 1, '/').nth(levels).unwrap_or_default(), rest)
     }
 }
@@ -93,6 +96,7 @@ impl FileTree for BucketTree {
         let start = self.key_of(prefix);
         let relative = |file: BucketFile| source_file([prefix, &file.name[start.len()..]].concat(), file);
         match background::handle().block_on(self.bucket.list_prefix(&start, enough)) {
+            // By the contract of `find`, a denied listing yields no files.
             Err(DownloadError::Request(..)) => Ok(Vec::new()),
             listed => Ok(listed.map_err(failed)?.into_iter().map(relative).collect()),
         }

@@ -58,7 +58,7 @@ impl<'a> TableCell<'a> {
                 array.as_primitive::<arrow::$kind>().value(row)
             };
         }
-        let time = |count: i64, micros: i64| Timestamp(count.saturating_mul(micros));
+        let time = |count: i64, micros_per_unit: i64| Timestamp(count.saturating_mul(micros_per_unit));
 
         match array.data_type() {
             _ if array.is_null(row) => Self::Null,
@@ -87,9 +87,11 @@ impl<'a> TableCell<'a> {
             DataType::LargeBinary => Self::Bytes(array.as_binary::<i64>().value(row)),
             DataType::BinaryView => Self::Bytes(array.as_binary_view().value(row)),
             DataType::FixedSizeBinary(_) => {
+                // A value of 16 bytes is taken for a UUID.
                 let bytes = array.as_fixed_size_binary().value(row);
                 bytes.try_into().map_or(Self::Bytes(bytes), Self::uuid)
             }
+            // `within_last_year` clamps a time just beyond the year 9999, the last supported one, to its end.
             DataType::Timestamp(unit, _) => Self::Time(
                 match unit {
                     TimeUnit::Second => time(value!(TimestampSecondType), 1_000_000),

@@ -61,6 +61,7 @@ impl TableColumn {
             ColumnValues::Int32(ints) => take(TableCell::Int(ints.values()[row].into())),
             ColumnValues::Int64(ints) => take(TableCell::Int(ints.values()[row])),
             ColumnValues::Float(floats) => take(TableCell::Float(floats.values()[row])),
+            // `within_last_year` clamps a time just beyond the year 9999, the last supported one, to its end.
             ColumnValues::Time(times) => take(TableCell::Time(Timestamp(times.values()[row]).within_last_year())),
             ColumnValues::Text(texts) => take(TableCell::Text(texts.value(row).into())),
             ColumnValues::TextView(texts) => take(TableCell::Text(texts.value(row).into())),
@@ -77,6 +78,7 @@ fn digits(decimals: &Decimal128Array) -> StringArray {
     let mut text = String::new();
     for unscaled in decimals.values() {
         text.clear();
+        // An `i64` is cheaper to print than an `i128`.
         text.push_str(match i64::try_from(*unscaled) {
             Ok(narrow) => buffer.format(narrow),
             Err(_) => buffer.format(*unscaled),

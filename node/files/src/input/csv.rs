@@ -49,6 +49,7 @@ impl CsvLayout {
     /// Chooses the separator and the row with the most `expected` names, or else those that look most like a table.
     pub(super) fn detect(head: &[u8], expected: &[String]) -> Self {
         let count = |wanted: u8| head.iter().filter(|byte| **byte == wanted).count();
+        // Lines end with line feeds unless carriage returns clearly outnumber them.
         let has_line_feeds = 2 * count(b'\n') >= count(b'\r');
         let mut best = Self { separator: b',', has_line_feeds, title_rows: 0, known_columns: 0 };
         // How much a candidate looks like a table: the number of rows as wide as the header, and then that width.
@@ -63,12 +64,13 @@ impl CsvLayout {
             let rows: Vec<ByteRecord> = rows.map_while(Result::ok).take(HEADER_ROWS_MAX).collect();
             for (title_rows, row) in rows.iter().enumerate() {
                 let known_columns = row.iter().filter(is_known).count();
-                let names = row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
+                let filled_cells = row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
                 let rows_alike = rows[title_rows..].iter().filter(|other| other.len() == row.len()).count();
                 // A title has few cells, and the wrong separator does not split the header like the other rows.
-                let may_be_header = row.len() > 1 && 2 * names > row.len() || is_narrow_header(&rows[title_rows..]);
+                let is_mostly_filled = row.len() > 1 && 2 * filled_cells > row.len();
+                let may_be_header = is_mostly_filled || is_narrow_header(&rows[title_rows..]);
                 let shape = (if may_be_header { rows_alike } else { 0 }, row.len());
-                if known_columns > best.known_columns || best.known_columns == 0 && shape > best_shape {
+                if known_columns > best.known_columns || (best.known_columns == 0 && shape > best_shape) {
                     best = Self { separator, has_line_feeds, title_rows, known_columns };
                     best_shape = shape;
                 }
@@ -85,7 +87,8 @@ impl CsvLayout {
     }
 }
 
-/// Whether the first row names the columns of the next, although notes beside the table give it many empty cells.
+/// Whether the first row is a header, although notes beside the table give it many empty cells. The row must begin with
+/// several names, the next row must have a number below one of them, and no row may have more names.
 fn is_narrow_header(rows: &[ByteRecord]) -> bool {
     let is_value = |cell: &[u8]| cell.trim_ascii().first().is_some_and(u8::is_ascii_digit);
     let names = |row: &ByteRecord| match row.iter().any(is_value) {
@@ -103,6 +106,7 @@ type BoundedInput = RecordedInput<Take<Chain<StandardQuotes<Box<dyn BufRead>>, &
 /// Yields batches in which empty cells are null.
 pub struct CsvTable {
     pub names: Vec<String>,
+    /// Signs of a damaged or misread text, which become warnings.
     pub signs: Rc<TextSigns>,
     path: PathBuf,
     layout: CsvLayout,
@@ -153,6 +157,7 @@ impl CsvTable {
         for (number, name) in (1..).zip(&header[..filled(&header)]) {
             let name = if name.trim().is_empty() { format!("column_{number}") } else { name.trim().to_owned() };
             let is_new = seen.insert(name.clone());
+            // Without a known column, the row may not be a header at all.
             if layout.known_columns > 0 && !is_new {
                 bail!("the header in line {} has two columns `{name}`; rename one", table.line);
             }
@@ -201,16 +206,17 @@ impl CsvTable {
         self.parser.get_mut().forget(start);
         self.parser.get_mut().input.set_limit(FILE_LINE_BYTES_MAX as u64);
         let has_row = self.parser.read_byte_record(&mut self.row)?;
+        // The sentinel's line feed ends the last row, so the rest of the sentinel arrives as a row of its own.
         if !has_row || self.row.as_slice() == &SENTINEL[1..] {
             return Ok(false);
         }
 
         let bytes = self.row.as_slice();
         let is_too_long = self.parser.get_ref().input.limit() == 0;
-        let is_open = bytes.ends_with(SENTINEL) || is_too_long;
+        let is_unterminated = bytes.ends_with(SENTINEL) || is_too_long;
         // The parser is at the end of the row, but errors should name the line where the row begins.
         self.line = if self.layout.has_line_feeds {
-            let line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count() + usize::from(!is_open);
+            let line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count() + usize::from(!is_unterminated);
             self.parser.position().line() as usize - line_feeds
         } else {
             self.line + 1
@@ -220,7 +226,7 @@ impl CsvTable {
         if is_too_long && !spans_lines {
             bail!("the line is longer than the limit of {} MiB", FILE_LINE_BYTES_MAX >> 20);
         }
-        if is_open {
+        if is_unterminated {
             bail!("the row does not end; close its quote, and write a quote inside a value as \"\"");
         }
 
@@ -253,10 +259,11 @@ impl CsvTable {
             let is_header = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&self.header);
             // Cells beyond the last name of the header are notes beside the table.
             let named = if cells.len() == self.header.len() { &cells[..columns.len()] } else { &cells[..] };
-            if filled(named) == 0 || is_header && self.layout.known_columns > 0 {
+            if filled(named) == 0 || (is_header && self.layout.known_columns > 0) {
                 continue;
             }
 
+            // The row needs a cell for every column, and no value beyond them apart from such notes.
             let fits_header = (filled(named)..=cells.len()).contains(&columns.len());
             if !fits_header {
                 bail!(
@@ -267,12 +274,14 @@ impl CsvTable {
                 );
             }
 
+            // A note right beside the table may really be a value that an unquoted separator has pushed there.
             if cells.get(columns.len()).is_some_and(|cell| !cell.trim().is_empty()) {
                 self.signs.has_spilled_cell.set(true);
             }
 
             for (column, cell) in columns.iter_mut().zip(cells) {
                 column.append_option(Some(&cell).filter(|cell| !cell.is_empty()));
+                // Arrow also stores an offset for each cell.
                 bytes += cell.len() + size_of::<i32>();
             }
             numbers.push(self.line);
@@ -284,8 +293,8 @@ impl CsvTable {
         let (mut columns, numbers) =
             self.next_rows().with_context(|| RowLocation::Line(&self.path, self.line).to_string())?;
 
-        let (text, _) = self.parser.get_ref().input.get_ref().get_ref();
-        self.signs.has_unclear_backslashes.set(text.is_unclear);
+        let (standard_quotes, _) = self.parser.get_ref().input.get_ref().get_ref();
+        self.signs.has_unclear_backslashes.set(standard_quotes.is_unclear);
 
         self.rewriter.rewrite(&mut columns, |row| RowLocation::Line(&self.path, numbers[row]))?;
         let columns = columns.into_iter().map(|column| Arc::new(column) as ArrayRef).collect();

@@ -31,6 +31,7 @@ impl DiskTree {
 
     /// The path for a relative name, which may begin with `../`.
     pub fn path_of(&self, name: &str) -> PathBuf {
+        // `split_ascent` returns the number of leading `../`, and the rest. The empty name is the tree's own path.
         match split_ascent(name) {
             (0, "") => self.path.clone(),
             (0, _) => self.odd_paths.borrow().get(name).cloned().unwrap_or_else(|| self.path.join(name)),
@@ -61,7 +62,7 @@ impl DiskTree {
                     files.push(source_file(name, &metadata));
                 }
                 Ok(metadata) if metadata.is_dir() && is_searched(&entry_name) => self.walk(&path, &name, files)?,
-                // A writer may rename its unfinished files at any time.
+                // Errors of hidden entries are ignored, because a writer may rename its unfinished files at any time.
                 _ if is_hidden_folder(&entry_name) => {}
                 Ok(metadata) if metadata.file_type().is_fifo() => {
                     return Err(ListingError::Refused(format!("{name} is a pipe; name it directly, or remove it")));

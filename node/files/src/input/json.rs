@@ -32,11 +32,14 @@ impl JsonLayout {
         let object_follows = is_valid && rest.trim_ascii_start().starts_with(b"{");
 
         match head {
+            // An array of objects, unless it is only the first of several JSON lines.
             [b'[', inner @ ..] if !object_follows && matches!(inner.trim_ascii_start(), [b'{' | b']', ..]) => {
                 Self::Array
             }
+            // A pretty-printed object, which may be longer than `head`.
             [b'{', b'\r' | b'\n', inner @ ..] if inner.trim_ascii_start().starts_with(b"\"") => Self::Sequence,
             [b'{', ..] if is_valid && first.contains(&b'\n') => Self::Sequence,
+            // Several objects on a single line.
             [b'{', ..] if object_follows && !rest.contains(&b'\n') => Self::Sequence,
             _ => Self::Lines,
         }

@@ -24,9 +24,10 @@ pub struct TableNotation {
     pub date_order: Option<DateOrder>,
     /// The time zone for times without a UTC offset.
     pub zone: Option<String>,
-    /// The column of a spine that has the evaluation times, unless it is `as_of`.
+    /// The column with the evaluation times in a spine (the keys and times of a training set), unless it is `as_of`.
     pub as_of_column: Option<String>,
-    /// Set for the loader of a table, whose messages must not advise flags.
+    /// Set if the notation comes from a table's definition, so that messages advise its settings instead of
+    /// command-line flags.
     pub lacks_flags: bool,
 }
 
@@ -128,6 +129,7 @@ impl ColumnRewriter {
             index,
             name: name.to_owned(),
             kind,
+            // The variants of both enums are declared in the order of the ways.
             numbers: notation.decimal_mark.map_or(Decision::Open, |mark| Decision::ByUser(mark as usize)),
             dates: notation.date_order.map_or(Decision::Open, |order| Decision::ByUser(order as usize)),
         };
@@ -156,7 +158,9 @@ impl ColumnRewriter {
             ambiguous.push(numbers.learn(of_numbers, &batch[*index], |row| place(name, row))?);
         }
         let any_column_uses = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
-        let may_have_commas = any_column_uses(1) || self.has_semicolons && !any_column_uses(0);
+        let has_decimal_points = any_column_uses(0);
+        let has_decimal_commas = any_column_uses(1);
+        let may_have_commas = has_decimal_commas || (self.has_semicolons && !has_decimal_points);
 
         for (RewrittenColumn { index, name, kind, numbers, dates }, ambiguous) in self.columns.iter_mut().zip(ambiguous)
         {
@@ -179,7 +183,7 @@ impl ColumnRewriter {
                 }
                 (ColumnKind::TimeWithoutZone { is_required: true }, None) => {
                     require_offsets(cells, place)?;
-                    // Single rows without an offset are reported like other bad rows.
+                    // Only the first batch is checked. Later rows without an offset are reported like other bad rows.
                     *kind = ColumnKind::Time;
                 }
                 _ => {}
@@ -223,6 +227,7 @@ impl Decision {
                 Self::Open => match [0, 1].map(|way| read(cell, way)) {
                     [first, second] if first == second => {}
                     [Some(_), Some(_)] => ambiguous = ambiguous.or(Some(row)),
+                    // Exactly one way reads the cell: way 1 if way 0 fails.
                     [first, _] => *self = Self::by_cell(first.is_none().into(), cells, row, &place),
                 },
             }
@@ -246,7 +251,8 @@ impl Decision {
         }
 
         let way = self.way().unwrap_or_default();
-        // The decoder would read such a number with a decimal point.
+        // If the user has chosen decimal commas, `1.5` is not converted, and the decoder would then silently read it
+        // with a decimal point.
         let is_misread =
             |cell: &str| read(cell, way).is_none() && is_number(cell.trim()) && read(cell, 1 - way).is_some();
         if matches!(self, Self::ByUser(1))

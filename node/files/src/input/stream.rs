@@ -79,10 +79,12 @@ impl PeekedStream {
             bail!("it is a tar archive; unpack it, and name the file or its folder");
         }
 
+        // `utf16_unit` detects UTF-16, and returns the function that reads a code unit in its byte order.
         let text = match utf16_unit(self.head()) {
             Some(unit) => Self::new(Utf16Reader { input: self.into_reader(), unit, output: Cursor::default() })?,
             None => self,
         };
+        // `WatchedText` notes in `signs` what suggests a cut or damaged text.
         let mut text = Self::new(WatchedText { text: WithoutFinalCtrlZ(text.into_reader()), signs })?;
         if let Some(rest) = text.head.strip_prefix("\u{feff}".as_bytes()) {
             text.head = rest.to_vec();

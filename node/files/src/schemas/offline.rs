@@ -65,6 +65,8 @@ pub async fn stored_for_topic(
     id: SchemaId,
     topic: &str,
 ) -> anyhow::Result<Option<KnownSchema>> {
+    // An id can mean different schemas in different topics. `First` is the first schema stored for the id, and `Own` is
+    // one stored for this topic alone.
     for place in [SchemaPlace::First, SchemaPlace::Own] {
         if let Some(known) = read_stored(store, &place.key(id, topic)).await?.and_then(|stored| stored.for_topic(topic))
         {

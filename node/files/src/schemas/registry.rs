@@ -66,7 +66,8 @@ impl RegistryClient {
         Ok(client)
     }
 
-    /// One attempt to read a schema with all its references. The subject selects the context of the id.
+    /// One attempt to read a schema with all its references. The subject selects the registry context (namespace) of
+    /// the id. The document is `None` if the registry does not have the id.
     pub async fn fetch(&self, id: SchemaId, subject: Option<&SchemaSubject>) -> RegistryAnswer {
         let document = self.document(id, subject).await.map_err(|error| format!("{}: {error:#}", self.settings.url))?;
         Ok(KnownSchema { document })
@@ -100,6 +101,7 @@ impl RegistryClient {
     async fn document(&self, id: SchemaId, subject: Option<&SchemaSubject>) -> anyhow::Result<Option<SchemaDocument>> {
         let by_number = |query| SchemaAddress::Confluent(path(["schemas", "ids", &id.to_string()]), query);
         let address = match id {
+            // Confluent's ids are 32-bit signed integers, so a larger one cannot exist.
             SchemaId::Number(number) if i32::try_from(number).is_err() => return Ok(None),
             SchemaId::Number(_) => by_number(subject.map(|subject| ("subject", subject.to_string()))),
             SchemaId::Guid(_) => SchemaAddress::Confluent(path(["schemas", "guids", &id.to_string()]), None),
@@ -208,7 +210,7 @@ impl RegistryClient {
     }
 
     async fn apicurio(&self, segments: &[String]) -> anyhow::Result<Option<RegisteredSchema>> {
-        // Other registries have no global ids.
+        // Only Apicurio has global ids, and is recognized by the path of its Confluent-compatible API.
         let Some((root, _)) = self.settings.url.as_str().split_once("/apis/ccompat/") else { return Ok(None) };
         let base = Url::parse(&format!("{root}/apis/registry/v2"))?;
         let is_not_found = |error: &Value| {
@@ -225,10 +227,12 @@ impl RegistryClient {
 
         // This API returns only the content, so the kind of schema is inferred from it.
         let kind = match serde_json::from_slice::<Value>(&body) {
+            // A JSON Schema.
             Ok(json) if json["type"] == "object" || json.get("$schema").is_some() => SchemaKind::Other,
             Ok(_) => SchemaKind::Avro,
             Err(_) => SchemaKind::Protobuf,
         };
+        // A Protobuf descriptor may be in base64.
         let content = BASE64_STANDARD.decode(&body).unwrap_or_else(|_| body.to_vec());
         Ok(Some(RegisteredSchema { kind, content, references }))
     }
@@ -279,6 +283,7 @@ fn join(base: &Url, segments: &[String], query: Option<&(&str, String)>) -> anyh
 
 /// The `:.staging:` of the subject `:.staging:orders-value`.
 fn context_of(subject: &str) -> Option<&str> {
+    // The 3 adds the leading `:.` and the closing `:`.
     Some(&subject[..subject.strip_prefix(":.")?.find(':')? + 3])
 }
 

@@ -1,6 +1,10 @@
 //! Reads and validates the control log, the numbered changes of a cluster's definitions. Node startup, verification,
 //! store copies and training sets all use this, possibly while nodes are running. `StoredControlLog` has the validation
 //! rules.
+//!
+//! A change is proposed as an *entry*, and a separate *decision* object records whether it was activated. Entry 0 has
+//! the first definitions and needs no decision. An *amendment* changes only metadata, and is in force without an
+//! activation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +47,7 @@ pub enum ControlLogError {
 #[derive(Debug)]
 pub struct StoredCluster {
     pub log: StoredControlLog,
-    /// The manifests of the ranges, as they were just before the log was read.
+    /// The manifests (owner, snapshot and offsets) of the key ranges, as they were just before the log was read.
     pub manifests: StoredManifests,
 }
 

@@ -1,7 +1,7 @@
 //! Reads the manifests of ranges from the object store. A manifest names a range's owner, snapshot and log positions.
 //!
-//! An idle range does not rewrite its manifest. Its owner records the newer positions in its lease instead, so the
-//! leases are read too and merged in (PROTOCOLS C5).
+//! An idle range does not rewrite its manifest. The range's owner records the newer positions in its *lease*, the
+//! object by which it keeps the right to write. So the leases are read too and merged in (PROTOCOLS C5).
 
 use std::collections::BTreeSet;
 
@@ -26,6 +26,7 @@ pub async fn read_manifests(store: &dyn ObjectStore, ranges: &[RangeId]) -> Resu
     stored.without_lease = owners;
     for Lease { holder, record, .. } in leases {
         stored.without_lease.remove(&holder);
+        // If the lease refers to a later version of a manifest than the one that was read, read that manifest again.
         let is_outdated = |manifest: &&Manifest| manifest.owner == Some(holder) && record.is_newer_than(manifest);
         let outdated: Vec<RangeId> =
             stored.readable.values().filter(is_outdated).map(|manifest| manifest.range).collect();
@@ -47,6 +48,7 @@ pub async fn read_latest_manifests(
 
     let keys = stored.readable.keys().copied().map(ObjectKey::Manifest).collect();
     let mut again: Vec<Manifest> = read(store, keys, &mut stored).await?;
+    // `epoch` and `nonce` identify a version. An unchanged manifest keeps the positions merged from the lease.
     again.retain(|now| {
         stored.readable.get(&now.range).is_some_and(|was| (was.epoch, was.nonce) != (now.epoch, now.nonce))
     });

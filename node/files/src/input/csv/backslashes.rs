@@ -68,8 +68,8 @@ impl DialectTrial {
         (ends_row && self.is_malformed).then_some(true)
     }
 
-    /// The verdict at the end of the text or of the lookahead. A quote that is still open in standard CSV counts
-    /// against that dialect.
+    /// The verdict at the end of the text or of the lookahead. Without an escaped quote, both dialects fit and the
+    /// result is `None`. With one, Spark's dialect wins if it fits and standard CSV is left with an open quote.
     fn finish(&mut self, has_ended: bool) -> Option<bool> {
         // The last row may lack its line end.
         let verdict = if has_ended { self.take(b'\n') } else { None };
@@ -155,6 +155,7 @@ impl<R: BufRead> StandardQuotes<R> {
         Ok(piece)
     }
 
+    /// Converts Spark's escapes: `\"` becomes `""`, and `\\` becomes `\`. Any other backslash stays.
     fn rewritten(&mut self, piece: &[u8]) -> Vec<u8> {
         let mut output = Vec::with_capacity(piece.len());
         for byte in piece {
@@ -182,6 +183,7 @@ impl<R: BufRead> Read for StandardQuotes<R> {
                     self.output = Cursor::new(self.rewritten(&piece));
                 }
                 None => match self.read_common(buffer)? {
+                    // The input is not empty, so the next byte is the first backslash inside quotes.
                     0 => self.look_ahead()?,
                     count => return Ok(count),
                 },

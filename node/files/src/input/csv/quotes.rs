@@ -47,7 +47,8 @@ pub(super) fn stray_quote(row: &[u8], separator: u8) -> Option<usize> {
     let mut at = 0;
     loop {
         let opening = at;
-        // Two quotes inside a cell look like its end and a new beginning.
+        // Skip the quoted part of the cell. An escaped quote, `""`, is passed as the end of one part and the start of
+        // the next.
         while row.get(at) == Some(&b'"') {
             at += row[at + 1..].iter().position(|byte| *byte == b'"')? + 2;
         }

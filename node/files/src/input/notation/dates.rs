@@ -12,7 +12,7 @@ const NAMED_DATES: [&str; 5] = ["%d %b %Y", "%d-%b-%Y", "%b %d, %Y", "%d %B %Y",
 /// is already in ISO 8601.
 pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
     let text = cell.trim();
-    // Skip ISO 8601, unless its hour has only one digit, as spreadsheets may write it.
+    // Skip ISO 8601, unless its hour has only one digit, as in `2026-03-05 9:00`, where byte 12 is the colon.
     if text.as_bytes().get(4) == Some(&b'-') && text.as_bytes().get(12) != Some(&b':') {
         return None;
     }
@@ -26,10 +26,12 @@ pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
     let (date, clock) = text.split_at(text.find(' ').unwrap_or(text.len()));
     let separator = date.chars().find(|character| matches!(character, '/' | '.' | '-'))?;
     let [first, second, third] = date.split(separator).collect::<Vec<_>>()[..] else { return None };
+    // A year of two digits may be a birthday of another century, unless it has a time of day. With hyphens, the year
+    // could also come first.
+    let ends_with_short_year = third.len() == 2 && !clock.is_empty() && separator != '-';
     let (year, month, day) = match (first.len(), third.len()) {
         (4, _) => (first, second, third),
-        // A year of two digits may be a birthday of another century, unless it has a time of day.
-        (_, digits) if digits != 4 && (digits != 2 || clock.is_empty() || separator == '-') => return None,
+        (_, digits) if digits != 4 && !ends_with_short_year => return None,
         // Dots are always written with the day first.
         _ if is_day_first || separator == '.' => (third, second, first),
         _ => (third, first, second),

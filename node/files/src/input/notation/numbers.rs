@@ -14,8 +14,8 @@ pub(super) fn read(cell: &str, mark: char) -> Option<Cow<'_, str>> {
     let (digits, exponent) = unsigned.split_at(unsigned.find(['e', 'E']).unwrap_or(unsigned.len()));
     let (whole, fraction) = digits.split_once(mark).unwrap_or((digits, ""));
 
-    let has_exponent = exponent.get(1..).is_some_and(|power| power.parse::<i16>().is_ok());
-    if !is_digits(fraction) || whole.len() + fraction.len() == 0 || !exponent.is_empty() && !has_exponent {
+    let is_exponent_valid = exponent.is_empty() || exponent.get(1..).is_some_and(|power| power.parse::<i16>().is_ok());
+    if !is_digits(fraction) || whole.len() + fraction.len() == 0 || !is_exponent_valid {
         return None;
     }
 

@@ -35,6 +35,7 @@ pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<Str
     let complete: Vec<_> = (0..source.rows).filter_map(|number| complete_row(source, number)).collect();
     let draft = |first: usize| {
         let CompleteRow { keys, time, .. } = &complete[first];
+        // Only Debezium's changes of database rows have an operation (`op`).
         let section = if source.kind.op().is_some() { "rows" } else { "events" };
         let count = if time.is_some() { EVENTS_MAX } else { 1 };
         let mut rows: Vec<_> = complete[first..].iter().filter(|row| row.keys == *keys).take(count).collect();
@@ -80,6 +81,7 @@ fn complete_row(source: &InferredSource, number: usize) -> Option<CompleteRow> {
 
 /// One row of the sample as a YAML map.
 fn record(source: &InferredSource, row: usize) -> String {
+    // An event needs its keys, the fields that are averaged (`measures`) and its time. A table row has all fields.
     let columns: Vec<_> = match source.kind.time() {
         Some(time) => {
             let keys = source.fields.iter().filter(|field| field.is_key || field.is_row_key);

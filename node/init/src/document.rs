@@ -78,6 +78,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     let keys: Vec<&InferredField> = source.fields.iter().filter(|field| field.is_key).collect();
     let entity = keys.iter().map(|key| entity_name(key, name)).collect::<Vec<_>>().join("_");
     let entity = identifier(&entity).unwrap_or_else(|| "entity".to_owned());
+    // Only a table has no event time. A table is read directly, and so gets no feature view.
     let time = source.kind.time();
     let view =
         if time.is_some() { identifier(&format!("{entity}_{name}")).unwrap_or_default() } else { name.to_owned() };
@@ -106,6 +107,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     lines
         .add_commented(format!("    format: {}", source.format), "of the topic; files are recognized by their content");
     if time.is_some() {
+        // The newer version of the rules for reading values, which the inference has assumed.
         lines.add("    reading: 2");
     }
     if source.kind.has_row_key() {
@@ -151,7 +153,10 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     let as_of_column = time.filter(|time| {
         let rules = &time.notation.rules;
         let is_plain = rules.pattern.is_none() && !matches!(rules.unit, Some(TimeUnit::Days | TimeUnit::Excel));
-        has_keys && is_plain && time.present == source.rows && is_column(&time.column.sampled) && !source.has_records
+        let is_in_every_row = time.present == source.rows;
+        let has_usable_time = is_plain && is_in_every_row && is_column(&time.column.sampled);
+        // In a file of log records, the values are inside the payloads.
+        has_keys && has_usable_time && !source.has_records
     });
 
     InferredDefinitions {
@@ -242,6 +247,7 @@ fn write_time(time: &InferredTime, source: &InferredSource, lines: &mut Commente
         time.column.describe(source.expected_rows(), &source.nulls),
     );
 
+    // `disorder` is the furthest that a sampled event lags behind an earlier one. Changes of rows are never late.
     let can_be_late = !source.kind.has_row_key();
     if can_be_late && let Some(limit) = limit_for(time.disorder, Span::seconds(60)) {
         lines.add_commented(
@@ -264,7 +270,8 @@ pub(crate) fn required_skew(source: &InferredSource) -> Option<(Span, String)> {
     Some((limit, format!("an event is {} ahead of its record; check the zone", whole_seconds(time.skew))))
 }
 
-/// A round limit with room for twice what was observed; `None` if the default has that room.
+/// A round limit with room for twice what was observed: 5 or 15 minutes, 1 or 6 hours, or whole days. `None` if the
+/// default has that room.
 fn limit_for(observed: Span, default: Span) -> Option<Span> {
     const DAY: i64 = 86_400;
     let seconds = 2 * whole_seconds(observed).0 / Span::seconds(1).0;
@@ -272,6 +279,7 @@ fn limit_for(observed: Span, default: Span) -> Option<Span> {
     (Span::seconds(seconds) > default).then(|| Span::seconds(round.unwrap_or((seconds + DAY - 1) / DAY * DAY)))
 }
 
+/// Rounds up to whole seconds.
 fn whole_seconds(span: Span) -> Span {
     Span::seconds((span.0 + Span::seconds(1).0 - 1) / Span::seconds(1).0)
 }

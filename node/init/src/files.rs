@@ -1,4 +1,5 @@
-//! Samples the first rows of files, with the readers of training sets. A row is an event or a log record.
+//! Samples the first rows of files, with the readers of training sets. A row is either an event, or a *log record*,
+//! which wraps a payload with its offset and other metadata.
 
 use std::path::Path;
 
@@ -21,6 +22,7 @@ use crate::sample::{EventSample, members_in_order};
 
 type NamedCells<'a> = Vec<(&'a str, TableCell<'a>)>;
 
+/// Collects rows in `events` or in `records`, never in both.
 struct FileSampler<'o> {
     options: &'o InferenceOptions,
     events: EventSample,
@@ -37,6 +39,7 @@ pub(crate) fn read(path: &Path, options: &InferenceOptions) -> anyhow::Result<Ev
 
     let name = || path.display().to_string();
     if !sampler.records.is_empty() {
+        // `questions` asks the user to decide ambiguous notations. The records of a file have no topic name.
         ensure!(sampler.events.questions.is_empty(), sampler.events.questions.join("\n"));
         return records::read(&sampler.records, "", options).with_context(name);
     }
@@ -84,6 +87,7 @@ impl FileSampler<'_> {
     }
 
     fn read_json(&mut self, file: &InputFile, rows: JsonRows) -> anyhow::Result<()> {
+        // `is_log` means that the rows are in arrival order, which is assumed of JSON lines but not of an array.
         self.events.is_log = rows.layout != JsonLayout::Array;
         for row in rows.take(self.rows_left()) {
             let (line, text) = row?;
@@ -94,6 +98,7 @@ impl FileSampler<'_> {
                     let cells = members.iter().map(|(name, value)| (name.as_str(), TableCell::of_json(value.get())));
                     self.add_row(file, cells.collect()).with_context(place)?;
                 }
+                // A tombstone.
                 None if text.trim() == "null" => {}
                 None => bail!("{}: the row is not a JSON object; correct or remove it", place()),
             }
@@ -147,7 +152,7 @@ impl FileSampler<'_> {
             table.rewrite_sample(&mut columns, lines, &notation).map(|()| columns)
         };
 
-        let first = match read(None, None) {
+        let first_error = match read(None, None) {
             Ok(columns) => return Ok(columns),
             Err(error) => error,
         };
@@ -156,9 +161,9 @@ impl FileSampler<'_> {
         let mark = Some(DecimalMark::Point);
         let order = Some(DateOrder::DayFirst);
         let (columns, questions) = match (read(None, order), read(mark, None)) {
-            (Ok(columns), _) | (_, Ok(columns)) => (columns, vec![format!("{first:#}")]),
+            (Ok(columns), _) | (_, Ok(columns)) => (columns, vec![format!("{first_error:#}")]),
             (Err(of_numbers), Err(of_dates)) => {
-                let Ok(columns) = read(mark, order) else { return Err(first) };
+                let Ok(columns) = read(mark, order) else { return Err(first_error) };
                 (columns, vec![format!("{of_numbers:#}"), format!("{of_dates:#}")])
             }
         };
@@ -182,7 +187,7 @@ impl FileSampler<'_> {
 
     fn add_row(&mut self, file: &InputFile, cells: NamedCells<'_>) -> anyhow::Result<()> {
         // The first row decides whether all rows are log records.
-        if !self.records.is_empty() || self.events.rows() == 0 && is_log_record(&cells) {
+        if !self.records.is_empty() || (self.events.rows() == 0 && is_log_record(&cells)) {
             let mut record = FileRecord::default();
             for (name, cell) in cells {
                 // kcat prints the log timestamp as `ts`.
@@ -199,7 +204,9 @@ impl FileSampler<'_> {
             return Ok(());
         }
 
+        // The sample has one partition number per row, so this starts a new row, in partition 0.
         self.events.partitions.push(0);
+        // Folders named `name=value` in the file's path add columns, unless the row has them itself.
         let constants = file
             .constants
             .iter()

@@ -110,6 +110,7 @@ fn infer(
     let inferred = document::write(&source, &name, topic.unwrap_or(&name));
 
     definition::compile(&inferred.text, "definitions", None, ControlIndex(0)).map_err(|mistakes| {
+        // Events far ahead of their records need a large `max_skew`, which may be why the definitions are invalid.
         let cause = document::required_skew(&source).map(|(_, why)| format!(" ({why})")).unwrap_or_default();
         anyhow!("no valid definitions fit the sample{cause}, so write them by hand:\n{mistakes}")
     })?;

@@ -29,6 +29,7 @@ pub(crate) fn identifier(text: &str) -> Option<String> {
 /// The last word of a name in lower case: `id` for `userId`, `user_id` and `User ID`.
 pub(crate) fn last_word(name: &str) -> String {
     let word = name.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default();
+    // In camel case, the last word begins at the last capital that follows a lower-case character.
     let pairs = word.char_indices().skip(1).zip(word.chars());
     let start = pairs.filter(|((_, c), before)| c.is_uppercase() && before.is_lowercase()).last();
     word[start.map_or(0, |((at, _), _)| at)..].to_lowercase()

@@ -43,6 +43,7 @@ pub fn newest_event(
     SourceFiles { plan: &plan, source, notation: &options.notation, schemas }.read(&[path.to_owned()], |block| {
         ensure!(reader.decoder.position().next < ROWS_MAX, "the file has more than {ROWS_MAX} rows");
         block.read(0..block.row_count(), &mut reader)?;
+        // `cut` takes the rows decoded from this block. `head.ts` is a row's event time.
         if let Some(chunk) = reader.decoder.cut()
             && let Some(row) = chunk.rows.iter().max_by_key(|row| row.head.ts)
             && newest.as_ref().is_none_or(|known| known.time <= row.head.ts)
@@ -54,6 +55,7 @@ pub fn newest_event(
     newest.context("no event is valid")
 }
 
+/// Passes each row to the decoder, with `admit` set so that none is dropped as late.
 struct EventReader {
     decoder: RecordDecoder,
     schemas: SharedSchemas,

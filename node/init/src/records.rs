@@ -34,6 +34,7 @@ impl SampledRecord {
     pub(crate) fn of(partition: u32, raw: &RawRecord<'_>) -> Self {
         Self {
             partition,
+            // `Timestamp::MAX` means that the record has no timestamp.
             timestamp: Some(raw.log_timestamp).filter(|time| *time < Timestamp::MAX),
             key: raw.key.map(Vec::from),
             payload: raw.payload.map(Vec::from),
@@ -81,6 +82,7 @@ pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOp
     ensure!(!records.is_empty(), "it has no records; produce some events first, or name a file with some");
     let payloads = || records.iter().filter_map(|record| record.payload.as_deref());
     let mut sample = EventSample::default();
+    // The rows are in arrival order, and are the payloads of records.
     sample.is_log = true;
     sample.has_records = true;
 
@@ -91,6 +93,7 @@ pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOp
             record.begin_row(&mut sample);
             sample.put_cell(RecordPart::Payload, &[], TableCell::Nested(json.into()));
         }
+        // Kafka Connect's envelope declares types that the values alone do not show.
         if let Some(record) = records.last() {
             schemas::add_connect_settings(&mut sample, RecordPart::Payload, record.payload.as_deref());
             schemas::add_connect_settings(&mut sample, RecordPart::Key, record.key.as_deref());
@@ -113,8 +116,8 @@ pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOp
     Ok(sample)
 }
 
-/// The text of a JSON object, repaired as under `reading: 2`: without a prefix, and with non-finite numbers quoted.
-/// Returns `None` for other payloads.
+/// The text of a JSON object, repaired as a source with `reading: 2` does: without a prefix such as a byte order mark,
+/// and with non-finite numbers quoted. Returns `None` for other payloads.
 fn json_object(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(without_prefix(bytes)).ok()?;
     Some(quote_non_finite(text).unwrap_or_else(|| text.to_owned())).filter(|text| members_in_order(text).is_some())
@@ -127,9 +130,10 @@ fn decode(
     options: &InferenceOptions,
     sample: &mut EventSample,
 ) -> anyhow::Result<()> {
-    // Collect the schemas that the records refer to by id, unless the user has supplied one.
+    // Collect the schemas that the records refer to by id, unless the user has supplied one. The format is not known
+    // yet, but an Avro decoder finds the ids of Protobuf records too.
     let mut registry = OfflineSchemas::new(None, options.registry.clone());
-    let mut decoder = probe(topic, "avro", &[])?;
+    let mut decoder = trial_decoder(topic, "avro", &[])?;
     let mut found: Vec<(RecordPart, Arc<ParsedSchema>)> = Vec::new();
     for record in records.iter().filter(|_| options.schema.is_none()) {
         decoder.schemas().load(&record.probe(0), |needed| {
@@ -156,7 +160,7 @@ fn decode(
     // List the paths of all values that the format can have.
     let mut paths: Vec<(RecordPart, Vec<String>)> = Vec::new();
     let mut add = |part, more: Vec<Vec<String>>| paths.extend(more.into_iter().map(|path| (part, path)));
-    match &probe(topic, &sample.format, &[])?.source_plan().format {
+    match &trial_decoder(topic, &sample.format, &[])?.source_plan().format {
         RecordFormat::Csv(csv) => add(RecordPart::Payload, csv.columns.iter().map(|name| vec![name.clone()]).collect()),
         RecordFormat::Binary(format) => {
             if let Some(schema) = &format.schema {
@@ -170,7 +174,7 @@ fn decode(
     }
 
     // Decode each record with one field for each path.
-    let mut decoder = probe(topic, &sample.format, &paths)?;
+    let mut decoder = trial_decoder(topic, &sample.format, &paths)?;
     for (offset, record) in records.iter().enumerate() {
         let raw = record.probe(offset);
         decoder.schemas().load(&raw, |needed| registry.get(needed))?;
@@ -200,7 +204,7 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
     );
 
     // Scores a delimiter by how many payloads have the median number of cells, and then by that number.
-    let table = |delimiter: u8| {
+    let score = |delimiter: u8| {
         let cells = |text: &&str| {
             let mut reader =
                 csv::ReaderBuilder::new().has_headers(false).delimiter(delimiter).from_reader(text.as_bytes());
@@ -211,7 +215,7 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
         let usual = widths[widths.len() / 2];
         (usual > 1).then(|| (widths.iter().filter(|width| **width == usual).count(), usual, delimiter))
     };
-    let Some((_, width, delimiter)) = b",;\t|".iter().copied().filter_map(table).max() else {
+    let Some((_, width, delimiter)) = b",;\t|".iter().copied().filter_map(score).max() else {
         return Ok("text".to_owned());
     };
 
@@ -229,7 +233,7 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
 
 /// Builds a trial decoder whose first fields are the raw values at `paths`. Its last field is the record key, so that
 /// the key's schema is loaded too.
-fn probe(topic: &str, format: &str, paths: &[(RecordPart, Vec<String>)]) -> anyhow::Result<RecordDecoder> {
+fn trial_decoder(topic: &str, format: &str, paths: &[(RecordPart, Vec<String>)]) -> anyhow::Result<RecordDecoder> {
     let text = format!(
         "project: sample
 entities: {{ record: {{ join_keys: [key] }} }}

@@ -28,7 +28,9 @@ const AGGREGATES_OR_TABLE: &str = "cannot aggregate these changes of Debezium (f
 pub(crate) struct InferredField {
     pub(crate) name: String,
     pub(crate) column: TypedColumn,
+    /// Whether the field is a join key of the entity.
     pub(crate) is_key: bool,
+    /// Whether the field is part of the primary key of a database row.
     pub(crate) is_row_key: bool,
 }
 
@@ -45,6 +47,7 @@ pub(crate) struct InferredTime {
     pub(crate) has_undated: bool,
 }
 
+/// The kind of source, with the columns that this kind needs. `op` is the path of Debezium's operation.
 pub(crate) enum KindRoles {
     Events(Box<InferredTime>),
     Table {
@@ -83,8 +86,10 @@ pub(crate) struct InferredSource {
     pub(crate) kind: KindRoles,
     pub(crate) format: String,
     pub(crate) rows: usize,
+    /// Whether the sample consists of log records rather than plain rows.
     pub(crate) has_records: bool,
     pub(crate) fields: Vec<InferredField>,
+    /// The texts, such as `NA`, that are read as null.
     pub(crate) nulls: Vec<&'static str>,
     /// The labels of the columns whose type no field supports.
     pub(crate) left_out: Vec<String>,
@@ -147,6 +152,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
             RecordPart::Payload => is_payload_wrapped,
             _ => false,
         };
+        // Only columns below Connect's `payload` and Debezium's `after` are used, and are named without these steps.
         let mut inner_path = &sampled.path[usize::from(is_wrapped).min(sampled.path.len())..];
         let mut is_used = !is_wrapped || sampled.path.first().is_some_and(|first| first == "payload");
         if is_debezium && sampled.from == RecordPart::Payload {
@@ -154,12 +160,14 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
             inner_path = inner_path.get(1..).unwrap_or_default();
         }
         if is_used && !parents.contains(&(sampled.from.name(), sampled.path.clone())) {
+            // Only a plain record key has an empty path.
             let name = if inner_path.is_empty() { "key".to_owned() } else { inner_path.join("_") };
             columns.push((name, TypedColumn { of: sampled.infer(zone, false), sampled }));
         }
     }
 
-    // Choose the kind of source, its time and its join keys.
+    // Choose the kind of source, its time and its join keys. Debezium's record key is the row's primary key. `row_key`
+    // and `keys` are indexes into `columns`.
     let row_key: Vec<usize> =
         (0..columns.len()).filter(|at| is_debezium && columns[*at].1.sampled.from == RecordPart::Key).collect();
     let (kind, keys) = if is_debezium {
@@ -178,6 +186,7 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         match (time, keys) {
             (Ok(time), Ok(keys)) => (KindRoles::Events(Box::new(time)), keys),
             (time, keys) => {
+                // Report all open choices together, including the `questions` about ambiguous numbers and dates.
                 let open = [time.err(), keys.err()].into_iter().flatten().map(|error| format!("{error:#}"));
                 bail!(open.chain(sample.questions).collect::<Vec<_>>().join("\n"))
             }
@@ -204,12 +213,15 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
     for (key, (name, column)) in columns {
         let SampledColumn { from, path, .. } = &column.sampled;
         let is_row_key = is_debezium && *from == RecordPart::Key;
+        // For events, `take_time` has already removed the time column. The payload's copies of the row key get no
+        // field.
         let is_time = is_debezium && source.kind.time().is_some_and(|time| time.column.sampled.path == *path);
         let is_plain_field = *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name);
         if key.is_some() || is_row_key || is_plain_field {
             source.add(InferredField { name, column, is_key: key.is_some(), is_row_key });
         }
     }
+    // Remove duplicates, and restore the usual order.
     source.nulls = NULL_SPELLINGS.into_iter().filter(|null| source.nulls.contains(null)).collect();
     Ok(source)
 }
@@ -225,7 +237,7 @@ impl InferredSource {
         if is_key || column.of != ColumnType::Text {
             self.nulls.extend(column.sampled.null_spellings());
         }
-        // A key is either an integer or text.
+        // A key is either an integer (no decimal places, and at most `SCALE_MAX` digits) or text.
         if (is_key || is_row_key) && !matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into()) {
             column.of = ColumnType::Text;
         }
@@ -233,7 +245,7 @@ impl InferredSource {
         let base = identifier(&name).unwrap_or_else(|| format!("column_{}", self.fields.len() + 1));
         let is_taken = |name: &String| {
             self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name))
-                || name == "op" && self.kind.op().is_some()
+                || (name == "op" && self.kind.op().is_some())
         };
         let mut name = base.clone();
         for number in 2.. {
@@ -342,7 +354,8 @@ fn read_time(
     options: &InferenceOptions,
 ) -> anyhow::Result<InferredTime> {
     let zone = options.notation.zone.as_deref();
-    let logged = columns
+    // The only column from `RecordPart::Record` is the log timestamp.
+    let log_timestamps = columns
         .iter()
         .find(|(_, column)| column.sampled.from == RecordPart::Record)
         .map(|(_, column)| column.sampled.values.clone());
@@ -377,12 +390,13 @@ fn read_time(
         time.present += 1;
         let before = newest.entry(sample.partitions[row]).or_insert(event_time);
         *before = event_time.max(*before);
+        // Disorder means something only if the rows are in arrival order.
         if sample.is_log {
             time.disorder = time.disorder.max(*before - event_time);
         }
 
-        let Some(logged) = &logged else { continue };
-        match logged.get(row).and_then(|value| value.timestamp(&FieldRules::default(), FormatLevel::NEWEST)) {
+        let Some(log_timestamps) = &log_timestamps else { continue };
+        match log_timestamps.get(row).and_then(|value| value.timestamp(&FieldRules::default(), FormatLevel::NEWEST)) {
             Some(log_time) => time.skew = time.skew.max(event_time - log_time),
             None => time.has_undated = true,
         }

@@ -42,7 +42,7 @@ pub(crate) struct EventSample {
     /// The columns in order of first appearance.
     pub(crate) columns: Vec<SampledColumn>,
     by_path: BTreeMap<(&'static str, Vec<String>), usize>,
-    /// The partition of each row.
+    /// The partition of each row. Pushing an entry starts a new row.
     pub(crate) partitions: Vec<u32>,
     /// Whether the rows are in arrival order, so that some may be late.
     pub(crate) is_log: bool,

@@ -18,6 +18,7 @@ pub(crate) fn paths(schema: &ParsedSchema) -> Vec<Vec<String>> {
     match schema {
         ParsedSchema::Avro(avro) => add_avro(avro, avro.root, &[], &mut paths),
         ParsedSchema::Protobuf(protobuf) => {
+            // Only the names of the possible message types are needed.
             for (name, _) in schema.paths_by_record(&[]) {
                 let message = protobuf.messages.iter().position(|message| message.full_name == name);
                 if let Some(message) = message {
@@ -41,6 +42,7 @@ fn add_avro(schema: &AvroSchema, type_index: usize, path: &[String], paths: &mut
         }
         AvroType::Record(fields) => {
             for field in fields {
+                // The field's name as a slice of one, without the aliases that follow it.
                 let name = &schema.field_names[field.names.start..=field.names.start];
                 add_avro(schema, field.of, &[path, name].concat(), paths);
             }
@@ -54,6 +56,7 @@ fn add_protobuf(schema: &ProtobufSchema, message: usize, path: &[String], paths:
         let path = [path, &schema.field_names[field.name..=field.name]].concat();
         match field.of {
             _ if path.len() > DEPTH_MAX || paths.len() >= FIELDS_MAX => {}
+            // A list, or a message with a special meaning such as a timestamp, is a single value.
             ProtobufType::Message(inner)
                 if !field.is_repeated && schema.messages[inner].meaning == MessageMeaning::Plain =>
             {

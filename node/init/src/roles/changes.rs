@@ -1,5 +1,8 @@
 //! Decides whether Debezium change records are aggregated, or become a plain table. To be aggregated, the rows need a
 //! creation time and the key of an entity that several rows share.
+//!
+//! `row_key` has the indexes of the columns that form a row's primary key. `only` selects the single column that meets
+//! a condition. If there is none or several, it fails with a message built from the texts in `role`.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +43,8 @@ pub(super) fn choose(
         return roles.map(Some);
     }
 
-    // A row cannot be created after its record, so a large skew means that the column is not the creation time.
+    // `skew` is how far the times are ahead of their records. A row cannot be created after its record, so a large skew
+    // means that the column is not the creation time.
     Ok(roles.ok().filter(|roles| !options.wants_table && roles.time.skew <= SKEW_DEFAULT))
 }
 
@@ -63,6 +67,7 @@ fn choose_time(
     read_time(columns, at, sample, options)
 }
 
+/// Whether the values look like times, or a schema in the records declares them as such.
 fn has_times(column: &TypedColumn) -> bool {
     matches!(column.of, ColumnType::Time(_)) || column.settings(false).starts_with("type: timestamp")
 }
@@ -82,7 +87,7 @@ fn choose_entity(
         choose_keys(columns, options)?
     };
 
-    // The payload repeats the columns of the row key, and these copies get no field.
+    // The payload repeats the columns of the row key. These copies get no field, so a join key uses the original.
     let original = |at: usize| row_key.iter().copied().find(|part| columns[*part].0 == columns[at].0).unwrap_or(at);
     Ok(keys.into_iter().map(original).collect())
 }

@@ -35,7 +35,8 @@ pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
 fn longest_window(plan: &Plan, source: &SourcePlan) -> Span {
     let views = plan.views.iter().filter(|view| plan.source_of(view).name == source.name);
     let levels = views.flat_map(|view| &view.ladders).filter_map(|ladder| ladder.longest());
-    // The current tumbling window has no span, but a hop.
+    // A ladder stores the aggregates of several windows. A window reaches `span` back, in steps of `hop`. The current
+    // tumbling window has no span, and is one hop long.
     levels.map(|level| level.span.max(level.hop)).max().unwrap_or(Span(0))
 }
 
@@ -59,6 +60,7 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
     }
 
     let policy = settings.get("cleanup.policy").map_or("delete", String::as_str);
+    // A negative retention is unlimited.
     let retention = millis("retention.ms").filter(|retention| *retention >= 0 && policy.contains("delete"));
     let retention = retention.map(|retention| Span(retention.saturating_mul(1000)));
     if let Some(retention) = retention.filter(|retention| *retention < RETENTION_MIN) {

@@ -20,6 +20,8 @@ pub struct DeadLetterRecord<'a> {
 impl KafkaLog {
     pub(super) fn append_records(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
         let mut positions = vec![Position::default(); records.len()];
+        // After any record may have been written, an outage is reported as `Unconfirmed`, because a retry could
+        // duplicate records.
         let mut may_be_written = false;
         for (source, name) in self.topics.iter() {
             let (of_source, slots): (Vec<_>, Vec<_>) =
@@ -90,6 +92,7 @@ impl KafkaLog {
 
 fn outgoing(record: &NewRecord, partitions: u32) -> OutgoingRecord<'_> {
     let mut headers = borrowed(&record.headers);
+    // This header exempts a record from the lateness check, so only `admit` may set it.
     headers.retain(|(name, _)| *name != ADMIT_HEADER);
     if record.admit {
         headers.push((ADMIT_HEADER, Some(b"1")));
@@ -107,7 +110,7 @@ fn borrowed(headers: &[RecordHeader]) -> Vec<HeaderRef<'_>> {
     headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect()
 }
 
-/// A timestamp in Kafka's milliseconds, where -1 means none.
+/// A timestamp in Kafka's milliseconds. "No timestamp" is `Timestamp::MAX` here, and -1 in Kafka.
 fn millis(timestamp: Timestamp) -> i64 {
     if timestamp == Timestamp::MAX { -1 } else { timestamp.0.div_euclid(1000) }
 }

@@ -7,7 +7,7 @@
 //! delivered. Anything logged before a message was fetched is therefore seen before that message.
 //!
 //! Soundness: the queues belong to the consumer and are destroyed before it; a message is borrowed only during the call
-//! of the sink and destroyed afterwards, even if the sink panics.
+//! of the handler and destroyed afterwards, even if the handler panics.
 
 #![expect(unsafe_code, reason = "librdkafka's batch call has no safe binding")]
 
@@ -105,6 +105,7 @@ impl BatchQueue {
     /// lines, then each message or error with its topic and partition. While `is_paused`, it takes only log lines.
     pub(super) fn poll(&mut self, wait: Duration, is_paused: bool, mut handler: impl PollHandler) {
         let Self { queue, messages, waker, .. } = self;
+        // `take_within` runs the closure, and waits for librdkafka's wake-up if that finds no message.
         let count = waker.take_within(wait, || {
             if is_paused {
                 return 0;

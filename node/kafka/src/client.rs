@@ -60,7 +60,8 @@ enum QueueServer {
 }
 
 pub(super) struct KafkaClient<H> {
-    /// Dropped first, so that the event thread never has to close a handle.
+    /// The event thread's reference to the handle. Declared and so dropped first, so that the handle is closed by its
+    /// owner and never by that thread.
     _registration: ClientRegistration,
     handle: Arc<H>,
 }

@@ -1,4 +1,6 @@
 //! Client configuration for a Kafka cluster, in three layers: defaults, user settings and mandatory settings.
+//!
+//! Buffers scale with the node's memory: `memory::share(n, most)` is one nth of the memory limit, but at most `most`.
 
 use std::sync::Arc;
 
@@ -92,7 +94,8 @@ impl KafkaCluster {
             ("group.id", self.group.as_deref().unwrap_or("featuregrid")),
             // A full prefetch queue otherwise puts the fetcher to sleep for a second: a third of the throughput.
             ("fetch.queue.backoff.ms", "5"),
-            // About 20 ms of decoding. Every replay fills this queue, with memory that the kernel must clear first.
+            // One message per 128 KiB of memory, up to about 20 ms of decoding. A longer queue would slow down every
+            // replay, which fills it with freshly allocated memory.
             ("queued.min.messages", &memory::share(128 << 10, 20_000).to_string()),
             ("queued.max.messages.kbytes", &(memory::share(512, 64 << 20) >> 10).to_string()),
             ("check.crcs", "true"),

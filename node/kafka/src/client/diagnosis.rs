@@ -24,6 +24,7 @@ pub(crate) struct ClientDiagnosis {
     /// Whether access to the consumer group was denied. Only an event reports this, while a commit fails as if the
     /// group had no coordinator.
     is_group_denied: AtomicBool,
+    /// Notes that all brokers may be unreachable, after which the client is given its bootstrap servers again.
     pub(super) broker_loss: BrokerLoss,
 }
 
@@ -38,7 +39,8 @@ impl ClientDiagnosis {
             tracing::debug!(line, "librdkafka");
         }
 
-        // A consumer of batches gets the errors of its client only as such lines, without their code.
+        // A consumer that polls in batches gets client errors only as log lines without a code, so any of them may mean
+        // that all brokers are down.
         if facility == "ERROR" {
             self.broker_loss.record();
         }

@@ -79,6 +79,7 @@ impl LiveClient {
     fn visit(&mut self) {
         self.credentials.update(&*self.handle);
         bootstrap::repeat_after_loss(&*self.handle, &self.bootstrap_servers);
+        // The queue of such a handle is drained by the thread that polls it.
         if self.server == QueueServer::Owner {
             return;
         }

@@ -185,7 +185,7 @@ impl StoreMeter {
 
         self.outcomes[answer].fetch_add(1, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.rotate_marks(self.total());
+        self.marked(self.total());
     }
 
     fn total(&self) -> UsageCounts {
@@ -200,7 +200,7 @@ impl StoreMeter {
     }
 
     /// Sets a new mark if one is due, and returns the older mark.
-    fn rotate_marks(&self, total: UsageCounts) -> UsageCounts {
+    fn marked(&self, total: UsageCounts) -> UsageCounts {
         let mut marks = self.marks.lock();
         let [older, newer] = &mut *marks;
         if total.time.saturating_sub(newer.time) >= MARK_EVERY {
@@ -215,7 +215,7 @@ impl StoreMeter {
         let total = self.total();
         StoreUsage {
             total,
-            recent: total.since(self.rotate_marks(total)),
+            recent: total.since(self.marked(total)),
             prices: self.prices,
             outcomes: self.outcomes.each_ref().map(load),
             bytes_read: load(&self.bytes_read),

@@ -1,6 +1,9 @@
 //! Detects two misconfigurations of a starting node: an empty store while its seeds already form a cluster, which would
 //! create a second cluster; and a store that is in use by nodes that it cannot reach. Each running process holds a
 //! lease object in the store, from which `leases` finds those nodes.
+//!
+//! *Seeds* are the configured addresses of other nodes. An *incarnation* is one run of a node's process. An *obstacle*
+//! is a reason for waiting that is shown in the node's status. `leases.confirm` tests whether a holder is running.
 
 mod leases;
 
@@ -31,6 +34,7 @@ use crate::state::plans::PlanRegistry;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The holder of a lease is reported if it is unknown in two listings this far apart.
 const LISTING_INTERVAL: Duration = Duration::from_secs(5);
+/// The first entry of the control log, which is written when a cluster is created.
 const GENESIS: ObjectKey = ObjectKey::Control(ControlIndex(0));
 
 /// Returns immediately unless the store is empty while a seed is a member of a cluster. In that case, waits until the
@@ -76,7 +80,9 @@ pub async fn prepare(
         let leases = StoredLeases::load(&**store).await;
         let (own, others): (Vec<_>, Vec<_>) =
             leases.candidates().into_iter().partition(|holder| holder.node == members.node());
-        // A second installation with the same names would take the leases of the first, which would then stop.
+        // A second installation with the same node names would take the leases of the first, which would then stop. So
+        // wait while other nodes seem to use the store, no seed is in a cluster, and a process with this node's name is
+        // running.
         let is_in_use = match own.last().filter(|_| !others.is_empty()) {
             Some(own) => members.joined_seed().await.is_none() && leases.confirm(&**store, *own).await,
             None => false,
@@ -89,7 +95,7 @@ pub async fn prepare(
     }
 }
 
-/// Stores the name of the node as soon as the format level allows it.
+/// Stores the name of the node as soon as the cluster's format level (the version of what nodes may write) allows it.
 pub fn store_name(members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: Arc<PlanRegistry>) -> TaskHandle {
     let key = ObjectKey::NodeName(members.node());
     let name = NodeName(members.name().to_owned());

@@ -4,6 +4,10 @@
 //! snapshot. An *incarnation* (one run of a node's process) may write for its ranges only while it holds a valid
 //! *lease*.
 //!
+//! The *control log* is the numbered sequence of definition changes. To *activate* an entry is to put it in force on
+//! all nodes at the same log offsets. An *idle* range has no new rows since its snapshot, so its newer offsets are
+//! recorded in the lease instead of a new manifest.
+//!
 //! Before any record is read, the task acquires the lease, reads the control log and activates changed definitions. It
 //! then claims ranges once their previous owners can no longer act, renews the lease while readers, shards and disk
 //! make progress, commits and restores snapshots, and finally releases the lease. Store requests run on the runtime, so
@@ -60,6 +64,9 @@ use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::replicas::PublishedReplicas;
 
+/// The indexes into `OwnedRanges::moves`.
+const ACQUIRED: usize = 0;
+const LOST: usize = 1;
 /// Capacity of the input queue: enough for the replies to all concurrent range requests. Senders block when it is full.
 pub const INPUTS_MAX: usize = 1 << 14;
 /// Startup fails after this long without progress. Waiting for the previous process's lease takes 3 s.
@@ -216,7 +223,7 @@ impl OwnedRanges {
         self.manifests.read().get(&range).map(Arc::clone)
     }
 
-    /// The epoch of each range, in input order; 0 for ranges not owned here.
+    /// The epoch (a number that rises with each new owner) of each range, in input order; 0 for ranges not owned here.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
         let owned = self.manifests.read();
         ranges.map(|range| owned.get(&range).map_or(0, |manifest| manifest.epoch.0)).collect()
@@ -225,7 +232,7 @@ impl OwnedRanges {
     /// Counts of ranges acquired and ranges lost.
     #[must_use]
     pub fn moves(&self) -> [u64; 2] {
-        [0, 1].map(|way| self.moves[way].load(Ordering::Relaxed))
+        [ACQUIRED, LOST].map(|direction| self.moves[direction].load(Ordering::Relaxed))
     }
 
     #[must_use]
@@ -247,14 +254,14 @@ impl OwnedRanges {
         let mut manifests = self.manifests.write();
         let is_new = manifests.insert(manifest.range, manifest).is_none();
         if is_new {
-            self.moves[0].fetch_add(1, Ordering::Relaxed);
+            self.moves[ACQUIRED].fetch_add(1, Ordering::Relaxed);
         }
     }
 
     fn remove(&self, range: RangeId) {
         let was_owned = self.manifests.write().remove(&range).is_some();
         if was_owned {
-            self.moves[1].fetch_add(1, Ordering::Relaxed);
+            self.moves[LOST].fetch_add(1, Ordering::Relaxed);
         }
     }
 }
@@ -378,7 +385,7 @@ impl OwnershipHandle {
         let _ = self.inputs.try_send(TaskInput::Received { from, to, message });
     }
 
-    /// Reports an event to the replica table.
+    /// Reports an event to the state machine that tracks this node's replicas.
     pub fn report(&self, event: ReplicaEvent) {
         // Fails only if the node has stopped.
         let _ = self.inputs.send(TaskInput::Replica(event));

@@ -6,6 +6,10 @@
 //! ```
 //! `membership` holds the membership state, `message` the message types, `links` the outgoing streams, `read_client`
 //! the client for requests, `seeds` the questions of a node that has not joined, and `server` the receiving side.
+//!
+//! An *incarnation* is one run of a node's process. A member's *intent* tells whether it stays in the cluster, pauses
+//! for a restart, or leaves. The *feed* carries decoded rows from the node that reads a partition to the nodes that
+//! need them. A key range is *held* by every node that serves it, and *owned* by the one that writes its snapshots.
 
 mod read_client;
 mod membership;
@@ -60,7 +64,7 @@ use crate::state::replicas::PublishedReplicas;
 use crate::tls::{NodeDialer, TlsContext};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
-/// A node that discovers no peer within this time starts alone, unless the store names some.
+/// A node that discovers no peer within this time starts alone, unless the leases in the store show other members.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Why a node cannot join a cluster.
@@ -120,8 +124,10 @@ pub struct ClusterMembers {
     ownership: Arc<OnceLock<OwnershipHandle>>,
     /// The incarnation, and when it joined.
     joined: OnceLock<(Incarnation, Instant)>,
+    /// The members that discovery waits for, according to the leases in the store.
     awaited: Mutex<AwaitedMembers>,
     heartbeats: Mutex<HeartbeatSchedule>,
+    /// Caches the offsets up to which this node's ranges are snapshotted.
     durable: Mutex<DurableCache>,
     dialer: NodeDialer,
     gossip: Mutex<Option<GossipService>>,
@@ -275,7 +281,7 @@ impl ClusterMembers {
         self.membership.claims()
     }
 
-    /// The advertised epoch of each range, in input order.
+    /// The advertised epoch (a number that rises with each new owner) of each range, in input order.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
         self.membership.epochs(ranges)
     }
@@ -382,8 +388,8 @@ impl ClusterMembers {
         let mut schedule = self.heartbeats.lock();
         let heartbeat = self.heartbeat(me);
         let change = self.membership.record_heartbeat(heartbeat.clone());
-        // Treat every heartbeat of a starting node as a role change, which goes to all peers. Such a node sends
-        // heartbeats in quick succession, while the others may not know it yet.
+        // A starting node sends every heartbeat to all peers, because they may not know the node yet. `Role`, which
+        // normally means that more than the offsets has changed, has that effect.
         let change = if heartbeat.serves { change } else { HeartbeatChange::Role };
         for node in schedule.recipients(me.node, self.membership.liveness(), change) {
             self.links.send(node, PeerMessage::Heartbeat(heartbeat.clone()));
@@ -428,6 +434,7 @@ impl ClusterView for ClusterMembers {
         self.send_heartbeat(*me);
 
         let waited = Span::millis(since.elapsed().as_millis() as i64);
+        // A serving peer that stays knows all members, so finding one ends the wait for the others.
         let has_lasting_peer =
             self.all().iter().any(|peer| peer.serves && peer.is_up() && peer.member.intent == MemberIntent::Stay);
         let has_heard_enough = self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT;
@@ -462,6 +469,7 @@ impl FeedPeers for ClusterMembers {
     }
 
     fn send_feed(&self, FeedBundle { to, messages }: FeedBundle, level: FormatLevel) {
+        // Nodes of older releases cannot decode a bundle.
         if level >= FormatLevel::FEED_BUNDLES {
             self.feeds.send(to, PeerMessage::FeedBundle(messages));
         } else {
@@ -513,6 +521,7 @@ async fn send_heartbeats(cluster_members: Arc<ClusterMembers>, replicas: Publish
             cluster_members.send_heartbeat(*me);
         }
 
+        // The pointer comparison avoids computing the served ranges of an unchanged view.
         let changed =
             replicas.wait_until(|view| !std::ptr::eq(view, &*advertised) && view.serving() != advertised.serving());
         tokio::select! {

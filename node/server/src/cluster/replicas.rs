@@ -52,6 +52,7 @@ pub fn start(context: ReplicaContext, commands: Receiver<ReplicaCommand>) -> Tas
 async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand>) -> Result<(), JoinError> {
     let mut views = context.router.replicas().subscribe();
     let mut running = JoinSet::new();
+    // Each task yields the event to report to the replica table, if it has one.
     running.spawn(Arc::clone(&context).report_stalls().map(|()| None));
     loop {
         tokio::select! {
@@ -61,6 +62,7 @@ async fn run(context: Arc<ReplicaContext>, mut commands: Receiver<ReplicaCommand
                     context.ownership.report(event);
                 }
             }
+            // Waiting reads must check again when the replicas have changed.
             _ = views.changed() => context.ingest.visible.changed.notify_waiters(),
         }
     }
@@ -72,8 +74,9 @@ impl ReplicaContext {
     fn begin(self: Arc<Self>, command: ReplicaCommand, running: &mut JoinSet<Option<ReplicaEvent>>) {
         match command {
             ReplicaCommand::Restore { id, ranges, cause } => {
+                // Restore at low priority if other nodes serve the ranges meanwhile.
                 let runtime = if self.can_wait(&ranges, cause) { background::handle() } else { Handle::current() };
-                // The table waits for a reply, even after a panic.
+                // The table waits for a reply, even after a panic. Empty positions report a failure.
                 let restore = AssertUnwindSafe(self.restore(ranges, cause)).catch_unwind();
                 running.spawn_on(
                     restore.map(move |positions| {
@@ -110,10 +113,12 @@ impl ReplicaContext {
             }
             ReplicaCommand::ReportOffsets(range) => {
                 running.spawn(async move {
+                    // The second argument has the offsets to wait for, which are none.
                     let positions = self.router.shard_of(range).positions(vec![range], OffsetVector::default()).await;
                     Some(ReplicaEvent::Offsets(range, offsets(positions.ok()?.get(&range)?)))
                 });
             }
+            // A cut is the final snapshot of a transfer: the changes after `since`, or the whole state for `None`.
             ReplicaCommand::Cut { range, since } => {
                 running.spawn(async move { Some(ReplicaEvent::Cut(range, self.final_snapshot(range, since).await)) });
             }

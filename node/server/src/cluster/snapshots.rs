@@ -2,6 +2,9 @@
 //! shard scans it in slices, and the ownership task uploads the result and commits it in the range's manifest. Each
 //! upload is a *part*: either a full *base*, or a *delta* with the changes since an earlier part.
 //!
+//! The *manifest* is the stored object that lists a range's parts. An *idle* range has no new rows since its last part.
+//! The *lease* is the stored object that gives this node a time-limited right to write.
+//!
 //! ```text
 //! changed range -> scan (in slices) -> encode (background) -> upload -> manifest by CAS -> offsets for lag tools
 //! idle ranges   -> offsets recorded in one batch, with the next lease renewal
@@ -240,6 +243,7 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
             scheduler.make_all_due(now);
         }
         // Without a lease nothing can be committed, so do not encode.
+        // `affordable` lowers the limit on a node with little memory.
         while context.ownership.is_leased()
             && attempts.len() < affordable(SNAPSHOT_SCANS_MAX)
             && let Some(range) = scheduler.begin(now, applied)
@@ -270,6 +274,7 @@ impl SnapshotContext {
         let stored_offsets = manifest.parts_offsets();
         let changed = shard.changed(range, stored_offsets).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
         let plan = self.router.plans.latest();
+        // Parts that were inherited in a split, or may contain an erased key, are replaced even without new rows.
         let may_idle = !self.is_record_full.load(Ordering::Relaxed) && !must_replace_parts(&manifest, &plan);
         if may_idle && changed.is_some_and(|changed| !changed.has_rows) {
             return Ok(AttemptOutcome::Idle);
@@ -280,15 +285,16 @@ impl SnapshotContext {
             .await
             .map_err(|_| SnapshotAttemptError::ShardRestarting)?
             .ok_or(SnapshotAttemptError::ShardRestarting)?;
-        // Record the latest erasure that the snapshot has passed. The start offsets are added because a shard has no
-        // position in an empty partition, which may begin at any offset.
+        // Record the latest erasure (a requested deletion of keys) whose offsets the snapshot has reached. The start
+        // offsets are added because a shard has no position in an empty partition, which may begin at any offset.
         if let Some(plan) = self.router.plans.history().plan(scanned.head().index) {
             scanned.erasure =
                 plan.erasures.last_passed(&self.progress.with_starts(all_offsets(&scanned.head().positions)));
         }
         let is_delta = scanned.head().since.is_some();
 
-        // Reserve an upper bound of the encoded size: length prefixes enlarge pages and ids before compression.
+        // Reserve an upper bound of the encoded size: the entity states plus a quarter for length prefixes, the event
+        // ids for deduplication, and one block.
         let id_bytes: usize = scanned.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
         let bytes_max = scanned.bytes() / 4 * 5 + id_bytes + BLOCK_BYTES;
         let mut reservation =

@@ -63,15 +63,18 @@ impl ClusterKeyring {
         Self { loss: Some(loss), ..self }
     }
 
-    /// Encrypts a message and binds it to the cluster.
+    /// Encrypts a message and binds it to `cluster`, the cluster's random id, which is unrelated to the encryption
+    /// nonce.
     #[must_use]
     pub fn seal(&self, cluster: Nonce, message: &[u8]) -> Vec<u8> {
         if self.loss.as_ref().is_some_and(|loss| loss.loses_outgoing()) {
+            // The recipient cannot open an empty message, so the message is lost.
             return Vec::new();
         }
 
         let associated_data = cluster.0.to_le_bytes();
         let keys = self.keys.get();
+        // Without keys, the message is sent in clear text after the cluster's id.
         let Some(key) = keys.first() else { return [&associated_data, message].concat() };
 
         let mut nonce = [0; NONCE_BYTES];

@@ -34,6 +34,7 @@ fn config(profile: GossipProfile) -> Config {
         GossipProfile::Fast => (250, 80, 600, 50),
         GossipProfile::Mid => (500, 150, 1500, 100),
     };
+    // `MIN` is 1, so `MIN.saturating_add(n)` builds the non-zero number n + 1 without an unwrap.
     let three = NonZeroUsize::MIN.saturating_add(2);
     let periodic = |millis, num_members| Some(PeriodicParams { frequency: Duration::from_millis(millis), num_members });
     Config {
@@ -127,6 +128,7 @@ impl GossipLoop {
 
         let seeds = self.seeds.lock().clone();
         for address in seeds {
+            // Only the address of a seed is known, so the rest of its identity is a placeholder.
             let seed = MemberId { incarnation: Incarnation::default(), address, rejoins: 0 };
             let result = self.foca.announce(seed, &mut self.runtime);
             self.flush_effects(result);

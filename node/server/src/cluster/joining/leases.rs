@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct StoredLeases {
     pub(super) listed: Vec<ListedObject>,
-    /// The newest incarnations whose leases are renewed by reading, and have not ended.
+    /// The newest incarnation (run of the process) of each node, if its lease is renewed by reading and has not ended.
     pub(super) open: BTreeSet<Incarnation>,
 }
 
@@ -36,6 +36,7 @@ impl StoredLeases {
     pub(super) async fn load(store: &dyn ObjectStore) -> Self {
         let listed = try_list(store, ObjectPrefix::Leases).await.unwrap_or_default();
         let ascending: BTreeSet<Incarnation> = listed.iter().filter_map(|lease| lease.key.holder()).collect();
+        // A node's later incarnations overwrite its earlier ones.
         let newest: BTreeMap<NodeId, Incarnation> = ascending.into_iter().map(|holder| (holder.node, holder)).collect();
 
         let mut leases = Vec::new();
@@ -56,7 +57,8 @@ impl StoredLeases {
         rewritten.chain(self.open.iter().copied()).collect()
     }
 
-    /// Whether one of the [`Self::candidates`] is running.
+    /// Whether one of the [`Self::candidates`] is running. A candidate outside `open` has just rewritten its lease, and
+    /// needs no probe.
     pub(super) async fn confirm(&self, store: &dyn ObjectStore, holder: Incarnation) -> bool {
         !self.open.contains(&holder) || ask(store, holder).await.is_some()
     }

@@ -1,4 +1,5 @@
-//! The view of the cluster that the ownership task needs: members, their claims, and message delivery.
+//! The view of the cluster that the ownership task needs: members, the key ranges that they claim, and message
+//! delivery. An *incarnation* is one run of a node's process.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use super::OwnershipHandle;
 pub trait ClusterView: Send + Sync {
     /// Sets the recipient of incoming messages. Called before the incarnation starts.
     fn attach(&self, ownership: OwnershipHandle);
-    /// Announces this incarnation to the cluster with the given genesis nonce.
+    /// Announces this incarnation to the cluster whose random id is `cluster`.
     ///
     /// # Errors
     /// Gossip cannot be started.

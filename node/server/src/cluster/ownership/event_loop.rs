@@ -1,6 +1,13 @@
 //! The event loop of the ownership task. The `RangeController` is a state machine without I/O that decides about the
 //! lease, range ownership, replicas and definition changes. This loop feeds it inputs and ticks, performs its effects,
 //! and replies to waiting callers. `definitions` has the part that concerns the control log.
+//!
+//! - An *effect* is an action that the controller, or the ownership *engine* inside it, asks this loop to perform.
+//! - An *incarnation* is one run of a node's process. The *lease* is its time-limited right to write.
+//! - A *manifest* is the stored object that names the owner and the snapshot of a key range.
+//! - The *control log* is the numbered sequence of definition changes, and *genesis* is its first entry. For a new
+//!   entry, all nodes *hold* (pause) their log readers and report their offsets. The proposing node then either
+//!   *activates* the entry at those offsets or aborts it.
 
 mod definitions;
 
@@ -41,7 +48,7 @@ use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::telemetry::watchdog::WatchedLoop;
 
-/// The interval between ticks, unless the controller is at rest.
+/// The interval between ticks. A controller that only has to poll may ask for a longer rest.
 const TICK: Duration = Duration::from_millis(20);
 /// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,7 +70,7 @@ pub(super) struct OwnershipEventLoop {
     /// When the start last made progress: it read an earlier lease or a control entry, or claimed a range.
     progressed: Instant,
     barrier: Arc<ReaderBarrier>,
-    /// The control entry for which the readers are paused, and since when. Its coordinator awaits their offsets.
+    /// The control entry for which the readers are paused, and since when. The proposing node awaits their offsets.
     held: Option<(ControlIndex, MonotonicTime)>,
     pending_apply: Option<PendingApply>,
     /// The text of the active definitions.
@@ -75,11 +82,12 @@ pub(super) struct OwnershipEventLoop {
     cluster_view: Arc<dyn ClusterView>,
     /// Whether peer discovery has finished, so that the rebalancer may run.
     has_joined: bool,
+    /// Set if the node started while the brokers were unreachable. No range is claimed until the log has answered.
     awaited_log: Option<Arc<IngestProgress>>,
     published: PublishedState,
     /// The callers waiting for the commit of a range's snapshot.
     commits: BTreeMap<RangeId, oneshot::Sender<Result<(), SnapshotCommitError>>>,
-    /// The caller waiting for idle ranges to be recorded in the lease.
+    /// The caller waiting for the offsets of idle ranges, which need no new snapshot, to be recorded in the lease.
     recording: Option<oneshot::Sender<Result<Vec<RangeId>, SnapshotCommitError>>>,
     restores: BTreeMap<RangeId, Vec<oneshot::Sender<Result<StoredSnapshot, SnapshotLoadError>>>>,
     ended: Option<LeaseLoss>,
@@ -93,14 +101,15 @@ fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, O
     let ranges = settings.ranges;
     let definitions = settings.definitions.text().to_owned();
     let level = first_level();
+    // If retention has already deleted events, the entry records how recent they may have been.
     Ok(match newest_deleted.is_empty() {
         true => ControlChange::genesis(level, ranges, v0, definitions),
         false => ControlChange::TruncatedGenesis { level, ranges, v0, definitions, newest_deleted },
     })
 }
 
-/// A new cluster begins at the newest level. Builds with mutations can begin lower, to test a level without its
-/// release.
+/// A new cluster begins at the newest format level (the version of what nodes may write). Test builds, which contain
+/// mutations (deliberate bugs), can begin lower, to test an old level without running an old release.
 fn first_level() -> FormatLevel {
     let requested = std::env::var("FEATUREGRID_FIRST_LEVEL").ok().filter(|_| mutations::AVAILABLE);
     requested.and_then(|level| level.parse().ok()).map_or(FormatLevel::NEWEST, FormatLevel)
@@ -117,10 +126,11 @@ impl OwnershipEventLoop {
         let stored_log = settings.stored_log.take();
         let settings = &settings;
 
-        // Validate the requested definitions before writing anything. The files of a single owner are exempt, because
-        // they may refer to other definitions of the cluster.
+        // Validate the requested definitions before writing anything. Files with only one team's objects (`--only`) are
+        // exempt, because they may refer to other definitions of the cluster.
         let is_partial = stored_log.is_some() && settings.definitions.owner().is_some();
         let plan = (!is_partial).then(|| settings.definitions.plan()).transpose()?;
+        // The first entry contains the log's earliest offsets, so it cannot be built without the brokers.
         let genesis =
             plan.as_ref().filter(|_| settings.awaited_log.is_none()).map(|plan| genesis(settings, plan)).transpose()?;
         let engine = OwnershipEngine::new(settings.node, entropy::number(), genesis)
@@ -180,7 +190,7 @@ impl OwnershipEventLoop {
         Ok((event_loop, StartedIncarnation { cluster, me, plans, v0, ranges, must_backfill_file }))
     }
 
-    /// Runs until a stop is requested. Without a lease, only the replica table continues.
+    /// Runs until a stop is requested. After the lease is lost, only events about replicas are still handled.
     pub(super) fn run(&mut self, liveness_check: &OnceLock<LivenessCheck>) {
         let watched = WatchedLoop::of_this_thread(&[ObstacleCause::Log]);
         let obstacle = ObstacleReporter::new(ObstacleCause::Store);
@@ -354,8 +364,10 @@ impl OwnershipEventLoop {
             TaskInput::Stop => self.stopped = true,
             TaskInput::Replica(event) => self.controller.on_replica(now, event),
             TaskInput::Flush(done) => drop(done),
+            // Without a lease, all other inputs are dropped, which fails their callers.
             _ if self.ended.is_some() => {}
             TaskInput::Reply(reply) => {
+                // In `FindBoot`, the engine looks through the leases of this node's earlier incarnations.
                 if self.controller.engine.step() == BootStep::FindBoot && reply.is_completed_read() {
                     self.progressed = Instant::now();
                 }
@@ -373,6 +385,7 @@ impl OwnershipEventLoop {
                 Ok(()) => self.recording = Some(done),
                 Err(error) => drop(done.send(Err(error.into()))),
             },
+            // The engine no longer knows a range that has been split.
             TaskInput::Restore { range, done } if self.controller.engine.ownership(range).is_none() => {
                 let _ = done.send(Err(SnapshotLoadError::Split));
             }
@@ -389,6 +402,8 @@ impl OwnershipEventLoop {
     }
 
     fn perform(&mut self, effect: OwnershipEffect) -> Result<(), OwnershipTaskError> {
+        // Progress postpones the startup timeout. An aborted entry is progress only while the node is still reading the
+        // control log, and not when a proposal fails later.
         let is_progress = match effect {
             OwnershipEffect::Activate { .. } | OwnershipEffect::Amend { .. } | OwnershipEffect::Promote { .. } => true,
             OwnershipEffect::Abort { .. } => !self.controller.engine.is_running(),
@@ -427,6 +442,7 @@ impl OwnershipEventLoop {
                     tracing::info!(index = %plans.latest().index, format_level = plans.format_level().0, "definitions are active");
                 }
             }
+            // Another node has asked whether this one is alive. The engine answers by itself.
             OwnershipEffect::Asked => _ = self.published.counters.lease_questions.fetch_add(1, Ordering::Relaxed),
             OwnershipEffect::Hold { index } => {
                 tracing::info!(%index, "definitions are about to change; log readers are paused");
@@ -441,6 +457,7 @@ impl OwnershipEventLoop {
                 tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
             }
             OwnershipEffect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
+            // This node now owns the range.
             OwnershipEffect::Promote { manifest, .. } => self.published.owned.set(manifest),
             OwnershipEffect::Committed { range, .. } => {
                 self.publish_manifest(range);

@@ -1,4 +1,8 @@
 //! A pending change of definitions or format level in a running cluster, and its result.
+//!
+//! A change is proposed as an entry of the control log. All nodes then pause their readers and report their offsets,
+//! and the entry is either *activated* (put in force at those offsets) or aborted. The *format level* is the version of
+//! what the nodes may write.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -57,10 +61,11 @@ impl From<ApplyError> for ClassifiedError {
 
 #[derive(Clone, Debug)]
 pub enum RequestedChange {
-    /// A change that was checked against the plan whose revision is `after`.
+    /// A change that was checked against the definitions of the control entry `after`.
     Entry {
         change: ControlChange,
         after: ControlIndex,
+        /// The processes that are known to run release 0.4.0 or later. Needed only below format level 5.
         upgraded_nodes: BTreeSet<Incarnation>,
     },
     Level(LevelUpgrade),
@@ -144,6 +149,7 @@ impl PendingApply {
     pub(super) fn after_attempt(mut self, conclusion: &ProposalOutcome) -> Option<Self> {
         self.attempted = Instant::now();
         match conclusion {
+            // After a success, the caller gets its reply when this node has applied the entry.
             ProposalOutcome::Decided(ControlDecision::Active(_) | ControlDecision::ActiveAt { .. })
             | ProposalOutcome::Amended => {}
             ProposalOutcome::Superseded => {

@@ -50,6 +50,9 @@ impl LastStart {
         let active = plans.latest();
         // While the file is being backfilled, the previous version is still served. Record the next index, so that an
         // edit back to that version is still treated as a request.
+        // `is_in` holds if applying the files to the given definitions would change nothing. Two kinds of backfill do
+        // not come from these files: an import, and, for the files of a single team, one that leaves their objects as
+        // they are.
         let is_backfilled = active
             .backfill()
             .is_some_and(|backfill| files.is_in(&backfill.request.definitions) && backfill.request.import.is_none())
@@ -106,7 +109,8 @@ impl DifferingFile<'_> {
             Some(last) if last.file_hash != start.file_hash => self
                 .was_applied_since_start
                 .then_some("the file was given to `apply` since the last start of this node"),
-            // Below format level 3 only a start can add a source, so that request stays open until the next change.
+            // The file is unchanged, but still has a source to add. Below format level 3 only a start can do that, so
+            // the request stays open until the active definitions change.
             Some(last) if self.adds_source && last.active_hash == start.active_hash => None,
             Some(_) => Some("the file was not edited since the last start of this node"),
             None => self.was_active_before.then_some("the file is an earlier version"),

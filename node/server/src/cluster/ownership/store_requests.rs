@@ -1,5 +1,8 @@
 //! Runs the object store requests of the ownership engine on the tokio runtime, with concurrency limits. Each reply is
 //! sent back to the ownership task as an input.
+//!
+//! A *part* is a snapshot file, and a *manifest* is the small object that names the owner and the parts of a key range.
+//! A node may change them only while it holds its *lease*, a time-limited right to write.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -77,6 +80,7 @@ impl StoreRequests {
             _ => self.small.acquire().await.ok(),
         };
 
+        // A crash point for tests.
         crashing::before_rights_check(&request);
         // Check the lease again before a write: the request may have waited for its permit, or the process may have
         // been frozen since the engine's check.

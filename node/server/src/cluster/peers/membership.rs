@@ -1,5 +1,8 @@
 //! This node's view of the cluster members. Gossip supplies each member's address and liveness, and heartbeats supply
 //! its name and the ranges that it owns and serves.
+//!
+//! An *incarnation* is one run of a node's process, and later ones compare as greater. Liveness is ordered `Alive` <
+//! `Suspect` < `Down`. A member's *intent* tells whether it stays in the cluster, pauses or leaves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +45,7 @@ pub struct ClusterMember {
 }
 
 impl ClusterMember {
-    /// One of [`MEMBER_STATES`].
+    /// One of [`MEMBER_STATES`]: `alive`, `leaving`, `suspect` or `down`, in this order.
     #[must_use]
     pub fn state(&self) -> &'static str {
         MEMBER_STATES[match self.member.liveness {
@@ -69,6 +72,7 @@ struct MembershipState {
     /// The other members, from gossip.
     peers: BTreeMap<NodeId, (MemberId, MemberLiveness)>,
     heartbeats: BTreeMap<NodeId, Heartbeat>,
+    /// The owner of each range according to the heartbeats, with its epoch, which rises with each new owner.
     claims: AnnouncedClaims,
 }
 
@@ -210,6 +214,7 @@ impl Membership {
             None => HeartbeatChange::Role,
         };
 
+        // `Role` means that more than the offsets has changed, so the owned ranges may have.
         if change == HeartbeatChange::Role {
             state.claims.update(heartbeat.from, heartbeat.owned.iter().copied());
         }
@@ -281,14 +286,15 @@ impl Membership {
         let owners = || state.heartbeats.values().filter(|heartbeat| state.owned(heartbeat).next().is_some());
         let owned: RangeSet = owners().flat_map(|heartbeat| state.owned(heartbeat)).collect();
 
-        let least = |least: OffsetVector, durable: &OffsetVector| {
+        let minimum = |lowest: OffsetVector, durable: &OffsetVector| {
             OffsetVector(
-                least.0.into_iter().map(|(partition, at)| (partition, at.min(durable.get(partition)))).collect(),
+                lowest.0.into_iter().map(|(partition, at)| (partition, at.min(durable.get(partition)))).collect(),
             )
         };
         let mut durable = owners().map(|heartbeat| &heartbeat.durable);
+        // `RangeId::WHOLE` spans all keys, so the set contains it only if every range has an owner.
         let first = durable.next().filter(|_| owned.contains(RangeId::WHOLE))?.clone();
-        Some(durable.fold(first, least))
+        Some(durable.fold(first, minimum))
     }
 
     /// Whether this node has the lowest id among the members that are not down.
@@ -321,7 +327,8 @@ impl Membership {
                 && known.heartbeat.intent == MemberIntent::Stay
                 && known.liveness == MemberLiveness::Alive
         };
-        state.present().into_iter().filter(reads).map(|known| known.member().candidate(false)).collect()
+        let is_absent = false;
+        state.present().into_iter().filter(reads).map(|known| known.member().candidate(is_absent)).collect()
     }
 
     pub(super) fn serving_members(&self) -> Vec<PlacementMember> {

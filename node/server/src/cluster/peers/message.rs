@@ -1,4 +1,7 @@
 //! Messages on the streams between nodes. Any of them may be lost, duplicated or delayed.
+//!
+//! The lettered protocols are described in docs/internals/protocols.md. A message marked with a *format level* is sent
+//! only after the cluster has been upgraded to that level.
 
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::OwnershipMessage;
@@ -54,7 +57,7 @@ pub(super) enum PeerMessage {
         to: Incarnation,
         message: OwnershipMessage,
     },
-    /// An operator sets the node's intent.
+    /// An operator sets the node's intent: whether it stays in the cluster.
     SetIntent(MemberIntent),
     /// Requests an immediate snapshot of all owned ranges.
     SnapshotNow,
@@ -83,6 +86,8 @@ impl StoredRecord for Envelope {
     const VERSION: u16 = 2;
     const NAME: &'static str = "peer message";
 
+    /// The version of a message without fingerprints, which older releases can read. Fingerprints identify log records;
+    /// version 2 appends them after the other fields.
     fn version(&self) -> u16 {
         1
     }
@@ -151,6 +156,7 @@ impl StoredRecord for NodeFindings {
 /// The request of `Peer.Sinks`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkQuery {
+    /// The name of a sink that is to send all its entities again.
     pub resend: Option<String>,
 }
 

@@ -107,7 +107,8 @@ impl PeerReadClient {
     }
 }
 
-/// Typed requests to one peer.
+/// Typed requests to one peer. A call without arguments sends an empty encrypted message, which authenticates the
+/// sender.
 pub(crate) struct PeerCalls {
     pub(super) client: Arc<PeerReadClient>,
     pub(crate) member: Incarnation,

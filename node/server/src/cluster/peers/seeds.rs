@@ -47,8 +47,8 @@ impl SeedProbe<'_> {
 
         let request = Sealed { body: self.keyring.seal(ANY_CLUSTER, &[]) };
         let reply = match client.store(request.clone()).await {
-            // An earlier release lacks this call. Fall back to `ask`, to which every release replies with
-            // `PermissionDenied` only after it has joined.
+            // An earlier release lacks this call, so fall back to `ask`. A seed that has joined a cluster cannot
+            // decrypt that request, and reveals itself by replying with `PermissionDenied`.
             Err(status) if status.code() == Code::Unimplemented => client.ask(request).await,
             reply => reply,
         };

@@ -56,6 +56,7 @@ impl PeerServer {
 pub trait PeerRequests: Send + Sync {
     /// The node's read router, from which heartbeats get the served ranges and the active definitions.
     fn router(&self) -> &ReadRouter;
+    /// Receives decoded rows, and related messages, from the nodes that read the log.
     fn feed(&self, messages: Vec<FeedMessage>);
     async fn answer(&self, request: RemoteRequest) -> RemoteReply;
     fn sinks(&self, query: &SinkQuery) -> Vec<SinkStatus>;
@@ -85,10 +86,11 @@ pub(super) struct SealedCalls {
 
 #[tonic::async_trait]
 impl Peer for SealedCalls {
+    /// Receives a peer's stream of one-way messages.
     async fn speak(&self, request: Request<Streaming<Sealed>>) -> Result<Response<Heard>, Status> {
         let mut stream = request.into_inner();
         while let Some(Sealed { body }) = stream.message().await? {
-            // The cluster's nonce is unknown until the incarnation has joined.
+            // Decryption needs the cluster's id, which is unknown until this node has joined.
             let Some((_, cluster)) = self.membership.me() else { continue };
             self.dispatch(decode(&self.open(cluster, &body)?)?).await;
         }
@@ -126,6 +128,8 @@ impl Peer for SealedCalls {
         self.reply(&SnapshotSizes(started(self.ownership.get())?.owned().snapshot_bytes().into_iter().collect()))
     }
 
+    /// Tells a starting node the location of the object store. The caller does not know the cluster's id yet, so both
+    /// sides use a placeholder.
     async fn store(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
         let location = started(self.membership.me().and(self.membership.store.get()))?;
         self.open(ANY_CLUSTER, &request.into_inner().body)?;

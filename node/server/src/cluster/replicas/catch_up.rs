@@ -1,5 +1,8 @@
 //! Waits until restored ranges, which the node's log readers now feed, are recent enough to serve reads. The waiting is
 //! done by `ReadRouter::positions`, which returns when the shards have reached the given offsets.
+//!
+//! The *visible* offsets are those that this node's reads may already include. `progress.reachable` removes the
+//! partitions that cannot or need not be waited for, such as halted ones.
 
 use std::time::{Duration, Instant};
 
@@ -24,6 +27,7 @@ impl ReplicaContext {
         // Recompute the target whenever a partition stops, because its offsets become unreachable.
         let reached = loop {
             let stopped = progress.rebuild.stopped.notified();
+            // The log ends at this node's start, up to which an earlier process may have served.
             let mut target = progress.rebuild.target();
             target.raise(&visible);
             let target = progress.reachable(target);
@@ -33,8 +37,8 @@ impl ReplicaContext {
             }
         };
 
-        // Mark the reached offsets as visible. An idle partition delivers no rows, so its event history would otherwise
-        // wait for the next record.
+        // Mark the offsets that all the ranges have reached as visible. The event history is written only up to visible
+        // offsets, and would otherwise wait for the next record of an idle partition.
         self.ingest.visible.include(&progress.reachable(offsets(&common(reached.values()))));
 
         // The log has grown meanwhile. Reads that other nodes now answer must not become staler by moving to this node.

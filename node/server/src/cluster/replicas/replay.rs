@@ -33,6 +33,7 @@ enum ReplayPriority {
 impl ReplicaContext {
     /// Brings the ranges close to the node's readers. No thread feeds them when this returns.
     pub(super) async fn replay(&self, ranges: &RangeSet) -> Result<(), RestoreError> {
+        // While other nodes serve the ranges, the replay is not urgent, and leaves the CPU to reads.
         if self.router.are_served_elsewhere(ranges) {
             let until_urgent = tokio::time::timeout(IDLE_REPLAY_MAX, self.router.unserved_elsewhere(ranges));
             let has_ended = self.replay_at(ReplayPriority::IdleCores, ranges, until_urgent).await?;
@@ -69,6 +70,7 @@ impl ReplicaContext {
 
         let shards = self.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
         let positions = self.router.positions(ranges, &OffsetVector::default()).await;
+        // Fires if a partition of this replay halts, which is reported as an error at the end.
         let stopped = progress.rebuild.stopped.notified();
         let read = move || {
             // This worker receives no commands: changes in the meantime are handled when the ranges are attached.

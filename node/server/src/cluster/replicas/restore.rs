@@ -1,5 +1,8 @@
 //! Restores ranges from their snapshots, a few at a time to bound memory. The ownership task loads the snapshot parts,
 //! this task decodes them, and the shard installs them in short slices between reads.
+//!
+//! A restore has one of two causes: a *recovery*, after the node has started or lost a shard, or an *assignment* of
+//! further ranges to this node.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -47,7 +50,7 @@ impl ReplicaContext {
                 *self.last_failure.lock() = None;
                 return self.router.positions(&ranges, &OffsetVector::default()).await;
             }
-            // The replica table restores the children instead.
+            // The range has been split meanwhile. The resulting ranges get a restore of their own.
             Err(RestoreError::Stored(SnapshotLoadError::Split)) => {}
             Err(error @ (RestoreError::Rebuild(_) | RestoreError::Stored(_))) if cause == RestoreCause::Recovery => {
                 // The first failure ends the node.
@@ -69,6 +72,7 @@ impl ReplicaContext {
             // In a recovery, the node's regular readers replay the log: they may have no other range to feed, and only
             // they write dead letters.
             RestoreCause::Recovery => Ok(()),
+            // The log has not answered since the node started, so nothing can be replayed yet.
             RestoreCause::Assignment if !self.ingest.progress.rebuild.has_begun() => Ok(()),
             RestoreCause::Assignment => self.replay(ranges).await,
         }
@@ -85,6 +89,7 @@ impl ReplicaContext {
         mut remaining: Vec<RangeId>,
         cause: RestoreCause,
     ) -> Result<(), RestoreError> {
+        // The next range is chosen as late as possible, so that ranges that reads have asked for come first.
         let order = std::iter::from_fn(|| self.router.recovery().next_of(&mut remaining));
         let fetches = order.map(|range| async move { Ok((range, self.ownership.restore(range).await?)) });
         let can_wait = |(range, _): &(RangeId, _)| self.can_wait(&RangeSet::from_iter([*range]), cause);
@@ -145,8 +150,8 @@ impl ReplicaContext {
             .map(|partition| (partition, progress.start_position(partition)))
             .collect();
 
-        // The heads of the parts contain all event ids. Decoding them takes longer than a shard's slice, so it runs on
-        // a blocking thread.
+        // The headers of the parts contain all event ids for deduplication. Decoding them would delay the shard's
+        // reads, so it runs on a blocking thread.
         let request = InstallRequest { range, manifest, parts, history, starts };
         let loader = tokio::task::spawn_blocking(move || request.loader()).await.map_err(|_| ShardStopped)??;
         shard.load(loader).await??;

@@ -61,6 +61,7 @@ impl ReplicaContext {
 
         let progress = &self.ingest.progress;
         let first_positions = positions.get(&first)?;
+        // To serve, a range must reach the log ends from the node's start, and all offsets that reads may have seen.
         let mut target = progress.rebuild.target();
         target.raise(&self.ingest.visible.offsets());
         let behind = progress.reachable(target).0.into_iter().filter_map(|(partition, end)| {
@@ -78,7 +79,7 @@ impl ReplicaContext {
     }
 }
 
-/// Whether another obstacle is listed that can hold up replicas.
+/// Whether another obstacle is listed that can hold up replicas. This task's own obstacle is recognized by `HELP`.
 fn is_explained() -> bool {
     use ObstacleCause::{DeadLetters, Disk, Log, Memory, Schema, SignIn, Store};
     let holds_up = |cause| matches!(cause, DeadLetters | Disk | Log | Memory | Schema | SignIn | Store);

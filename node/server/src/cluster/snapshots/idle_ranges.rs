@@ -19,6 +19,7 @@ pub(super) async fn run(context: &SnapshotContext) {
         if !context.ownership.is_leased() {
             continue;
         }
+        // The *record* is the list of these offsets in the lease. A write of it begins only when one is due.
         let has_begun = scheduler.lock().begin_record(clock::monotonic());
         if !has_begun {
             continue;
@@ -35,7 +36,7 @@ pub(super) async fn run(context: &SnapshotContext) {
 }
 
 impl SnapshotContext {
-    /// Records every range without rows since its last part, and returns those that advanced.
+    /// Records the offsets of every range without rows since its last snapshot, and returns the ranges that advanced.
     async fn advance_idle(&self) -> Result<Vec<RangeId>, SnapshotCommitError> {
         let mut idle = Vec::new();
         for (range, manifest) in self.ownership.owned().all() {

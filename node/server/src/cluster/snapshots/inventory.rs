@@ -1,5 +1,7 @@
 //! Lists the snapshots of all ranges directly from the object store; `verify` checks their integrity. Read-only, and
 //! usable whether or not nodes are running.
+//!
+//! Each key range has a *manifest*, which lists the files (*parts*) and the offsets of its snapshot.
 
 pub mod verify;
 
@@ -66,7 +68,8 @@ pub(crate) fn current_ranges(listed: &[ListedObject]) -> Vec<(RangeId, Span)> {
         listed.iter().filter_map(|listed| Some((listed.key.range()?, listed.age))).collect();
     ranges.sort_unstable();
 
-    // Go from the finest layout to the coarsest. A range is replaced if the next finer layout covers it.
+    // A layout consists of the ranges with the same number of prefix bits, and each split adds a finer one. Go from the
+    // finest layout to the coarsest. A range is replaced if the next finer layout covers it.
     let mut finer = RangeSet::default();
     let mut replaced = BTreeSet::new();
     let bit_counts: BTreeSet<_> = ranges.iter().map(|(range, _)| range.bits).collect();
@@ -80,7 +83,8 @@ pub(crate) fn current_ranges(listed: &[ListedObject]) -> Vec<(RangeId, Span)> {
     ranges
 }
 
-/// The snapshots of all ranges, in order. Idle ranges get the offsets recorded in their owner's lease.
+/// The snapshots of all ranges, in order. A range without new rows gets the newer offsets that its owner has recorded
+/// in its lease object.
 pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<RangeInventory>, InventoryError> {
     let (ranges, ages): (Vec<RangeId>, Vec<Span>) = ranges(&**store).await?.into_iter().unzip();
     let mut stored = read_latest_manifests(&**store, &ranges).await?;

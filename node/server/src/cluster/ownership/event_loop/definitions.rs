@@ -1,6 +1,9 @@
 //! The part of the ownership task that handles the control log, the numbered sequence of definition changes. This code
 //! reconciles the definitions file at startup, proposes entries for `apply` and `upgrade`, and publishes the plan of
 //! each activated entry.
+//!
+//! A *plan* is a compiled version of the definitions. An entry is *activated* when it comes into force. An *owner* of
+//! definitions is the team responsible for them; with `--only`, a node's files contain the objects of just one owner.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +33,8 @@ use crate::state::plans::PlanRegistry;
 /// The delay before proposing again. Several times what this node needs to read the decision on its proposal, or a
 /// competing node's entry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Tells `propose` not to waive its check that every range has reached the entry in force.
+const NO_OVERRIDE: bool = false;
 
 impl OwnershipEventLoop {
     /// Adopts the entries that were read during startup. The engine continues after them.
@@ -46,6 +51,7 @@ impl OwnershipEventLoop {
         self.plans = Some(Arc::new(plans));
     }
 
+    /// Records in `v0` the offsets at which the entry's new partitions are first read.
     fn add_start_offsets(&mut self, entry: &ControlEntry) {
         for (partition, begin) in &entry.change.start_offsets().0 {
             self.v0.0.entry(*partition).or_insert(*begin);
@@ -60,6 +66,8 @@ impl OwnershipEventLoop {
         requested: Option<&Plan>,
     ) -> Result<(), OwnershipTaskError> {
         let files = &settings.definitions;
+        // `is_in` holds if applying the files would change nothing. There is no work if the files are already in force,
+        // or are being backfilled.
         let Some(plans) = self.plans.clone().filter(|_| !files.is_in(&self.definitions)) else {
             return Ok(());
         };
@@ -75,9 +83,13 @@ impl OwnershipEventLoop {
         let mut compared = BTreeMap::new();
         let mut has_files = |text: &str| *compared.entry(text.as_ptr()).or_insert_with(|| files.is_in(text));
         let last_with_files = texts.iter().rfind(|(_, text)| has_files(text)).map(|(index, _)| *index);
+
+        // Without backfills, only a start can add a source, so that case is treated specially.
         let mut sources = requested.iter().flat_map(|plan| &plan.sources);
         let adds_source = !can_backfill && sources.any(|source| active.sources.id_of(&source.name).is_none());
 
+        // The entry that was in force at the last start. `None` sorts before every index, so if that entry is unknown,
+        // the comparisons below include all entries.
         let index_at_last_start = settings
             .last_start
             .and_then(|last| texts.iter().rfind(|(index, text)| last.began_at(**index, text)))
@@ -86,7 +98,7 @@ impl OwnershipEventLoop {
             .iter()
             .filter(|activation| Some(activation.index) >= index_at_last_start)
             .filter_map(|activation| activation.plan.backfill());
-        let was_applied_since_start = last_with_files.is_some() && last_with_files >= index_at_last_start
+        let was_applied_since_start = (last_with_files.is_some() && last_with_files >= index_at_last_start)
             || backfills.any(|backfill| has_files(&backfill.request.definitions));
 
         let file = DifferingFile {
@@ -102,10 +114,12 @@ impl OwnershipEventLoop {
         let reason = match file.reason_to_ignore() {
             Some(reason) => reason,
             None if lacks_an_owner(files, &active) => "the files lack all objects of an owner, which --only would keep",
+            // Defer the files if the brokers are unreachable, an import is running, the files must be merged with those
+            // of other owners, or the change needs planning.
             None if settings.awaited_log.is_some()
                 || active.imports().running_import().is_some()
                 || files.owner().is_some()
-                || can_backfill && needs_planner(files, &active)? =>
+                || (can_backfill && needs_planner(files, &active)?) =>
             {
                 self.must_backfill_file = true;
                 return Ok(());
@@ -151,11 +165,12 @@ impl OwnershipEventLoop {
         let next = ControlIndex(active.index.0 + 1);
         let plan = settings.definitions.plan_after(active, level)?;
         let mut start_offsets = (settings.earliest)(&plan)?;
+        // Only the partitions of new sources need start offsets.
         start_offsets.0.retain(|partition, _| active.source(partition.source()).is_none());
 
         let _span = tracing::info_span!("activation", index = %next, file = settings.definitions.name()).entered();
         tracing::info!("activating changed definitions");
-        // The coordinator needs every range to have an owner that can report.
+        // An activation needs the offsets of every range, so each range must first be claimed by a node.
         self.run_until("claiming ranges", Self::owns_placed_ranges)?;
 
         let change = ControlChange::Definitions { definitions: settings.definitions.text().to_owned(), start_offsets };
@@ -164,7 +179,8 @@ impl OwnershipEventLoop {
         };
         // Nodes that start together all propose. One that loses tries again, in case the winner's entry is aborted.
         while !has_changed(self) {
-            self.controller.try_drive(clock::monotonic(), |engine, now| engine.propose(now, change.clone(), false))?;
+            self.controller
+                .try_drive(clock::monotonic(), |engine, now| engine.propose(now, change.clone(), NO_OVERRIDE))?;
             let waited =
                 self.run_until("activating definitions", |event_loop| !event_loop.controller.engine.is_proposing());
             self.controller.engine.withdraw();
@@ -189,7 +205,8 @@ impl OwnershipEventLoop {
 
         let now = clock::monotonic();
         let proposed = match pending.change.clone() {
-            // The text was checked against other definitions, and no node could read past an entry that is invalid.
+            // The definitions have changed since the request was checked, so its entry may be invalid, and no node
+            // could read past an invalid entry.
             RequestedChange::Entry { after, .. } if after != latest.plan.revision() => {
                 return pending.end(Err(ApplyError::Superseded));
             }
@@ -197,7 +214,7 @@ impl OwnershipEventLoop {
             _ if self.pending_apply.is_some() => Err(ProposeError::Busy),
             RequestedChange::Entry { change, upgraded_nodes, .. } => {
                 self.controller.engine.set_upgraded_nodes(upgraded_nodes);
-                self.controller.try_drive(now, |engine, now| engine.propose(now, change, false))
+                self.controller.try_drive(now, |engine, now| engine.propose(now, change, NO_OVERRIDE))
             }
             RequestedChange::Level(upgrade) => self
                 .controller
@@ -240,6 +257,7 @@ impl OwnershipEventLoop {
         level: FormatLevel,
         at: ActivationPoint,
     ) -> Result<(), OwnershipTaskError> {
+        // The nonce of the first entry identifies the cluster.
         if entry.index == ControlIndex(0) {
             self.cluster = entry.nonce;
         }
@@ -281,7 +299,9 @@ fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
 fn needs_planner(files: &DefinitionSet, active: &Plan) -> Result<bool, OwnershipTaskError> {
     let request = BackfillRequest { definitions: files.text().into(), ..BackfillRequest::default() };
     match files.plan_backfill(&request, active, FormatLevel::NEWEST) {
+        // `row_views` has one hidden view for each source with a `row_key`.
         Ok(target) => Ok(target.needs_backfill(active) || !target.row_views.is_empty()),
+        // The text compiles, and fails only the checks for new proposals, such as that for protected objects.
         Err(_) if definition::compile_backfill(&request, "", active, ControlIndex(active.index.0 + 1)).is_ok() => {
             Ok(true)
         }

@@ -1,6 +1,9 @@
 //! Verifies the checksums and order of all snapshot parts (a base and its deltas) that the ranges' manifests reference.
 //! Read-only; parts are read in pieces to bound memory.
 //!
+//! A part consists of a file header, blocks of sorted *pages* (entity states), an index and a footer. The index lists
+//! the blocks, and comes with the *head*, which gives the part's range and log positions.
+//!
 //! Nodes may run meanwhile. If a part is missing because the manifest was replaced, the range is checked again.
 
 use std::fmt;
@@ -115,6 +118,8 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
 
         let previous = previous_head.as_ref().map(|head| (all_offsets(&head.positions), head.index));
         let follows = head.follows(previous.as_ref().map(|(offsets, index)| (offsets, *index)));
+        // The head must name the range under which the part is stored (an ancestor, after a split), continue the
+        // previous part, and have the offsets `v` that the manifest lists for the part.
         if head.range != manifest.location_of(part).0 || !follows || all_offsets(&head.positions) != part.v {
             verifier.report_damage(
                 0..part.bytes,
@@ -167,6 +172,7 @@ impl PartVerifier<'_> {
         let index = match PartIndex::read(&footer, &bytes) {
             Ok(index) => index,
             Err(error) => {
+                // Report the damaged section if the error names one, and otherwise the whole index.
                 let place = if let PartError::Checksum(place) | PartError::Body(place, _) = &error {
                     Some(*place)
                 } else {
@@ -190,6 +196,7 @@ impl PartVerifier<'_> {
         loop {
             let rest = &index.blocks[number..];
             let fits = rest.iter().take_while(|block| block.stored.end - from <= VERIFY_BYTES).count();
+            // Take at least one block, however large. Of a part without blocks, only the header is fetched.
             let batch = &rest[..fits.max(1).min(rest.len())];
             let to = batch.last().map_or(HEADER_BYTES, |block| block.stored.end);
             let Some(bytes) = self.fetch(from..to).await? else { return Ok(false) };

@@ -92,6 +92,7 @@ impl HistoryChain {
                 Ok(Some(object)) => {
                     let damaged = |why| EventHistoryError::Damaged(key.path(), self.store.location(), why);
                     let contents = check_footer(&Bytes::from_owner(object.bytes)).map_err(damaged)?;
+                    // A file that names itself as its successor would make this loop endless.
                     if ObjectKey::History(contents.to.file(&self.source, self.partition)) == key {
                         return Err(damaged("it contains no offsets".to_owned()));
                     }
@@ -126,6 +127,7 @@ impl HistoryChain {
 
     fn advance_past(&mut self, file: &HistoryFileMetadata) {
         self.end = file.to;
+        // A file without records leaves the last record unchanged, unless it marks records that were lost.
         if file.records > 0 || file.is_missing {
             self.last = file.last;
         }

@@ -2,6 +2,9 @@
 //!
 //! `payload` is the raw event, from which any definition can be computed, including later ones. The columns of declared
 //! fields are for direct queries; they are null where a value does not have the declared type.
+//!
+//! A *slot* is an index into the decoded fields of an event. With `explode`, one record yields several events, one for
+//! each element of a list. `admit` marks a replayed dead letter, which bypasses the lateness check.
 
 use std::sync::Arc;
 
@@ -127,6 +130,7 @@ impl EventEncoder {
             schema,
             partition: partition.number() as i32,
             fields,
+            // The declared fields are followed by the event time, and then by the event id.
             id_slot: source.event_id.as_ref().map(|_| source.fields.len() + 1),
             event_timestamp: timestamp_builder(),
             event_id: StringBuilder::new(),
@@ -162,6 +166,7 @@ impl EventEncoder {
         self.event_id.append_option(self.id_slot.and_then(|slot| event.fields[slot].text()));
         self.partitions.append_value(self.partition);
         self.offset.append_value(event.offset as i64);
+        // `Timestamp::MAX` means that the record has no timestamp.
         self.log_timestamp.append_option(Some(event.log_timestamp.0).filter(|at| *at < Timestamp::MAX.0));
         self.applied_at.append_value(applied_at.0);
         self.admit.append_value(event.admit);
@@ -179,6 +184,7 @@ impl EventEncoder {
                 event.fields.iter().filter_map(DecodedField::text).map(|text| text.len()).sum::<usize>();
         }
 
+        // A batch may use 1/128 of the memory limit, up to `BATCH_BYTES_MAX`.
         if self.rows == BATCH_ROWS || self.payload_bytes >= memory::share(128, BATCH_BYTES_MAX) {
             self.flush_batch()
         } else {

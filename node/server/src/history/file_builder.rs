@@ -1,4 +1,7 @@
 //! Builds one event history file from log records.
+//!
+//! An *erasure* deletes all data of some keys. Of an erased record, the file stores only the *remains*: its offset and
+//! its times.
 
 use std::sync::Arc;
 
@@ -56,11 +59,13 @@ impl HistoryFileBuilder {
     /// Excludes the records that are erased under the `later` plan.
     pub(super) fn apply_erasures(&mut self, later: &Plan) {
         let decoder = self.segment.decoder();
-        // Sources with segments are exempt: an erasure rewrites the segments themselves, and needs a derived record
-        // until the fills of that record have been rewritten.
+        // Tables and derived sources are exempt. Both are read from logs in the object store, which the erasure
+        // rewrites itself. The erasure also needs a derived record until the stored lookups of that record are
+        // rewritten.
         if later.erasures.last_index() > decoder.plan().index
             && !later.sources.has_segments(decoder.partition().source())
         {
+            // Combine the later erasures with the source rules under which these records were written.
             let plan = Arc::new(later.as_under(decoder.plan()));
             self.eraser = Some(RecordDecoder::without_views(plan, decoder.partition(), PartitionPosition::start(0)));
         }
@@ -80,7 +85,8 @@ impl HistoryFileBuilder {
             }
         });
 
-        // An erased record has produced no row, so its remains are stored instead.
+        // An accepted (`Archived`) record without a row was erased, either by a later erasure or under the file's own
+        // plan. Store its remains instead.
         if step == SegmentStep::Archived
             && row == 0
             && failed.is_none()

@@ -2,6 +2,11 @@
 //!
 //! The writer has no state of its own; after a crash it resumes from the stored files. It buffers at most one file and
 //! is independent of log readers and shards.
+//!
+//! The files of a partition form a *chain*, in which each file begins at the offset where the previous one ends. A
+//! *round* extends all chains to the *goal*, the offsets that were visible when it began. Each event is stored with
+//! `applied_at`, the time at which it became visible. A newly started node lacks these times for earlier events, so the
+//! other nodes write those events immediately, which is called a *handover*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -361,6 +366,7 @@ impl WriterThread<'_> {
         }
     }
 
+    /// Records in the store how far the history of each source is complete.
     fn publish_coverage(&self) {
         let HistoryContext { plans, progress, ownership, store, .. } = &*self.context;
         if self.is_stopped() || !ownership.is_leased() {
@@ -411,6 +417,7 @@ impl WriterThread<'_> {
         written
     }
 
+    /// Records in the store with which file the partition's history begins.
     fn record_start(&mut self, chain: &HistoryChain, partition: PartitionId) -> Result<(), EventHistoryError> {
         if self.records_starts() && !self.started.contains(&partition) && self.may_write(partition) {
             let imported_until = self.context.plans.latest().imports().imported_until(partition.source());
@@ -482,11 +489,13 @@ impl WriterThread<'_> {
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
         let plans = plans.history();
         let plan = plans.plan_at(partition, from.next);
+        // A file may use 1/64 of the memory limit, up to `HISTORY_FILE_BYTES`.
         let mut builder = HistoryFileBuilder::new(plan, partition, from, memory::share(64, HISTORY_FILE_BYTES))?;
         // An erasure may have been completed while the source had no history.
         builder.apply_erasures(&plans.latest().plan);
 
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
+        // Retention has deleted records that were not written yet, so write a file that marks the gap.
         if earliest > from.next {
             let PartitionPosition { next, max, .. } = self.resume_position(partition, from.next, earliest)?;
             return builder.missing(HistoryLink { next, max, ..from }).map(Some);
@@ -535,20 +544,23 @@ impl WriterThread<'_> {
         let PartitionPosition { next, max, .. } =
             if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
 
-        let mut first = None;
+        // The time of the first record determines the day of the first file.
+        let mut first_time = None;
         let is_whole = self.scan(partition, next, None, visibility.next(), &mut |item| {
             if let ScanItem::Record(record) = item {
-                first = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
+                first_time = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
             }
-            first.is_none()
+            first_time.is_none()
         })?;
 
-        // If the history begins late, its bookmark tells readers which events it lacks, even before the next record.
-        // The backfill of a derived source reads no log, and so needs a file for every offset.
+        // A chain normally begins with its first record, but two cases do not wait for one:
+        // - Earlier events were deleted, so `max` is set. Readers must learn that the history lacks them.
+        // - A derived source depends on this history. The backfill of such a source reads no log, and so needs a file
+        //   for every offset.
         let is_needed =
             visibility.next() > next && !source.has_table_log() && plan.derivations().needs_history(partition.source());
         let begins_without_record = is_whole && (max > Timestamp::MIN || is_needed);
-        let Some(logged) = first.or_else(|| begins_without_record.then(clock::wall)) else {
+        let Some(logged) = first_time.or_else(|| begins_without_record.then(clock::wall)) else {
             // Offsets without records, such as those of aborted transactions, need no file.
             if is_whole {
                 self.counters.ends.lock().insert(partition, next.max(visibility.next()));
@@ -557,6 +569,7 @@ impl WriterThread<'_> {
         };
 
         tracing::info!(%partition, from = next, "the event history starts");
+        // `applied` is a lower bound for the next `applied_at`, and a new chain has none.
         let begin = HistoryLink { next, max, logged, applied: Timestamp::MIN };
         self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
     }

@@ -2,6 +2,8 @@
 //!
 //! Tables and derived sources are not ingested from a topic. A loader copies their records to *segments* in the object
 //! store, and ingest reads those segments as further partitions. Only the loader reads the topic of a table.
+//!
+//! A *derived source* consists of the events of a parent source, enriched with looked-up values.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -35,14 +37,14 @@ pub struct CombinedLog {
     topics: Arc<dyn EventLog>,
     logs: Arc<SegmentLogs>,
     /// The segmented sources, indexed by source id. The entry of a source that is read from a topic stays unset.
-    tables: Arc<[OnceLock<SegmentedSource>; SOURCES_MAX]>,
+    segmented: Arc<[OnceLock<SegmentedSource>; SOURCES_MAX]>,
 }
 
 struct CombinedConsumer {
     log: CombinedLog,
     /// The consumer of the topics, which is opened when the first topic partition is assigned.
     topics: Option<Box<dyn LogConsumer>>,
-    tables: BTreeMap<PartitionId, SegmentReader>,
+    segment_readers: BTreeMap<PartitionId, SegmentReader>,
     is_paused: bool,
 }
 
@@ -54,18 +56,19 @@ impl CombinedLog {
             let log = Self {
                 topics: topics(plan)?,
                 logs: Arc::clone(&logs),
-                tables: Arc::new([const { OnceLock::new() }; _]),
+                segmented: Arc::new([const { OnceLock::new() }; _]),
             };
-            log.add_tables(plan);
+            log.add_segmented_sources(plan);
             Ok(Arc::new(log))
         })
     }
 
-    fn add_tables(&self, plan: &Plan) {
+    fn add_segmented_sources(&self, plan: &Plan) {
         for (id, source) in plan.sources.with_ids().filter(|(_, source)| source.has_segments()) {
-            self.tables[usize::from(id.0)].get_or_init(|| SegmentedSource {
+            self.segmented[usize::from(id.0)].get_or_init(|| SegmentedSource {
                 log_name: source.log_name(),
                 parent: source.derived().map(|derived| derived.parent),
+                // The single log of a table is opened now, and the logs of a derived source on first use.
                 logs: Mutex::new(
                     source.table().into_iter().map(|_| (PartitionId::of_table(id), self.logs.of(id))).collect(),
                 ),
@@ -73,13 +76,13 @@ impl CombinedLog {
         }
     }
 
-    fn table(&self, partition: PartitionId) -> Option<&SegmentedSource> {
-        self.tables.get(usize::from(partition.source().0))?.get()
+    fn segmented_source(&self, partition: PartitionId) -> Option<&SegmentedSource> {
+        self.segmented.get(usize::from(partition.source().0))?.get()
     }
 
     /// The segment log of `partition`, or `None` if the partition belongs to a topic.
     fn log(&self, partition: PartitionId) -> Option<Arc<SegmentLog>> {
-        let source = self.table(partition)?;
+        let source = self.segmented_source(partition)?;
         let open = || match source.parent {
             Some(_) => self.logs.of_derived(partition),
             None => self.logs.of(partition.source()),
@@ -88,7 +91,7 @@ impl CombinedLog {
     }
 
     fn of_topics(&self, partitions: &[PartitionId]) -> Vec<PartitionId> {
-        partitions.iter().copied().filter(|partition| self.table(*partition).is_none()).collect()
+        partitions.iter().copied().filter(|partition| self.segmented_source(*partition).is_none()).collect()
     }
 }
 
@@ -102,16 +105,16 @@ impl EventLog for CombinedLog {
     }
 
     fn follow(&self, plan: &Plan) -> Result<(), LogError> {
-        self.add_tables(plan);
+        self.add_segmented_sources(plan);
         self.topics.follow(plan)
     }
 
     fn name(&self, partition: PartitionId) -> &str {
-        self.table(partition).map_or_else(|| self.topics.name(partition), |source| &source.log_name)
+        self.segmented_source(partition).map_or_else(|| self.topics.name(partition), |source| &source.log_name)
     }
 
     fn topic(&self, partition: PartitionId) -> TopicId {
-        self.table(partition).map_or_else(|| self.topics.topic(partition), |_| TopicId::default())
+        self.segmented_source(partition).map_or_else(|| self.topics.topic(partition), |_| TopicId::default())
     }
 
     fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
@@ -120,7 +123,7 @@ impl EventLog for CombinedLog {
 
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         let mut partitions = self.of_topics(&self.topics.partitions()?);
-        for (id, slot) in (0..).map(SourceId).zip(self.tables.iter()) {
+        for (id, slot) in (0..).map(SourceId).zip(self.segmented.iter()) {
             let Some(source) = slot.get() else { continue };
             match source.parent {
                 Some(parent) => {
@@ -161,13 +164,13 @@ impl EventLog for CombinedLog {
 
     fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
         let mut next = next.clone();
-        next.0.retain(|partition, _| self.table(*partition).is_none());
+        next.0.retain(|partition, _| self.segmented_source(*partition).is_none());
         if next.0.is_empty() { Ok(()) } else { self.topics.commit_durable_offsets(&next) }
     }
 
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
         let mut consumer =
-            CombinedConsumer { log: self.clone(), topics: None, tables: BTreeMap::new(), is_paused: false };
+            CombinedConsumer { log: self.clone(), topics: None, segment_readers: BTreeMap::new(), is_paused: false };
         consumer.assign(from)?;
         Ok(Box::new(consumer))
     }
@@ -183,7 +186,7 @@ impl LogConsumer for CombinedConsumer {
     }
 
     fn assign_after(&mut self, from: &[(PartitionId, Offset)], last: &LastRecords) -> Result<(), LogError> {
-        let mut earlier = std::mem::take(&mut self.tables);
+        let mut earlier = std::mem::take(&mut self.segment_readers);
         let mut of_topics = Vec::new();
         for &(partition, next) in from {
             let Some(log) = self.log.log(partition) else {
@@ -192,7 +195,7 @@ impl LogConsumer for CombinedConsumer {
             };
             let reusable = earlier.remove(&partition).filter(|reader| reader.next == next);
             let reader = reusable.unwrap_or_else(|| SegmentReader::new(log, self.log.name(partition), next));
-            self.tables.insert(partition, reader);
+            self.segment_readers.insert(partition, reader);
         }
 
         if self.topics.is_none() && !of_topics.is_empty() {
@@ -207,13 +210,14 @@ impl LogConsumer for CombinedConsumer {
     }
 
     fn poll(&mut self, mut wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
-        let mut readers = self.tables.values_mut().filter(|_| !self.is_paused);
+        let mut readers = self.segment_readers.values_mut().filter(|_| !self.is_paused);
         match readers.try_fold(false, |has_moved, reader| reader.poll(sink).map(|moved| moved || has_moved)) {
             // A segment reader made progress, so polling the topics must not block.
             Ok(true) => wait = Duration::ZERO,
             Ok(false) => {}
             Err(error) => {
-                self.tables.retain(|partition, _| LogError::halted(&error) != Some(*partition));
+                // If the error halts a partition for good, drop its reader.
+                self.segment_readers.retain(|partition, _| LogError::halted(&error) != Some(*partition));
                 return Err(error);
             }
         }
@@ -231,7 +235,7 @@ impl LogConsumer for CombinedConsumer {
     }
 
     fn is_retrying(&self) -> bool {
-        self.tables.values().any(|reader| reader.retry_at.is_some())
+        self.segment_readers.values().any(|reader| reader.retry_at.is_some())
             || self.topics.as_ref().is_some_and(|consumer| consumer.is_retrying())
     }
 }

@@ -80,7 +80,7 @@ impl DeadLetter {
     pub fn into_replay(mut self, now: Timestamp, level: FormatLevel) -> NewRecord {
         // Without a timestamp, the record could be rejected again.
         let timestamp = if self.timestamp == Timestamp::MAX { now } else { self.timestamp };
-        // At level 1 the embedded log must stay without headers.
+        // At format level 1, the embedded log must stay readable for releases that do not support headers.
         if level >= FormatLevel::RECORD_HEADERS {
             self.add_replay_headers(timestamp);
         }
@@ -90,6 +90,7 @@ impl DeadLetter {
             key: self.key,
             headers: self.headers,
             timestamp,
+            // Bypasses the lateness check.
             admit: true,
             payload: self.payload,
         }
@@ -97,9 +98,12 @@ impl DeadLetter {
 
     fn add_replay_headers(&mut self, timestamp: Timestamp) {
         let header = |name: &str, value: String| (name.to_owned(), Some(value.into_bytes()));
+        // A topic may overwrite the record's timestamp, so a header preserves the original one.
         if self.headers.iter().all(|(name, _)| name != RecordHeaders::FIRST_TIMESTAMP) {
             self.headers.push(header(RecordHeaders::FIRST_TIMESTAMP, timestamp.to_string()));
         }
+        // A record that the views have rejected is already in the event history. The header names that original, so
+        // that the two are not both counted.
         if self.reason == DeadReason::Rejected.name() {
             self.headers.retain(|(name, _)| name != RecordHeaders::REJECTED_OFFSET);
             self.headers.push(header(RecordHeaders::REJECTED_OFFSET, self.offset.to_string()));

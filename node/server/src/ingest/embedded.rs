@@ -1,8 +1,10 @@
 //! An event log in a redb file, for the demo, tests and installations without Kafka.
 //!
-//! Table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table `p<N>` of the first
-//! source, `s<M>p<N>` of others, maps an offset to a record (see `layout`). `rewrite` replaces records after an
-//! erasure, `trim` deletes old events, and `compaction` deletes replaced rows.
+//! The table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes). Each partition has a
+//! table that maps offsets to records (see `layout`). Partition N is named `p<N>` in the first source, and `s<M>p<N>`
+//! in source M.
+//!
+//! `rewrite` replaces records after an erasure, `trim` deletes old events, and `compaction` deletes replaced rows.
 
 mod compaction;
 mod layout;
@@ -150,7 +152,7 @@ impl LogFile {
     }
 
     /// Writes in one durable transaction, then advances `ends`. The caller holds `appending`. `is_in_doubt` is set at
-    /// the start of the commit.
+    /// the start of the commit, because the records may be stored even if the commit fails.
     fn write(
         &self,
         database: &Database,
@@ -334,6 +336,7 @@ impl EmbeddedConsumer {
         for row in rows.range(from..)?.take(POLL_RECORDS_MAX) {
             let (offset, value) = row?;
             let offset = offset.value();
+            // Trimming leaves a marker in the place of the last deleted record.
             if value.value() == trim::MARKER {
                 return Ok(ReadEnd::Trimmed { earliest: offset + 1 });
             }

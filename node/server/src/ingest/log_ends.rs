@@ -1,5 +1,5 @@
-//! Persists timestamped samples of the log's end offsets, so that the next incarnation knows the age of the state it
-//! restores. Only the reported staleness depends on them.
+//! Persists timestamped samples of the log's end offsets, so that the next incarnation (run of a node's process) knows
+//! the age of the state it restores. Only the reported staleness depends on them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,7 +21,8 @@ pub fn partitions_of(log: &dyn EventLog, plan: &Plan) -> Result<Vec<PartitionId>
 
 /// For each source that has lost records before `earliest`, a time that none of their events exceeds.
 ///
-/// The bound is the log timestamp of the first retained record, plus `max_skew`. This function blocks.
+/// The bound is the log timestamp of the first retained record, plus `max_skew`, by which an event time may be ahead of
+/// its log timestamp. This function blocks.
 pub fn newest_deleted(
     log: &dyn EventLog,
     plan: &Plan,
@@ -36,10 +37,11 @@ pub fn newest_deleted(
     Ok(newest)
 }
 
-/// The first retained offsets of these partitions, and the log timestamps at those that are above 0. Blocks.
+/// The first retained offset of each partition. For a partition that has lost records, so that this offset is above 0,
+/// also returns the log timestamp there. Blocks.
 ///
-/// Retries if retention deletes a record before it is read. A segment log detects deletions only through such a read,
-/// or from its next listing.
+/// Retries if retention deletes a record before it is read. The log of a table or a derived source may notice a
+/// deletion only through such a failed read.
 pub fn first_records(
     log: &dyn EventLog,
     partitions: &[PartitionId],
@@ -83,6 +85,7 @@ fn first_timestamps(log: &dyn EventLog, earliest: &OffsetVector) -> Result<BTree
                 LogEvent::Record(partition, record) => (partition, record.log_timestamp),
                 LogEvent::End(partition, _) => (partition, Timestamp::MAX),
             };
+            // `Timestamp::MAX` stands for a missing timestamp, and becomes the current time.
             found.entry(partition).or_insert_with(|| logged.min(clock::wall()));
         })?;
 

@@ -11,8 +11,8 @@ use featuregrid_base::obstacles::{ObstacleCause, ObstacleReporter};
 
 use crate::state::progress::IngestProgress;
 
-/// A shard that accepts no frame for this long is overloaded: a frame takes less than a millisecond, and at most one
-/// per permit is queued.
+/// A shard that accepts no batch of rows for this long is overloaded: a batch takes less than a millisecond, and the
+/// shard's queue is short.
 pub(super) const PAUSE_AFTER: Duration = Duration::from_millis(100);
 /// How often a paused thread checks its stop flag.
 pub(super) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -105,6 +105,7 @@ pub(crate) fn memory_advice(load: MemoryLoad) -> String {
     let [limit, used, needed] = [load.limit, load.used, load.needed_limit()].map(|bytes| bytes >> 20);
     let raise = format!("raise the memory limit from {limit}MiB to at least {needed}MiB");
     match load.state >= load.budget {
+        // The default budget is half of the limit, and so rises with it.
         true if load.budget == load.limit / 2 => {
             format!("entity state has reached the memory budget; {raise}, or add nodes")
         }

@@ -1,5 +1,8 @@
 //! Wraps a reader thread in a supervised actor. If the thread panics, the supervisor starts a new one from the shards'
 //! positions.
+//!
+//! A reader thread consumes some partitions of the log, and *feeds* the decoded rows to the key ranges that need them.
+//! *Feed messages* carry such rows, and the subscriptions to them, between nodes.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -52,8 +55,8 @@ impl ReaderChannel {
         self.wake();
     }
 
-    /// Ends the thread's wait for the log. After each change of its ranges, a node gets no rows until its new
-    /// subscription is answered, so a poll timeout on both sides would delay all of its ranges.
+    /// Ends the thread's wait for the log, so that it handles its queues immediately. This matters when a node's ranges
+    /// change: the node gets no rows until the reading node has answered its new subscription.
     fn wake(&self) {
         if let Some(thread) = self.thread.get() {
             thread.unpark();
@@ -78,7 +81,8 @@ impl ReaderChannels {
         }
     }
 
-    /// Routes feed messages to the threads of their partitions, and wakes each thread after its last one.
+    /// Routes feed messages to the threads of their partitions, and wakes each thread after its last one. Partitions
+    /// are assigned to the threads round-robin, by the order of their discovery (`discovery_index`).
     pub fn route_messages(&self, messages: Vec<FeedMessage>, discovery_index: impl Fn(PartitionId) -> Option<usize>) {
         let reader_channels = self.0.lock();
         let mut receiving = BTreeMap::new();
@@ -157,6 +161,7 @@ impl Actor for PartitionReader {
             thread.get_or_init(std::thread::current);
             running_readers.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
+                // No record may be read until the log has answered and its topic ids are checked.
                 if !context.progress.rebuild.has_begun() {
                     context.runtime.block_on(unless_stopped(&context, || context.progress.rebuild.begun()));
                     // The queues may have overflowed meanwhile.

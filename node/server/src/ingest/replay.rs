@@ -1,4 +1,6 @@
-//! Replays of the log for lagging ranges, each with its own consumer. The feed opens, pulls and closes them.
+//! Reads part of a partition again for key ranges that are behind the live reader. Each such *replay* has its own
+//! consumer, and yields *chunks* (batches of decoded rows). The partition's *feed*, which distributes its rows, opens
+//! and closes replays, and requests one chunk at a time.
 //!
 //! Dead letters are not written again: the first pass wrote them.
 
@@ -102,6 +104,7 @@ impl ActiveReplays {
         self.close(partition, id);
         match error {
             LogError::Retention { earliest, .. } => self.lost.push((partition, id, Err(*earliest))),
+            // An erasure has rewritten this record, so the log is usable only after it.
             LogError::Rewritten { offset, .. } => self.lost.push((partition, id, Err(offset + 1))),
             _ => context.progress.halt(partition, &error.to_string()),
         }
@@ -114,12 +117,14 @@ impl Replay {
         let until = *until;
         let needs_assignment = schema_wait.update(context, partition, Some(decoder));
         if needs_assignment {
+            // While a schema is missing, nothing is assigned.
             consumer.assign_positions((!schema_wait.is_waiting()).then(|| (partition, decoder.position())));
         }
 
         // This poll must not block, because the same thread also reads the live log.
         consumer.poll_originals(Duration::ZERO, &mut |event| decode_until(&context.schemas, decoder, until, event))?;
         context.metrics.unverified_starts.inc_by(consumer.take_unverified());
+        // End the current chunk, even if it is not full.
         decoder.cut();
         ready.extend(decoder.take());
         Ok(())

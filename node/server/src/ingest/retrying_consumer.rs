@@ -10,7 +10,7 @@ use featuregrid_base::retry::{RetryBackoff, RetryPolicy};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
-/// No call waits longer than a poll: a reader that blocks costs the node its lease.
+/// No call waits longer than a poll, because a node whose reader blocks stops renewing its lease, and loses its ranges.
 pub(crate) struct RetryingConsumer {
     log: Arc<dyn EventLog>,
     /// Opened by the first poll.
@@ -81,6 +81,7 @@ impl RetryingConsumer {
             Err(error) if error.halted().is_some() => return Err(error),
             Err(error) => {
                 error.report(&self.obstacle);
+                // A consumer that retries by itself has its own backoff.
                 let delay = if is_retrying() { Duration::ZERO } else { self.backoff.next_delay() };
                 self.retry_at = Some(Instant::now() + delay);
             }
@@ -94,8 +95,9 @@ impl RetryingConsumer {
         Ok(())
     }
 
-    /// Like [`Self::poll`], for replicas: it fails before a record that an erasure has rewritten (trace X10). The other
-    /// partitions must then be assigned again.
+    /// Like [`Self::poll`], but fails before a record that an erasure has rewritten, because a replica that applied it
+    /// would miss the record's effect on other entities (trace X10). The rest of that poll is dropped, so the other
+    /// partitions must be assigned again.
     pub(crate) fn poll_originals(
         &mut self,
         wait: Duration,

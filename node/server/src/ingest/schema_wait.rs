@@ -1,4 +1,4 @@
-//! Resumes a decoder that waits for a schema, and reports the wait as an obstacle.
+//! Resumes a decoder that waits for a schema, and reports the wait as an *obstacle* in the node's status.
 
 use std::time::{Duration, Instant};
 
@@ -46,12 +46,15 @@ impl SchemaWait {
         let is_new = self.0.is_none();
         let (since, reporter) =
             self.0.get_or_insert_with(|| (Instant::now(), ObstacleReporter::new(ObstacleCause::Schema)));
+        // `delay` is set after the lookup has failed, and gives the cause.
         if pending.delay.is_some() || since.elapsed() >= REPORT_AFTER {
             let offset = decoder.next();
             let place =
                 format!("partition {} of `{}`, offset {offset}", partition.number(), context.log.name(partition));
             let why = pending.reason();
             reporter.report(format!("schema {} ({place}): {why}", needed.id), help(&needed, pending.delay.as_ref()));
+            // The object store lacks the schema, so no node can have served anything beyond this record. A starting
+            // node therefore need not catch up any further before it serves.
             if pending.was_absent {
                 context.progress.rebuild.stop_at(partition, offset);
             }

@@ -1,4 +1,7 @@
 //! Opens the table logs and derived logs that this node reads, and polls the object store for their new segments.
+//!
+//! Both kinds of log are sequences of objects, called *segments*. A *table log* has the rows of a table. A *derived
+//! log* has the records of a *parent* source, enriched with looked-up values.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -22,6 +25,7 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct SegmentLogs {
     store: Arc<dyn ObjectStore>,
+    /// The offset at which the first load of each table ends. The logs record it here.
     pub first_loads: Arc<FirstLoads>,
     open: Mutex<BTreeMap<PartitionId, Weak<SegmentLog>>>,
     /// The write interval (`every`) of each derived source.
@@ -76,6 +80,7 @@ async fn follow(log: Weak<SegmentLog>) {
     }
 }
 
+/// Wakes after each `pause`, and polls if `interval` has passed since the last poll.
 async fn follow_derived(logs: Arc<SegmentLogs>, log: Weak<SegmentLog>) {
     let mut polled: Option<Instant> = None;
     while let Some(log) = log.upgrade() {
@@ -84,6 +89,7 @@ async fn follow_derived(logs: Arc<SegmentLogs>, log: Weak<SegmentLog>) {
             .lock()
             .get(&log.partition.source())
             .map_or(POLL_INTERVAL, |every| POLL_INTERVAL.min(*every / 2));
+        // `expected_end` is the end of the parent's partition.
         let is_behind = log.end() < log.expected_end.load(Ordering::Relaxed) || log.obstacle().is_some();
         let interval = if is_behind {
             // If no local reader awaits the log, another node reads it for this one.

@@ -53,6 +53,7 @@ impl SegmentReader {
             self.fetching = None;
             self.retry_at = fetched.is_err().then(|| Instant::now() + self.backoff.next_delay());
             self.segments = fetched?.into();
+            // The log ends after `next`, but no segment contains that offset.
             if self.segments.is_empty() {
                 return Err(self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next)));
             }
@@ -70,8 +71,9 @@ impl SegmentReader {
             return Ok(true);
         }
 
-        // Another node, or a snapshot, may know a later end.
+        // `next` may lie beyond the known end, if it comes from another node or a snapshot.
         let Some(PartitionBounds { end, .. }) = self.log.known_bounds() else { return Ok(false) };
+        // A reader that waits at the end makes a derived log poll the store more often.
         self.log.is_awaited.fetch_or(self.next >= end, Ordering::Relaxed);
         if self.next == end && self.reported_end != Some(end) {
             self.reported_end = Some(end);

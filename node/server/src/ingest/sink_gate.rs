@@ -1,4 +1,5 @@
-//! Connects the log readers to the sinks: holds back frames of a backlog, and passes on the rows that trigger sinks.
+//! Connects the log readers to the sinks: holds back *frames* (batches of decoded rows) during a backlog, and passes on
+//! the rows that trigger sinks.
 //!
 //! A sink evaluates features at the time of each event, which is possible only while the state is not too far ahead of
 //! that time. Frames therefore wait until the sinks have evaluated the earlier events (PROTOCOLS S R4).
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 
 #[derive(Clone, Debug, Default)]
 pub struct SinkGate {
+    /// The state that readers and sinks share, which decides whether a frame may be applied.
     pub(crate) feed: Arc<Mutex<SinkFeed>>,
     /// Notified when frames were dispatched, and the next ones wait for their evaluation.
     pub(crate) backlog: Arc<Notify>,
@@ -41,13 +43,13 @@ impl SinkGate {
         self.feed.lock().attach(partition, positions);
     }
 
-    /// Registers the current positions of `feed`. Must be called when a source gets its first sink, because its frames
-    /// have bypassed the gate until then.
-    pub(super) fn catch_up(&self, partition: PartitionId, feed: &PartitionFeed) {
+    /// Registers the positions that the ranges have reached in `partition_feed`. Must be called when a source gets its
+    /// first sink, because its frames have bypassed the gate until then.
+    pub(super) fn catch_up(&self, partition: PartitionId, partition_feed: &PartitionFeed) {
         if !self.is_replay {
             self.attach(
                 partition,
-                &feed.positions().map(|(range, at)| (range, [(partition, at.clone())].into())).collect(),
+                &partition_feed.positions().map(|(range, at)| (range, [(partition, at.clone())].into())).collect(),
             );
         }
     }
@@ -59,6 +61,7 @@ impl SinkGate {
         }
 
         let mut feed = self.feed.lock();
+        // No sink reads a replay yet, so its frames only follow the progress of the sinks, and do not change it.
         let next = if self.is_replay { held.pop_following(&feed) } else { held.pop(&mut feed, clock::wall()) };
         if next.is_none() {
             let reader = std::thread::current();

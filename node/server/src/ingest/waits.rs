@@ -1,4 +1,7 @@
 //! Why a partition waits: for its dead letters to be written, for a schema, or for a sink.
+//!
+//! Decoded rows travel in batches, called *chunks* and later *frames*. A chunk waits until its dead letters (unusable
+//! records) are written, which its *ticket* shows. A frame may be held until the sinks have evaluated earlier events.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -43,6 +46,7 @@ impl PartitionWaits {
     ) -> bool {
         let Some(writer) = &context.dead_letters else { return false };
         let was_waiting = self.dead_letters.is_some();
+        // Continue the current wait, or begin one for the oldest unwritten ticket if either queue is full.
         let awaited = self.dead_letters.or_else(|| {
             let (_, ticket) = decoded.iter().find(|(_, ticket)| !writer.is_written(*ticket))?;
             (decoded.len() >= WAITING_CHUNKS_MAX || writer.is_full()).then(|| (*ticket, clock::monotonic()))

@@ -61,6 +61,7 @@ pub async fn check_topic_ids(
 ) -> Result<Vec<HaltedPartition>, RecordError> {
     let mut halted = Vec::new();
     for TopicIdentity { source, name, id, .. } in found {
+        // `check_id` returns the recorded id if it differs.
         let Some(was) = known.check_id(&name, id).await? else { continue };
         for partition in progress.partitions().into_iter().filter(|partition| partition.source() == source) {
             progress.halt(partition, &LogError::recreated(&name, partition, was, id).to_string());
@@ -109,7 +110,8 @@ impl TopicWatcher {
 
         let at = clock::monotonic();
         let known = self.progress.partitions();
-        // The topic ids may explain a failure, so the poll continues; without brokers that takes another timeout.
+        // A failure is returned only at the end, because the topic ids may explain it. Report it now, since without
+        // brokers the next request takes another timeout.
         let ends = self.log.ends(&self.progress.running_partitions());
         if let Err(error) = &ends {
             error.report(obstacle);
@@ -120,7 +122,9 @@ impl TopicWatcher {
             known.iter().copied().filter(|partition| !plan.sources.has_segments(partition.source())).collect();
         let count = |source: SourceId| known.iter().filter(|partition| partition.source() == source).count();
         let mut sources = plan.sources.ids();
-        // A derived source has as many partitions as its root source, and a table has one.
+        // No discovery is needed if the topics have exactly the known partitions, every topic was found, and the
+        // sources that are read from the object store (`has_segments`) have their partitions too. Of these, a derived
+        // source has as many as its parent (its root source), and a table has one.
         let is_complete = has_all_partitions(&topics, &found)
             && found.len() == plan.sources.event_sources().count()
             && sources.all(|source| {
@@ -180,6 +184,7 @@ impl TopicWatcher {
 
                     let earlier_ends = std::mem::replace(&mut ends, self.progress.log_ends());
                     let may_rest = earlier_ends == ends && last_active.elapsed() >= IDLE_AFTER;
+                    // Whether a sample was used since the last poll. If this thread rests, the next use wakes it.
                     let is_wanted = self.progress.demand.take(may_rest);
                     if is_wanted || earlier_ends != ends {
                         last_active = began;

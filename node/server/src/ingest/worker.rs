@@ -1,9 +1,14 @@
 //! The loop of one reader thread: polls, decodes, writes dead letters, and performs the actions of each
 //! [`PartitionFeed`], such as delivering frames to shards and other nodes.
 //!
+//! A *feed* is the state machine that distributes the rows of one partition. The feed either reads the log on this
+//! node, or receives the rows from the node that does. A *chunk* has the decoded rows of an offset interval, and a
+//! *frame* is a chunk addressed to a set of key ranges. An *activation* is a version of the definitions, with the
+//! offsets at which it takes effect.
+//!
 //! Nothing is dropped or reordered. A frame with dead letters waits until they are written, and so do all later frames
-//! of its partition; if that takes long, the partition is not fetched meanwhile. A shard without a free permit blocks
-//! the loop, and with it fetching.
+//! of its partition; if that takes long, the partition is not fetched meanwhile. A shard whose queue is full blocks the
+//! loop, and with it fetching.
 
 mod dispatch;
 mod timing;
@@ -49,7 +54,7 @@ const FEED_MESSAGES_MAX: usize = 256;
 const DEAD_LETTER_WAIT: Duration = Duration::from_millis(200);
 /// Reading resumes once state is below this share of the budget.
 const RESUME_PERCENT: usize = 90;
-/// The ring buffers of all partitions share this fraction of the memory limit.
+/// Each partition retains its recent rows in a ring buffer. Together, the buffers use the memory limit divided by this.
 const RINGS_DIVISOR: usize = 32;
 
 /// The input queues of a reader thread. [Their senders](super::reader::ReaderChannels) unpark it.
@@ -89,7 +94,7 @@ pub struct IngestWorker {
 struct PartitionState {
     feed: PartitionFeed,
     meter: Option<Arc<PartitionMeter>>,
-    /// Records before this offset are already counted.
+    /// Records before this offset are already counted in the metrics. `Offset::MAX` while nothing is to be counted.
     counted: Offset,
     /// Records before this offset belong to the initial replay.
     rebuild_end: Offset,
@@ -247,6 +252,7 @@ impl IngestWorker {
         for received in received {
             let partition = received.partition();
             let mut actions = Vec::new();
+            // While too many frames wait for a sink, further ones are dropped as if the network had lost them.
             if let Some(state) =
                 self.feeds.get_mut(&partition).filter(|state| !state.halted && !state.paced.refuses(&received))
             {
@@ -275,6 +281,7 @@ impl IngestWorker {
         }
 
         let known = self.plans.latest().index;
+        // `since` begins with the known activation itself.
         let new = || plans.since(known).skip(1);
         for shard in self.shards.iter().flatten() {
             send_activations(shard, new());
@@ -358,6 +365,7 @@ impl IngestWorker {
         }
 
         let wait = self.poll_wait();
+        // Without a backlog, let records accumulate between reads.
         if let Some(pause) = self.outbox.pause(now()).filter(|_| !self.has_backlog) {
             return std::thread::park_timeout(wait.min(pause.to_duration()));
         }
@@ -372,6 +380,7 @@ impl IngestWorker {
         let traced = &self.context.metrics.traced;
         let mut dead_letters = Vec::new();
         let mut begun = None;
+        // The log timestamp of the last record. `Timestamp::MAX` means none, here as in a record.
         let mut newest = Timestamp::MAX;
         let mut replayed = 0;
         let mut records = 0;
@@ -406,6 +415,7 @@ impl IngestWorker {
 
                 let decoder = decoder.record_decoder();
                 let Some(outcome) = outcome else { return };
+                // The sampler selects every late or unusable record, and some others to check for input problems.
                 let is_selected = state.sampler.selects(decoder, record.offset, outcome);
                 if !is_selected {
                     return;
@@ -544,6 +554,7 @@ impl IngestWorker {
             ReaderCommand::Discovered(partition) => self.discovered(partition),
             ReaderCommand::Attach(positions) => self.attach(positions),
             ReaderCommand::Detach(ranges, _token) => {
+                // The attached ranges may predate a split, so first divide them as finely as `ranges`.
                 split_keys(&mut self.attached, ranges.iter().next().map_or(0, |range| range.bits));
                 self.attached.retain(|range, _| !ranges.contains(*range));
                 for state in self.feeds.values_mut() {
@@ -628,6 +639,7 @@ impl IngestWorker {
     fn perform(&mut self, partition: PartitionId, actions: Vec<FeedAction>) {
         for action in actions {
             match action {
+                // A frame goes through the queue for sinks if its source has any, or if earlier frames are still there.
                 FeedAction::Apply(frame, ranges)
                     if let Some(state) = self.feeds.get_mut(&partition)
                         && (self.plans.latest().plan.triggers_sinks(partition.source()) || !state.paced.is_empty()) =>

@@ -59,8 +59,8 @@ impl DeadLetterEraser {
         Ok(decoder.erasure_matcher().remains(&record))
     }
 
-    /// Returns the dead letter without erased data, or `None` if it is erased entirely. A row change that belongs to
-    /// another key loses only the erased version that it replaced.
+    /// Returns the dead letter without erased data, or `None` if it is erased entirely, in which case no payload
+    /// remains. A change-data-capture record whose new row belongs to another key stays, and loses only the old row.
     pub(crate) fn filter(&mut self, dead_letter: DeadLetter) -> Result<Option<DeadLetter>, DeadLetterError> {
         Ok(match self.remains(&dead_letter)? {
             None => Some(dead_letter),

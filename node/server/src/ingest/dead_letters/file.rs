@@ -1,8 +1,9 @@
 //! Stores dead letters in a redb file, and records which of them were replayed.
 //!
-//! The table `letters` stores each [entry] under its partition and its last offset. The entries of a partition never
-//! overlap, and a record that is read again replaces its dead letter. The table `replayed` has a *replay mark*, the
-//! partition and offset, for each dead letter that was replayed.
+//! An [entry] holds one or more dead letters (unusable records) of a partition. The table `letters` stores each entry
+//! under its partition and its last offset. The entries of a partition never overlap, and a record that is read again
+//! replaces its dead letter. The table `replayed` has a *replay mark*, the partition and offset, for each dead letter
+//! that was replayed.
 //!
 //! `rewrite` removes dead letters after an erasure, `expiry` removes old ones, and `marks` removes unused replay marks.
 
@@ -27,6 +28,7 @@ use crate::disk::database::{self, DatabaseFile};
 const CACHE_BYTES_MAX: usize = 16 << 20;
 const DEAD_LETTERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("letters");
 const REPLAYED: TableDefinition<'_, (u32, u64), ()> = TableDefinition::new("replayed");
+/// When dead letters without a usable timestamp were first seen, so that they can expire too.
 const FIRST_SEEN: TableDefinition<'_, (u32, u64), i64> = TableDefinition::new("first_seen");
 
 pub struct DeadLetterFile {
@@ -175,12 +177,14 @@ fn insert(
     merged.sort_by_key(|dead_letter| dead_letter.offset);
     merged.dedup_by_key(|dead_letter| dead_letter.offset);
 
+    // Older releases can read only entries with a single dead letter.
     let len_of = |remaining: &[&DeadLetter]| {
         if level >= FormatLevel::DEAD_LETTER_BATCHES { entry::batch_len(remaining) } else { 1 }
     };
     let mut remaining = merged.as_slice();
     let mut bytes = Vec::new();
     let mut entries = 0;
+    // The length is at least 1, so the split fails when nothing remains.
     while let Some((letters @ [.., last], rest)) = remaining.split_at_checked(len_of(remaining)) {
         entry::encode(letters, &mut bytes).map_err(damaged)?;
         table.insert((partition, last.offset), bytes.as_slice())?;

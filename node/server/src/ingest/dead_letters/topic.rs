@@ -141,6 +141,7 @@ impl DeadLetterTopic {
 
         self.send(&misdated, Omissions { timestamp: true, ..omitted })?;
         if dead_letters.len() == 1 {
+            // Omit the payload. If it was omitted already, omit the key and the headers too.
             return self.send(&oversized, Omissions { payload: true, key_and_headers: omitted.payload, ..omitted });
         }
         // Brokers refuse whole batches, so only a record that was sent alone is known to be too large.

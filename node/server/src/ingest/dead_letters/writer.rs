@@ -1,5 +1,6 @@
-//! Writes dead letters in batches on a separate thread, since a commit costs the same for one as for a hundred. A
-//! reader waits for its ticket before it releases the chunk. A failed write is retried until it succeeds.
+//! Writes dead letters (unusable records) in batches on a separate thread, since a commit costs the same for one as for
+//! a hundred. A log reader gets a *ticket* for each submission, and holds back the rows from the same offsets until
+//! that ticket is written. A failed write is retried until it succeeds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -77,6 +78,7 @@ impl DeadLetterWriter {
     #[must_use]
     pub fn is_full(&self) -> bool {
         let queue = self.shared.queue.lock();
+        // The queue may use 1/64 of the memory limit, up to `WAITING_BYTES_MAX`.
         queue.dead_letters.len() >= WAITING_MAX || queue.bytes >= memory::share(64, WAITING_BYTES_MAX)
     }
 
@@ -150,6 +152,7 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
             return;
         }
 
+        // Wait for more dead letters, unless an urgent submission is still unwritten.
         let may_linger = |queue: &mut Queue| queue.urgent <= shared.written.load(Ordering::Acquire) && !queue.closed;
         shared.changed.wait_while_for(&mut queue, may_linger, BACKLOG_LINGER);
         shared.changed.wait_while_until(&mut queue, |queue| !queue.closed, next_write);

@@ -10,6 +10,7 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::Timestamp;
 
 const HAS_PAYLOAD: u8 = 1;
+/// The record is a replayed dead letter, which bypasses the lateness check.
 const ADMITTED: u8 = 2;
 const HAS_KEY: u8 = 4;
 const HAS_HEADERS: u8 = 8;

@@ -106,12 +106,14 @@ impl LogCopy<'_, '_> {
             let (name, value) = entry?;
             meta.insert(name.value(), value.value())?;
         }
+        // Replacements may have headers.
         meta.insert("version", VERSION_WITH_HEADERS.to_le_bytes().as_slice())?;
         drop(meta);
 
         let mut bytes = 0;
         let count = self.partitions;
-        // The file may have more sources than this process has asked for.
+        // Go through the partitions of source 0, 1 and so on until a table is missing, because the file may have more
+        // sources than this process has asked for.
         for partition in (0..).map_while(|at: u32| PartitionId::of(SourceId((at / count) as u16), at % count)) {
             let name = table_name(partition);
             let rows = match reading.open_table(table(&name)) {
@@ -140,6 +142,7 @@ impl LogCopy<'_, '_> {
         offset: Offset,
         stored: &[u8],
     ) -> Result<Option<Vec<u8>>, redb::Error> {
+        // The marker that trimming leaves is not a record.
         if stored == trim::MARKER {
             return Ok(None);
         }

@@ -19,6 +19,7 @@ const BATCH_BYTES: usize = 1 << 20;
 pub(super) fn earliest(database: &Database, partitions: u32) -> Result<OffsetVector, redb::Error> {
     let reading = database.begin_read()?;
     let mut earliest = OffsetVector::default();
+    // Go through the partitions of source 0, 1 and so on, until a table is missing.
     for partition in (0..).map_while(|at: u32| PartitionId::of(SourceId((at / partitions) as u16), at % partitions)) {
         let rows = match reading.open_table(table(&table_name(partition))) {
             Err(TableError::TableDoesNotExist(_)) => break,

@@ -74,6 +74,7 @@ impl DeadLetterFile {
             undated_ends.raise(&examined.undated_ends);
 
             let Some(last) = examined.last else {
+                // `delete` is a write that waits for any running copy of the file, which removing old notes requires.
                 let note = |database: &Database| note_first_seen(database, &undated_ends, now, limit.cutoff);
                 return self.file.delete(note).map_err(failed);
             };
@@ -108,6 +109,7 @@ fn examine(database: &Database, from: Bound<EntryKey>, limit: &ExpiryLimit) -> R
         if letters.iter().any(|dead_letter| limit.has_expired(dead_letter)) {
             examined.expired.push(key.value());
         }
+        // A missing timestamp is stored as `Timestamp::MAX`.
         let is_undated = |dead_letter: &DeadLetter| dead_letter.timestamp > limit.now;
         if let Some(undated) = letters.iter().rfind(|entry| is_undated(entry) && !limit.has_expired(entry)) {
             examined.undated_ends.0.insert(undated.partition, undated.offset + 1);

@@ -28,7 +28,7 @@ impl WrittenOffsets {
         }
     }
 
-    /// Returns the key ranges that a pass must copy, and clears the recorded offsets.
+    /// Returns the ranges of (partition, offset) keys that a pass must copy, and clears the recorded offsets.
     fn take(&mut self, is_first: bool) -> Vec<RangeInclusive<(u32, u64)>> {
         let written = std::mem::take(&mut self.0).into_iter();
         match is_first {
@@ -39,8 +39,8 @@ impl WrittenOffsets {
 }
 
 impl DeadLetterFile {
-    /// Replaces each dead letter by what `filter` returns. All replay marks are retained, because they also apply to a
-    /// dead-letter topic.
+    /// Replaces each dead letter by what `filter` returns. The *marks*, which record the dead letters that were
+    /// replayed, are all retained, because they also apply to a dead-letter topic.
     pub(crate) fn rewrite(
         &self,
         mut filter: impl FnMut(DeadLetter) -> anyhow::Result<Option<DeadLetter>>,
@@ -76,6 +76,7 @@ impl DeadLetterFile {
                 }
             }
 
+            // The notes for expiry are few, and are copied whole in each pass.
             let mut first_seen = writing.open_table(FIRST_SEEN)?;
             for noted in reading.open_table(FIRST_SEEN)?.iter()? {
                 let (key, seen) = noted?;

@@ -1,6 +1,7 @@
-//! Runs backfills, which compute new features from past events before they are served (PROTOCOLS G). One control log
-//! entry begins a backfill, and a second one either switches to the new definitions or abandons them. The decision
-//! logic is in `featuregrid_actors::backfill`.
+//! Runs backfills, which compute new features from past events before they are served (PROTOCOLS G). One entry of the
+//! control log (the numbered changes of the definitions) begins a backfill, and its index identifies the backfill. A
+//! second entry either switches to the new definitions or abandons them. The decision logic is in
+//! `featuregrid_actors::backfill`.
 //!
 //! While a backfill runs, each node has a `reader`, which passes records through a `sender` to the shards, and a
 //! `supervisor`, which reports the progress and proposes the end.

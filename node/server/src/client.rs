@@ -46,6 +46,7 @@ pub async fn connect(address: &str, timeout: Duration) -> anyhow::Result<Feature
     Ok(FeatureGridClient::new(channel(address, timeout).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
+/// Lists the cluster's key ranges. With `busy`, also fetches the keys with the most events.
 pub async fn all_ranges(client: &mut AdminClient<NodeChannel>, busy: bool) -> anyhow::Result<Vec<Range>> {
     described_ranges(client, GetRangesRequest { busy, sizes: false }).await
 }
@@ -59,7 +60,7 @@ pub async fn described_ranges(
 
 /// A connector with the TLS certificates and the token from the configuration file or the environment.
 pub fn dial() -> anyhow::Result<NodeDialer> {
-    // The rest of the configuration may be meant for a node.
+    // Only the TLS settings and the token are used, because the rest of the configuration may be meant for a node.
     let effective = config::effective(None, &[])?;
     let tls = config::tls(&effective)?.map(TlsContext::load).transpose();
     let dialer = NodeDialer::new(tls.context("cannot load the certificates of `tls`")?);

@@ -146,7 +146,8 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Converts checked texts to types.
+    /// Converts checked texts to types. A text that does not parse as a number, size or duration is therefore a
+    /// keyword, such as `half`, `off` or `forever`, and usually becomes `None`.
     ///
     /// # Errors
     /// Settings that contradict each other.
@@ -214,6 +215,7 @@ impl NodeConfig {
                 Some("optional") => ClientCertificates::Optional,
                 _ => ClientCertificates::Required,
             },
+            // Set below, because it depends on the listen addresses.
             access: None,
             sinks: sinks::sink_settings(effective)?,
             schema_registry: registry_settings(effective)?,

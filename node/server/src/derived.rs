@@ -4,9 +4,9 @@
 //! tables or views. Each lookup is made once and written to a *derived log* in the object store, so that all replicas
 //! see the same values.
 //!
-//! - `loader`: writes the log's segments, for the partitions assigned to this node.
+//! - `loader`: writes the log's objects, called *segments*, for the partitions assigned to this node.
 //! - `parent` and `reads`: supply the loader with the parent's records and with the looked-up values.
-//! - `fill`: computes the lookups of past events for a backfill, on the owner of the first range.
+//! - `fill`: computes the lookups of past events for a backfill, on the node that owns the first key range.
 //! - `repair`: starts a backfill that replaces approximate lookups, on the same node.
 //! - `summary`: answers `featuregrid tables`.
 
@@ -53,7 +53,7 @@ pub(crate) struct DerivedSources {
     pub(crate) registry: Option<RegistryClient>,
     /// The memory limit of one loader for records that wait for their lookups.
     pub(crate) buffer_bytes: usize,
-    /// `backfill.repair`
+    /// The setting `backfill.repair`; `None` if repairs are off.
     pub(crate) repair_pause: Option<Span>,
 }
 
@@ -74,6 +74,8 @@ impl DerivedSources {
         let mut loaders: BTreeMap<SourceId, ThreadHandle> = BTreeMap::new();
         loop {
             let plan = plans.latest();
+            // Stop the loader of a source that neither the definitions in force nor a running backfill declares. With
+            // an expected end of 0, its logs are never behind.
             let obsolete = loaders.extract_if(.., |source, _| plan.derivations().declaring(*source).next().is_none());
             for (removed, _) in obsolete {
                 for log in self.logs(removed) {
@@ -84,6 +86,7 @@ impl DerivedSources {
             for source in plan.derivations().loaded_derived() {
                 segment_logs.set_pause(source, every(&plan, source));
                 for log in self.logs(source) {
+                    // The root partition is the parent's partition with the same number.
                     log.expected_end
                         .store(progress.log_end(plan.sources.root_partition(log.partition)), Ordering::Relaxed);
                 }
@@ -157,6 +160,7 @@ impl DerivedSources {
             }
 
             let segment = log.segment_with(offset).await.ok()??;
+            // The segment may have no record at this offset, in which case there are no rows.
             let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
             if let Some((place, record)) =
                 segment.records_from(offset).next().filter(|(place, _)| place.offset == offset)

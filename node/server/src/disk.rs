@@ -6,7 +6,7 @@
 //! DIR/dead_letters.redb  dead-letter records
 //! DIR/parts.redb         the snapshot cache, with a remote object store
 //! DIR/definitions.hash   identifies the definitions file of the last start
-//! DIR/erasure.done       identifies the last erasure whose records have left these files
+//! DIR/erasure.done       identifies the last erasure (deletion of keys) that was applied to these files
 //! (unnamed files)        evicted entities, for the lifetime of the process
 //! DIR/objects/           the default object store: control log, start offsets, leases, manifests
 //! ```
@@ -128,6 +128,7 @@ impl DataDir {
 
     /// Checks that the embedded log exists, unless no node has started here.
     pub fn require_log(&self) -> Result<(), DataDirError> {
+        // The hash file and a control log in the local object store show that a node has started here.
         let is_lost =
             !self.log().exists() && self.definitions_hash().exists() && self.objects().join("control").exists();
         if is_lost { Err(DataDirError::LostLog(self.log().display().to_string())) } else { Ok(()) }

@@ -41,8 +41,8 @@ impl ScanBounds {
         &self.plan.sources[self.source]
     }
 
-    /// Records may be skipped while all their events are before this time. The ids of such events have expired, so they
-    /// do not affect deduplication either.
+    /// The event time before which the log need not be read. Earlier events are too old or were replaced by an import,
+    /// and their ids have expired, so they do not affect deduplication either.
     fn skip_before(&self) -> Timestamp {
         let source = self.source();
         source.log_needed_from(self.from) - source.id_retention()
@@ -51,9 +51,11 @@ impl ScanBounds {
     /// The event time at which reading a partition can stop, because any further event before `to` would be late.
     fn stop_after(&self) -> Timestamp {
         let source = self.source();
+        // A row can be replaced at any later time, so reading never stops early.
         if source.has_row_key() {
             return Timestamp::MAX;
         }
+        // Use the largest lateness that the source has ever allowed.
         let earlier = source.past.earlier_rules.iter().map(|rules| rules.lateness_horizon);
         self.to + earlier.fold(source.lateness_horizon(), Ord::max)
     }

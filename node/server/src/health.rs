@@ -64,7 +64,9 @@ impl Default for HealthSettings {
     }
 }
 
-/// For each readable view, the series that identifies each of its features, followed by one for the view's staleness.
+/// For each view that clients can read, one *series* per feature, followed by one for the view's staleness. A series is
+/// the key under which profiles are stored. The key includes a hash of the feature's definition, so that a changed
+/// feature starts anew.
 type PlanSeries = Vec<Vec<HealthSeries>>;
 
 pub struct HealthMonitor {
@@ -73,6 +75,7 @@ pub struct HealthMonitor {
     me: Incarnation,
     plans: Arc<PlanRegistry>,
     objects: Arc<dyn ObjectStore>,
+    /// A cache of the series for one version of the definitions.
     series: Mutex<Option<(ControlIndex, Arc<PlanSeries>)>>,
     /// The profiles of what this process has served in each hour, and whether they have changed since they were stored.
     own: Mutex<BTreeMap<HealthHour, (HourProfiles, bool)>>,
@@ -111,7 +114,7 @@ impl HealthMonitor {
         self.plans.format_level() >= FormatLevel::HEALTH_PROFILES
     }
 
-    /// The series of the definitions with this control index, or `None` if the index was never in force.
+    /// The series of the definitions with this version number, or `None` if that version was never in force.
     fn series(&self, index: ControlIndex) -> Option<Arc<PlanSeries>> {
         let mut cached = self.series.lock();
         if let Some((_, series)) = cached.as_ref().filter(|(known, _)| *known == index) {
@@ -144,6 +147,7 @@ impl HealthMonitor {
             let Some(series) = self.series(batch.index) else { continue };
             let (profiles, is_changed) = own.entry(HealthHour::of(clock::wall())).or_default();
             *is_changed = true;
+            // `result` is the index of a feature, or `None` for the staleness.
             for (result, values) in batch.columns {
                 let view_series = &series[batch.view];
                 let staleness_index = view_series.len() - 1;

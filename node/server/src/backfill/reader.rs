@@ -40,6 +40,7 @@ struct BackfillReader<'a> {
     sender: FrameSender<'a>,
     schemas: SharedSchemas,
     past: PastReader<'a>,
+    /// The cached list of each source's event history files.
     catalogs: BTreeMap<SourceId, SourceHistory>,
     imports: BTreeMap<SourceId, StoredImport>,
     /// The looked-up values of each derived source whose fill is complete.
@@ -47,9 +48,10 @@ struct BackfillReader<'a> {
     next_fill_check: Instant,
 }
 
-/// The ranges that the node has or is restoring, and the positions of those that are in its shards.
+/// The key ranges that the node has or is restoring, and the log positions of those that are in its shards.
 pub(super) async fn replicas(services: &NodeServices) -> (RangeSet, RangePositions) {
     let ranges = services.router.replicas().view().wanted();
+    // The second argument has the offsets to wait for, so with none the shards reply immediately.
     let mut positions = services.router.positions(&ranges, &OffsetVector::default()).await;
 
     let progress = &services.progress;
@@ -63,7 +65,8 @@ pub(super) async fn replicas(services: &NodeServices) -> (RangeSet, RangePositio
     (ranges, positions)
 }
 
-/// Reads for the backfill of the latest activation. Returns when it is stopped, or when records cannot be read.
+/// Reads for the running backfill. `history` lists the activated versions of the definitions. Returns when the reader
+/// is stopped, or when records cannot be read.
 pub(super) fn run(
     services: &NodeServices,
     history: &ActivationHistory,
@@ -93,7 +96,7 @@ pub(super) fn run(
         let partitions = backfill.partitions.keys().filter(|partition| is_ready(partition.source()));
         let stretches: Vec<_> =
             partitions.filter_map(|partition| BackfillStretch::next(history, *partition, &positions)).collect();
-        // Nothing is left, or the shards have not activated the backfill yet.
+        // Nothing is left, or the shards have not activated the backfill yet. Pause without showing a reason.
         if stretches.is_empty() || stretches == previous_stretches {
             state.wait("")?;
         }
@@ -113,7 +116,8 @@ pub(super) fn run(
 fn schemas(services: &NodeServices, state: Arc<ReaderState>) -> SharedSchemas {
     let catalog = Arc::clone(&services.schemas);
     SharedSchemas::new(move |needed| {
-        // An imported record has no place in the log, and so cannot prove that a schema is unknown.
+        // An imported record has no log timestamp, which `Timestamp::MAX` denotes. Only a record with such a timestamp
+        // can prove that a schema is unknown.
         let needed = NeededSchema { logged_at: needed.logged_at.filter(|at| *at < Timestamp::MAX), ..needed.clone() };
         loop {
             match catalog.get(&needed) {
@@ -174,6 +178,7 @@ impl BackfillReader<'_> {
         sender.send(&mut decoder).map_err(PastError::of)
     }
 
+    /// Reads one batch of history files. A later round continues with the rest of the stretch.
     fn read_history(&mut self, mut stretch: BackfillStretch) -> Result<(), PastError> {
         let NodeServices { runtime, progress, .. } = self.services;
         let partition = stretch.partition;
@@ -202,6 +207,7 @@ impl BackfillReader<'_> {
             };
             let _ = self.past.read_history(partition.source(), file, on_record)?;
 
+            // Move to the end of the file: its next offset, and the maximum event time before that offset.
             decoder.records.skip_to(LogCursor { next: footer.to.next, max: footer.to.max });
             self.sender.send(&mut decoder).map_err(PastError::of)?;
             let Some(rest) = stretch.after(&decoder) else { return Ok(()) };
@@ -210,6 +216,7 @@ impl BackfillReader<'_> {
         Ok(())
     }
 
+    /// Reads the imported file in which the stretch begins. In an import, row numbers serve as offsets.
     fn read_import(&mut self, stretch: BackfillStretch) -> Result<(), PastError> {
         let NodeServices { runtime, objects, .. } = self.services;
         let id = stretch.partition.source();
@@ -256,6 +263,7 @@ fn process_record(
         filled.prepare(&mut decoder.records, record.offset)?;
     }
 
+    // `decode` returns `None` for a record that the decoder has already passed.
     let is_decoded = record.decode(&mut decoder.records, schemas, |_| {})?.is_some();
     if is_decoded {
         sender.after_record(decoder)?;

@@ -120,12 +120,14 @@ impl<'a> FrameSender<'a> {
         self.state.check()
     }
 
+    /// Whether some partition has records that reads cannot see yet, and its source lags by more than `LIVE_LAG_MAX`.
     fn is_live_behind(&self) -> bool {
         let NodeServices { visible, progress, .. } = self.services;
         let visible = visible.offsets();
         let is_stale = |source: SourceId| progress.staleness(source, &visible).is_some_and(|lag| lag > LIVE_LAG_MAX);
 
-        // Derived sources are ignored, because their staleness includes the pauses of their loaders.
+        // Derived sources (events with looked-up fields) are ignored, because their staleness includes the pauses of
+        // the tasks that make the lookups.
         let plan = self.services.plans.latest();
         let running =
             progress.running_partitions().into_iter().filter(|partition| !plan.sources.is_derived(partition.source()));

@@ -1,5 +1,8 @@
 //! Supervises each backfill that appears in the control log: runs its reader, publishes its progress, and proposes its
 //! end. When all nodes are complete, the coordinator proposes the *switch*, which puts the new definitions in force.
+//!
+//! The *control log* is the numbered sequence of definition changes. The *coordinator* is the node that owns the first
+//! key range. A *fill* computes the looked-up fields of a derived source's past events, which are read only afterwards.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -80,6 +83,7 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
                     backfills.progress_of_all().await.into_iter().map(|(_, progress)| progress).collect();
                 if may_switch(backfill.index, &members, services.router.ranges() as usize) {
                     crash::at(CrashPoint::BeforeSwitch);
+                    // If the backfill imports files, check them a last time. Only an outage is retried.
                     match ChangePlanner::new(services).check_import(&history.latest().plan, backfill).await {
                         Ok(()) => backfills.propose_end(backfill, BackfillEnd::Switched).await,
                         Err(error) if error.kind() != ErrorKind::Unavailable => {
@@ -146,6 +150,7 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
 
 /// The end offset of the table's load for this backfill, or `None` until that load has finished.
 fn staged_end(services: &NodeServices, backfill: &BackfillPlan, table: &ViewPlan) -> Option<Offset> {
+    // At older format levels, no load is staged for the new definitions, so the table's first load decides.
     if backfill.target.source_of(table).level < FormatLevel::STAGED_TABLES {
         return services.progress.first_loads.read().get(&table.source).copied();
     }

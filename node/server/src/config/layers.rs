@@ -19,7 +19,8 @@ use super::values::{SettingKind, has_credentials};
 const KAFKA: &str = "kafka.settings";
 const CONNECTIONS: &str = "connections.";
 /// Error messages never quote a line that contains one of these fragments, so that a secret stays hidden even if its
-/// key is misspelled. The punctuation matches URLs, and `NAME=VALUE` lines of headers and Kafka settings.
+/// key is misspelled. API tokens begin with `fg1_`. The punctuation matches URLs, and `NAME=VALUE` lines of headers and
+/// Kafka settings.
 const SECRET_FRAGMENTS: &[&str] = &["tok", "passw", "secret", "key", "headers", "auth", "pem", "fg1_", "://", "@", "="];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,6 +210,7 @@ impl SettingsMerger {
         for (key, name, value) in variables {
             match SettingSpec::of(&key).filter(|setting| setting.variable() == name) {
                 None if key.starts_with(CONNECTIONS) => {
+                    // Turn `connections.NAME__KEY` into `connections.NAME.KEY`.
                     let key = key.rsplit_once("__").map_or_else(|| key.clone(), |(name, key)| format!("{name}.{key}"));
                     let place = format!("environment {name}: ");
                     self.put_connection(
@@ -291,6 +293,7 @@ impl SettingsMerger {
             for (name, value) in KafkaSettings::parse(text.lines()).unwrap_or_default().into_pairs() {
                 self.insert_kafka(&name, value, origin.clone());
             }
+            // The group itself gets only an empty placeholder, which is listed if there are no Kafka settings.
             self.values.entry(setting.name).or_insert(SettingValue { value: None, origin, kind: setting.kind });
             return;
         }

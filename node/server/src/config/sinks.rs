@@ -15,6 +15,7 @@ use crate::sinks::connection::{ConnectionHeaders, ConnectionSettings, SCHEMES};
 
 pub(super) fn sink_settings(effective: &EffectiveSettings) -> Result<SinkSettings, ConfigError> {
     let connections = effective.connections().map(|name| Ok((name.to_owned(), connection(effective, name)?)));
+    // `forever` does not parse, and so becomes `None`.
     let retention = |name| Span::parse(effective.get(name)?).ok();
     Ok(SinkSettings {
         is_enabled: true,
@@ -45,10 +46,11 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     }
 
     let kafka = KafkaSettings::parse(text("settings").unwrap_or_default().lines());
+    // A `ReloadedValue` is the text itself or, for `file:PATH`, the current content of that file.
     let secret = |key| {
         text(key).as_deref().map(ReloadedValue::line).transpose().map_err(|why| refused(key, &format!("{why:#}")))
     };
-    let headers = text("headers").map(|setting| ReloadedValue::secret(&setting, headers)).transpose();
+    let headers = text("headers").map(|setting| ReloadedValue::secret(&setting, parse_headers)).transpose();
     Ok(ConnectionSettings {
         user: text("user"),
         password: secret("password")?,
@@ -64,7 +66,7 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
 
 /// Parses one `NAME=VALUE` header per line. An error gives only the line number, because any part of the text may be a
 /// secret.
-fn headers(lines: &str) -> anyhow::Result<ConnectionHeaders> {
+fn parse_headers(lines: &str) -> anyhow::Result<ConnectionHeaders> {
     let header = |line: &str| {
         let (name, value) = line.split_once('=').context("write NAME=VALUE")?;
         let header_name = name.trim().to_owned();

@@ -3,6 +3,10 @@
 //!
 //! Only the coordinator, the owner of the first range, starts a fill. The fill first waits until the history contains
 //! everything that the lookups depend on.
+//!
+//! A *derived source* consists of the events of a parent source, with fields that are looked up in tables or views. The
+//! backfill begins with an entry in the control log. `served` is the plan (the compiled definitions) in force, and the
+//! backfill's `target` is the plan that replaces it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -128,6 +132,9 @@ impl RunningFill<'_> {
         }
 
         self.await_second_reads().await;
+
+        // The history must cover this source and its parent up to the beginning of the backfill, and each looked-up
+        // source up to its current end.
         let target = &self.backfill.target;
         let mut needed = self.backfill.at.offsets.clone();
         needed.0.retain(|partition, _| {
@@ -149,6 +156,7 @@ impl RunningFill<'_> {
     /// events.
     async fn await_second_reads(&self) {
         let target = &self.backfill.target;
+        // If the time of the newest event is unknown, the age is negative, so that every `wait` applies.
         let age = clock::wall() - self.backfill.at.max_event_time(self.source).unwrap_or(Timestamp::MAX);
         let waits = target
             .sources
@@ -166,10 +174,13 @@ impl RunningFill<'_> {
 
     /// The offsets up to which the history of a looked-up view is needed. An error describes what is not ready yet.
     async fn ends_of(&self, view: &ViewPlan) -> Result<OffsetVector, ClassifiedError> {
+        // `stages` holds for a table that the backfill reloads. Any other view is needed up to the current end of its
+        // source, and up to the ends that the backfill has recorded for a new source.
         if !self.backfill.stages(view) {
             let mut ends = self.backfill.request.ends.clone();
             ends.0.retain(|partition, _| partition.source() == view.source);
-            ends.raise(&self.node.ends_after(clock::monotonic(), &self.backfill.target, view, false).await?);
+            let loads_files = false;
+            ends.raise(&self.node.ends_after(clock::monotonic(), &self.backfill.target, view, loads_files).await?);
             let is_loaded = !self.served.sources.has_table_log(view.source)
                 || self.services.progress.first_loads.read().contains_key(&view.source);
             if !is_loaded {
@@ -243,10 +254,13 @@ impl RunningFill<'_> {
         let registry = self.node.registry.clone();
         let job_progress = Arc::clone(&progress);
         let mut work = std::pin::pin!(background::run(move || {
+            // An eighth of the memory limit, up to 4 GiB.
             let memory = memory::share(8, 4 << 30);
             let job =
                 FillJob { history: &history, backfill: &backfill, source, reader, registry, memory, threads: cores() };
             let index = job.run(&job_progress).map_err(PastError::of)?;
+            // An addition only adds imported rows to the served views, so it cannot change the values of events that
+            // they already contain. `corrected` counts such events.
             if backfill.is_addition() && index.corrected > 0 {
                 return Err(ClassifiedError::refused(
                     "events have arrived whose lookups see the new rows; repeat the import",

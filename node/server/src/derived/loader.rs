@@ -1,4 +1,6 @@
-//! The thread that writes the derived log of one source, for the partitions assigned to this node.
+//! The thread that writes the derived log of one source, for the partitions assigned to this node. A *derived log* has
+//! the records of a parent source, enriched with values that are looked up in tables or views. Each of its partitions
+//! mirrors one of the parent, called its *root partition*.
 //!
 //! Each step reads new records of the parent source, makes their lookups in one *round*, and appends the enriched
 //! records to the object store as a *segment* when one is due. `DerivedLoader` buffers the records and makes the
@@ -27,12 +29,12 @@ use super::reads::LookupRound;
 use super::{CHECK_INTERVAL, DerivedSources, every};
 use crate::services::NodeServices;
 
-/// Lookups are made at least this often, regardless of the segment interval `every`, because an entity retains only a
-/// few recent rows with their exact times.
+/// Lookups are made at least this often, regardless of the segment interval `every`. A lookup is made for its event's
+/// time, and a view can answer exactly only for recent times.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a loader without work looks for records.
 const IDLE_INTERVAL: Duration = Duration::from_millis(25);
-/// How long steps must fail before that is reported. Longer than a takeover, so that only lasting failures are shown.
+/// How long steps must fail before that is reported. Longer than a failover, so that only lasting failures are shown.
 const PATIENCE: Duration = Duration::from_secs(8);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,7 +53,7 @@ struct LoaderThread<'a> {
     round: Option<LookupRound>,
     /// Whether file-backed tables must be reloaded before the next lookups, because they may have changed while this
     /// loader was not running.
-    has_paused: bool,
+    must_reload_files: bool,
     /// The beginning of the last round that has written a segment.
     written: Option<Instant>,
 }
@@ -68,7 +70,7 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
         parent: ParentReader::new(services, source, node.buffer_bytes),
         partitions: Vec::new(),
         round: None,
-        has_paused: true,
+        must_reload_files: true,
         written: None,
     };
 
@@ -91,7 +93,7 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
                 node.report(&thread.name, TaskKind::DerivedLoader, status);
             }
             Err(error) if last_success.elapsed() >= PATIENCE + delay_of_chain(thread.loader.plan(), source) => {
-                thread.has_paused = true;
+                thread.must_reload_files = true;
                 let help = "no event is lost meanwhile; see `featuregrid tables`";
                 obstacle.report(format!("the lookups of `{}`: {error}", thread.name), help);
                 // The loader retries after every kind of error, so its published state is always `waiting`.
@@ -121,12 +123,13 @@ impl LoaderThread<'_> {
         let began = Instant::now();
         self.follow_cluster()?;
 
+        // There is no work if the parent has no new records, and the stored log has all that the loader has read.
         let is_unwritten = |partition: &PartitionId| {
             Some(self.services.segment_logs.of_derived(*partition).end()) < self.loader.next_offset(*partition)
         };
         if !self.parent.is_ahead(&self.loader, &self.partitions) && !self.partitions.iter().any(is_unwritten) {
             if self.partitions.is_empty() {
-                self.has_paused = true;
+                self.must_reload_files = true;
                 return Ok(CHECK_INTERVAL);
             }
             return Ok(IDLE_INTERVAL);
@@ -135,10 +138,10 @@ impl LoaderThread<'_> {
         // A read error is returned only at the end, so that the records before it are still written.
         let read_result =
             if self.round.is_none() { self.parent.read(&mut self.loader, &self.partitions) } else { Ok(()) };
-        let round = self.round.get_or_insert_with(|| LookupRound::new(self.has_paused));
+        let round = self.round.get_or_insert_with(|| LookupRound::new(self.must_reload_files));
         self.services.runtime.block_on(round.complete(self.node, &mut self.loader))?;
         if round.has_read() {
-            self.has_paused = false;
+            self.must_reload_files = false;
         }
         self.round = None;
 
@@ -166,6 +169,7 @@ impl LoaderThread<'_> {
 
         let plan = Arc::clone(self.loader.plan());
         let mut assigned = progress.partitions_of(self.source);
+        // The log must have answered since the node started, and the source must still be declared.
         let is_running = progress.rebuild.has_begun() && plan.derivations().declaring(self.source).next().is_some();
         assigned.retain(|partition| {
             let parent = plan.sources.root_partition(*partition);
@@ -182,6 +186,7 @@ impl LoaderThread<'_> {
         }
 
         for &partition in &self.partitions {
+            // A partition without a next offset is not running in the loader. Start it at the end of its stored log.
             if self.loader.next_offset(partition).is_none() {
                 let head = runtime.block_on(segment_logs.of_derived(partition).refresh())?;
                 self.loader.start(partition, &head, progress.start_offset(plan.sources.root_partition(partition)));
@@ -193,6 +198,7 @@ impl LoaderThread<'_> {
 
     /// Appends all segments that are ready, and returns whether there were any.
     fn write(&mut self) -> Result<bool, ClassifiedError> {
+        // Only records that this node has already applied in the parent may be written.
         let visible = self.parent.visible(&self.loader, &self.partitions);
         let mut has_written = false;
         while self.services.plans.latest().index == self.loader.plan().index {

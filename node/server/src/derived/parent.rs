@@ -2,6 +2,9 @@
 //! Records come from the parent's log, or from its event history where retention has deleted them from the log.
 //!
 //! The loader may write only records that are *visible*, which means that this node has applied them in the parent.
+//!
+//! Each partition of the derived source mirrors the parent's partition with the same number. `root_partition` maps from
+//! the former to the latter, and `in_source` maps back.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -42,8 +45,9 @@ pub(super) struct ParentReader<'a> {
     history: Option<SourceHistory>,
     /// The partitions that are not read until the node has applied more than this offset.
     held: BTreeMap<PartitionId, Offset>,
-    /// The parent's visible offsets at some earlier time. All records below them count as arrived by that time, so the
-    /// records of a backlog share one lookup `wait`.
+    /// The parent's visible offsets at some earlier time. A lookup that finds nothing may be repeated a configured
+    /// `wait` after its record arrived. All records below these offsets count as arrived by that earlier time, so a
+    /// backlog waits only a single time.
     backlog: Option<LogEndSample>,
 }
 
@@ -99,6 +103,7 @@ impl<'a> ParentReader<'a> {
             return;
         }
         for (partition, offset) in visible.0 {
+            // All visible records are written, and the loader has read beyond them.
             if self.services.segment_logs.of_derived(partition).end() >= offset
                 && loader.next_offset(partition) > Some(offset)
             {
@@ -173,6 +178,7 @@ impl<'a> ParentReader<'a> {
                 }
                 LogEvent::End(parent, end) => loader.skip_to(parent.in_source(self.source), LogCursor::start(end)),
             });
+            // After a failure, the consumer may be ahead of the loader, and must seek again.
             self.is_assigned = polled.is_ok() && taken.is_ok();
             match polled {
                 Err(LogError::Retention { partition, earliest, .. }) => {
@@ -218,6 +224,8 @@ impl<'a> ParentReader<'a> {
         let reader = PastReader::new(&plan, self.services, &is_cancelled);
         for piece in reader.scan(&history, first..earliest, ScanLength::OneBatch)? {
             let file = match piece? {
+                // A file with `is_missing` is a placeholder for records that were deleted before they could be
+                // archived.
                 HistoryPiece::File(file) if !file.footer.is_missing => *file,
                 HistoryPiece::File(file) => return Err(lacks(file.footer.from.next.max(first), String::new())),
                 HistoryPiece::Gap(offset, lost) => {

@@ -1,4 +1,5 @@
-//! Makes the lookups of a derived source's loader, as reads of tables and views.
+//! Makes the lookups of a derived source, whose events are enriched with values read from tables and views. The
+//! source's *loader* buffers the events, and requests their lookups in *rounds*.
 //!
 //! A lookup must see everything that the looked-up source contained when the event arrived (PROTOCOLS L R6). So each
 //! round first determines the current end offsets of those sources, and its reads wait for these offsets.
@@ -104,7 +105,7 @@ impl DerivedSources {
         }
     }
 
-    /// Loads the view's table if necessary, and returns the end of the table log.
+    /// Loads the view's table if necessary, and returns the end of the table log, which stores the loaded rows.
     async fn table_end(
         &self,
         plan: &Plan,
@@ -113,7 +114,9 @@ impl DerivedSources {
     ) -> Result<OffsetVector, ClassifiedError> {
         let name = &plan.source_of(view).name;
         let has_files = plan.source_of(view).files().is_some();
-        // A table that a backfill is still loading is not waited for. Lookups in it are marked for a later repair.
+        // A table from a topic is always loaded, and one from files only on request. A table that a backfill is
+        // reloading (`stages`) is not waited for; lookups in it are marked for a later repair. An end of 0 falls back
+        // to `known_end` below.
         let must_load = (loads_files || !has_files) && !plan.backfill().is_some_and(|backfill| backfill.stages(view));
         let loaded =
             if must_load { self.tables.catch_up(view.source, Instant::now() + LOAD_TIMEOUT).await } else { Ok(0) };
@@ -134,6 +137,7 @@ fn awaited_ends(
     start_offset: impl Fn(PartitionId) -> Offset,
 ) -> Result<OffsetVector, ClassifiedError> {
     ends.0.retain(|partition, end| partition.source() == source && *end > start_offset(*partition));
+    // A halted partition is sampled with the end `Offset::MAX`.
     if ends.0.values().any(|end| *end == Offset::MAX) { Err(unknown_ends()) } else { Ok(ends) }
 }
 
@@ -168,6 +172,8 @@ async fn read(
     let mut answers = Vec::with_capacity(batch.reads.len());
     let mut chunk_size = batch.reads.len();
     while let Some(reads) = batch.reads[answers.len()..].chunks(chunk_size).next() {
+        // `sent` has the values of the view's request fields. Each lookup has one row of them, whereas the router
+        // expects one column for each field.
         let column = |value| reads.iter().map(|read| read.sent.row(0).get(value).clone()).collect();
         let read = RoutedRead {
             index: plan.index,

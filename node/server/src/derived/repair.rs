@@ -1,6 +1,9 @@
-//! Starts repairs of derived sources (PROTOCOLS L R11). A lookup that could not be made exactly for its event's time,
-//! for example after an outage, is stored with a *mark*. A repair is an automatic backfill that recomputes such
-//! lookups. Only the coordinator, the owner of the first range, starts one.
+//! Starts repairs of derived sources (PROTOCOLS L R11), which enrich the events of a *parent* source with looked-up
+//! values and store them in a *derived log*.
+//!
+//! A lookup that could not be made exactly for its event's time, for example after an outage, is stored with a *mark*.
+//! A repair is an automatic backfill that recomputes such lookups. Only the coordinator, the owner of the first range,
+//! starts one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,6 +53,7 @@ impl SourceRepairs {
         let served = &history.latest().plan;
         let name = &served.sources[source].name;
 
+        // No other backfill may be running, and the node must have caught up with the log after its start.
         let may_repair =
             services.is_coordinator() && served.backfill().is_none() && services.progress.rebuild.has_ended();
         let due = if may_repair { DueRepair::of(&history, source, &node.heads(source)) } else { None };
@@ -127,6 +131,7 @@ fn outcome_of(next_change: Option<&ControlChange>) -> Result<(), ClassifiedError
     }
 }
 
+/// Plans a backfill that leaves the definitions unchanged, repairs `source`, and recomputes the views in `rebuild`.
 async fn plan(
     node: &DerivedSources,
     served: &Arc<Plan>,

@@ -1,5 +1,8 @@
 //! Summarizes the state of the derived sources (sources that enrich the events of a parent source with lookups), for
 //! `featuregrid tables` and the metrics.
+//!
+//! A *loader* writes the enriched records to the object store, as *segments*. A *fill* computes the lookups of past
+//! events, and a *repair* recomputes lookups that were approximate.
 
 use std::collections::BTreeSet;
 
@@ -36,6 +39,8 @@ impl DerivedSources {
         for cursor in heads.values().filter_map(SegmentHead::derived) {
             counts += cursor.counts;
         }
+        // `later`, `rounded` and `unfilled` count approximate lookups: made at a later time than the event's, at a
+        // rounded time, or before the view was ready.
         let LoaderCounts { copied, refused, later, rounded, unfilled, missed } = counts;
 
         let visible = self.services.visible.offsets();
@@ -55,6 +60,7 @@ impl DerivedSources {
         };
 
         let derived = v1::DerivedSummary {
+            // A derived source shares the imports of its parent, so this is the parent's name.
             parent: source.import_name().to_owned(),
             copied,
             refused,
@@ -63,7 +69,9 @@ impl DerivedSources {
             rounded,
             unfilled,
             needs_repair: due.is_some(),
+            // Whether the repair is for events that arrived while a backfill changed what they look up.
             completes_change: due.is_some_and(|due| due.completes.is_some()),
+            // 0 if there has been no fill.
             fill_index: source.past.derived.fill.unwrap_or_default().0,
             filled: 0,
             missed,

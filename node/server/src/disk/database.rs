@@ -27,7 +27,8 @@ pub(crate) struct DatabaseFile {
     path: PathBuf,
     cache_bytes: usize,
     state: Mutex<FileState>,
-    /// Held during a write, and while a copy takes the place of the file.
+    /// Held during a write, and while a copy takes the place of the file. The rename of such a copy must be synced
+    /// before the next write.
     writing: Mutex<PendingRename>,
     /// Held while a copy is made.
     replacing: Mutex<()>,
@@ -138,7 +139,8 @@ fn open(path: &Path, cache_bytes: usize) -> Result<Database, redb::Error> {
     std::panic::catch_unwind(open).unwrap_or_else(|_| Err(redb::Error::Corrupted("its header is not valid".to_owned())))
 }
 
-/// Commits twice, so that the commit before the latest one has the changes too.
+/// Commits, and then adds an empty commit. If the latest commit is damaged later, redb falls back to one that still has
+/// the changes.
 pub(crate) fn commit(database: &Database, transaction: WriteTransaction) -> Result<(), redb::Error> {
     transaction.commit()?;
     let repeat = || -> Result<(), redb::Error> { Ok(database.begin_write()?.commit()?) };

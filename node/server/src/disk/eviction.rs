@@ -1,4 +1,5 @@
-//! Stores the evicted entities of one shard in a temporary redb file.
+//! Stores the evicted entities of one shard in a temporary redb file. Each entity is one *record*, addressed by a
+//! number.
 //!
 //! The content can be rebuilt from snapshots and the log, so the file is unlinked, starts empty and is never synced.
 //! Any error stops the shard, which restarts with a new file.
@@ -98,6 +99,7 @@ impl EvictionStore for EvictionFile {
         let begin = clock::monotonic();
         let mut records = Vec::with_capacity(numbers.len());
         if let Some(older) = &mut self.older {
+            // The numbers ascend, and the older file has the lowest ones, so its records come first.
             let in_older = &numbers[..numbers.partition_point(|number| older.holds(*number))];
             records.extend(older.read(in_older).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?);
         }

@@ -1,6 +1,9 @@
 //! Removes erased records from this node's data folder (PROTOCOLS X R6): from the eviction files, the dead-letter file,
 //! the embedded log and the snapshot cache. A marker file records the last erasure that was completed here.
 //!
+//! An *erasure* deletes all data of some keys up to certain log offsets, and is identified by its index in the control
+//! log. A component has *passed* an erasure when it has processed all records before those offsets.
+//!
 //! `log` applies the erasures to the embedded log, and `search` looks for keys in all of the node's data.
 
 mod log;
@@ -43,6 +46,7 @@ impl LocalData {
     pub(crate) async fn clean(&self, erasure: ControlIndex) -> Result<(), ClassifiedError> {
         let history = self.services.plans.wait_for(erasure).await;
         let stored_marker = std::fs::read_to_string(self.data.last_erasure()).unwrap_or_default();
+        // Nothing is left to do if the marker names this erasure or a later one.
         if history
             .latest()
             .plan
@@ -84,6 +88,7 @@ impl LocalData {
         let NodeServices { plans, objects, log, .. } = &*self.services;
         let Some(erasure) = plan.erasures.all().last() else { return Ok(()) };
 
+        // A write that began before the erasure was known may still add dead letters of the erased keys.
         self.dead_letters.await_write();
         let mut eraser = DeadLetterEraser::new(plan, &plans.history(), objects);
         self.dead_letter_file

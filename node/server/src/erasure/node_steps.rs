@@ -59,6 +59,7 @@ async fn passed(services: &NodeServices) -> Option<ControlIndex> {
     let NodeServices { router, plans, progress, .. } = services;
     let plan = plans.latest();
     let view = router.replicas().view();
+    // The ranges that receive rows from the log readers. Each must report its positions.
     let fed = view.fed();
     let positions = router.positions(&fed, &OffsetVector::default()).await;
     let is_restoring = view.states().any(|(_, state)| state == ReplicaState::Restoring);
@@ -66,6 +67,7 @@ async fn passed(services: &NodeServices) -> Option<ControlIndex> {
         return None;
     }
 
+    // The offsets that every replica has reached. A node without replicas has passed all erasures.
     let reached = progress.with_starts(offsets(&common(positions.values())));
     Some(if positions.is_empty() { plan.erasures.last_index() } else { plan.erasures.last_passed(&reached) })
 }

@@ -3,6 +3,9 @@
 //! The rewrite must wait until the event history and the sinks have processed all records before the erasure. Then a
 //! *pass* visits all objects in path order, and stores checkpoints from which it can resume. A pass is invalid if it
 //! overlaps a *fill*, the stage of a backfill that stores the lookups of past events.
+//!
+//! An erasure applies to the records before its *activation offsets*, and is identified by its index in the control
+//! log.
 
 use std::sync::Arc;
 
@@ -58,6 +61,7 @@ async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) 
         get_stored(&*services.objects, &ObjectKey::HistoryCoverage).await?.unwrap_or_default();
     for (partition, end) in ends(services, erasure) {
         let id = partition.source();
+        // Even with the history turned off, it is written for tables, derived sources and the sources that these read.
         let Some(source) = plan.source(id).filter(|_| services.has_history || plan.derivations().needs_history(id))
         else {
             continue;
@@ -95,16 +99,18 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
         stored.merge(get_stored(&*services.objects, &listed.key).await?.unwrap_or_default());
     }
 
-    // A sink that is behind reads segments again, also for the records of other entities.
+    // A sink matters if it may still send an erased key. A sink also matters if its source is stored as segments in the
+    // object store, because it may still need the erased records there for other entities.
     let is_concerned = |sink: &SinkPlan| {
         plan.sources.has_segments(sink.source)
             || plan.erasure_rules().sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name))
     };
+    // Sinks that are triggered by reads, or were added after the erasure, have no earlier records to deliver.
     for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && sink.since < erasure.index && is_concerned(sink))
     {
-        let table = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
+        let positions = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
         let delivered = |range, partition| {
-            let cursor = table.get(range).and_then(|(_, position)| position.cursors.get(&partition));
+            let cursor = positions.get(range).and_then(|(_, position)| position.cursors.get(&partition));
             cursor.map_or(sink.start.offsets.get(partition), |cursor| cursor.next)
         };
 
@@ -140,6 +146,7 @@ fn resume(services: &NodeServices, pass: &ObjectPass<'_>, erasure: ControlIndex)
     let plan = pass.history.plan(erasure).ok_or_else(|| ClassifiedError::internal("the erasure has no plan"))?;
     let stored = pass.runtime.block_on(records::read::<ErasureProgress>(services, ObjectKey::ErasureProgress));
     let checkpoint = stored.map_err(ClassifiedError::from)?.and_then(|stored| stored.checkpoint());
+    // The path that an interrupted pass for this erasure has reached. An empty path starts from the beginning.
     let done = checkpoint.filter(|checkpoint| checkpoint.erasure == erasure).map(|checkpoint| checkpoint.path);
 
     let save = |path| {

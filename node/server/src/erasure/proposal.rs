@@ -3,6 +3,9 @@
 //! The entry removes all records of some keys before its activation offsets. So the proposer first waits until the
 //! cluster has read its logs to the end. It then *holds* (pauses) the loaders of the affected tables, so that they
 //! append no row of these keys after the activation offsets, and activates the entry.
+//!
+//! A *control entry* is a numbered change that comes into force on all nodes at the same log offsets, its *activation
+//! offsets*. A *loader* copies a table's rows to the table's log in the object store, as *segments*.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -59,6 +62,7 @@ pub(super) async fn has_broken_hold(services: &NodeServices, index: ControlIndex
     let Some(erasure) = history.plan(index).and_then(|plan| plan.erasures.all().last()) else { return Ok(false) };
     for (table, held) in &erasure.request.tables {
         let log = services.segment_logs.of(*table);
+        // Each segment records the last erasure that its loader knew. Check the first one after the hold.
         if log.refresh().await?.end > held.log_end
             && log.segment_with(held.log_end).await?.is_none_or(|next| next.head.cursor.ledger.last_erasure < index)
         {
@@ -92,7 +96,8 @@ async fn activate(
     }
 }
 
-/// Waits until no repair is running, because the erasure's entry would cancel it. Returns the plan then in force.
+/// Waits until no repair (an automatic backfill of lookups) is running, because the erasure's entry would cancel it.
+/// Returns the plan then in force.
 async fn after_repairs(services: &NodeServices, deadline: Instant) -> Result<Arc<Plan>, ClassifiedError> {
     loop {
         let plan = services.plans.latest();
@@ -123,7 +128,7 @@ async fn attempt(
     services.activate(&change, plan.revision(), deadline.into()).await.map(|applied| applied.index).map_err(|error| {
         match error {
             ApplyError::Superseded | ApplyError::Refused(_) => other_change().into(),
-            // Only an aborted entry ends the wait early.
+            // A timeout before the deadline means that the entry was aborted, so nothing was erased.
             ApplyError::Timeout(why) if Instant::now() < deadline => {
                 ClassifiedError::unavailable(format!("{why}; check `featuregrid members`, then try again")).into()
             }
@@ -139,7 +144,8 @@ fn other_change() -> ClassifiedError {
 
 /// Waits until the offsets of the next activation cannot be below `ends`.
 async fn reach(services: &NodeServices, ends: &OffsetVector, deadline: Instant) -> Result<(), ClassifiedError> {
-    // A node without replicas, such as a drained one, has only the snapshots of the others to go by.
+    // An activation takes effect no earlier than the offsets that this node's replicas have reached. A node without
+    // replicas, such as a drained one, must wait until the snapshots of the other nodes have reached `ends`.
     let has_replicas = || !services.router.replicas().view().fed().is_empty();
     if services.reaches(ends, deadline).await
         && (has_replicas() || timeout_at(deadline.into(), services.make_durable(ends)).await.is_ok())

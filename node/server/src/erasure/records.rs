@@ -1,5 +1,6 @@
-//! Reads and writes the records in the object store that track the progress of erasures. A damaged record is treated as
-//! no progress, and the next write replaces it.
+//! Reads and writes the small objects (*records*) that track the progress of erasures, which delete all data of some
+//! keys. The object store has one record for the cluster, and one for each node. A damaged record is treated as no
+//! progress, and the next write replaces it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,8 +27,9 @@ pub(super) async fn read<T: StoredRecord>(services: &NodeServices, key: ObjectKe
     }
 }
 
-/// Applies `change` to a stored record, provided that this node holds its lease. Returns whether the change was stored.
-pub(super) async fn change<T>(services: &NodeServices, key: ObjectKey, change: impl Fn(&mut T)) -> bool
+/// Applies `modify` to a stored record, provided that this node holds its lease (its right to write). Returns whether
+/// the change was stored.
+pub(super) async fn change<T>(services: &NodeServices, key: ObjectKey, modify: impl Fn(&mut T)) -> bool
 where
     T: StoredRecord + Clone + Default,
 {
@@ -37,12 +39,14 @@ where
 
     let written = update::<T>(&*services.objects, &key, WRITE_TIMEOUT, |stored| {
         let mut record = stored.ok().flatten().unwrap_or_default();
-        change(&mut record);
+        modify(&mut record);
         Ok(Some(record))
     });
     written.await.is_ok()
 }
 
+/// The progress of all live nodes. `boot` numbers the runs of a node's process, and progress that an earlier run has
+/// stored is ignored.
 pub(super) async fn live_members(services: &NodeServices) -> Result<Vec<ErasureMember>, RecordError> {
     let read_member = |member: LiveMember| async move {
         let Incarnation { node, boot } = incarnation(services, &member);
@@ -78,6 +82,7 @@ pub(super) fn live_incarnations(services: &NodeServices) -> Vec<Incarnation> {
     services.live_members().iter().map(|member| incarnation(services, member)).collect()
 }
 
+/// The current run of a member's process. The member without a `peer` is this node.
 fn incarnation(services: &NodeServices, member: &LiveMember) -> Incarnation {
     member.peer.as_ref().map_or(services.me, |peer| peer.member)
 }

@@ -27,6 +27,7 @@ pub(crate) struct PreparedErasure {
     pub(crate) views: Vec<String>,
     pub(crate) sources: Vec<String>,
     pub(crate) warnings: Vec<String>,
+    /// Whether an affected source has a row key, so that the erasure also deletes rows from it.
     has_changing_rows: bool,
 }
 
@@ -54,8 +55,8 @@ impl ErasureService {
         })
     }
 
-    /// Erases the keys, and erases them again if a table loader has resumed too early. Returns the index of the last
-    /// control entry.
+    /// Erases the keys, and returns the erasure's index in the control log. Table loaders are paused (*held*)
+    /// meanwhile. If one has resumed too early, it may have brought rows back, so the keys are erased again.
     pub(crate) async fn erase(
         &self,
         prepared: &PreparedErasure,

@@ -7,6 +7,9 @@
 //! - `archived`: snapshots, the event history and the sinks need no more log records from before the erasure.
 //! - `rewritten`: the erased records are removed from the other stored objects.
 //!
+//! A rewrite is one *pass* over the objects. An interrupted pass resumes from its *checkpoint*, which is stored as a
+//! line of `ErasureProgress::problems`.
+//!
 //! Two coordinators may overlap, because every step is idempotent and the stored indexes only rise.
 
 use std::sync::Arc;
@@ -46,6 +49,8 @@ pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch:
         if collected < rebased
             && let Some(parts) = try_list(&*services.objects, ObjectPrefix::Parts).await
         {
+            // The lowest erasure that all remaining parts include. The store's self-test objects are named like parts,
+            // and are ignored.
             collected = passed_by_parts(parts.into_iter().map(|part| part.key).filter(|key| !is_trial(key)), rebased);
         }
 
@@ -68,9 +73,10 @@ pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: wa
         match state.due_rewrite().filter(|due| *due > steps.rewritten) {
             Some(due) if steps.passes.allows(due, clock::monotonic()) => tokio::select! {
                 () = steps.rewrite(services, due) => {}
-                // Abandon the pass if this node stops being the coordinator.
+                // Abandon the pass if this node stops being the coordinator, whose range has the hash 0.
                 _ = services.router.replicas().wait_until(|view| !view.owned.contains_hash(KeyHash(0))) => continue,
             },
+            // No rewrite is outstanding, so earlier failures are obsolete.
             None if steps.rewritten >= steps.archived => steps.failures.clear(),
             _ => {}
         }
@@ -137,7 +143,8 @@ impl ObjectSteps {
                 tracing::warn!(%index, error = problems[0], "cannot erase records from some objects; see `featuregrid erase status`");
                 self.passes.note(index, began, now);
                 self.failures = problems;
-                // The remedy may restore objects from before the checkpoint, and later erasures must not wait for it.
+                // The next pass must start over, because an operator may fix the problems by restoring objects that lie
+                // before the checkpoint. A checkpoint would also hold up later erasures.
                 let drop_checkpoint = |stored: &mut ErasureProgress| {
                     stored.problems.clear();
                     self.write_to(stored);

@@ -1,6 +1,11 @@
 //! The background task that drives erasures to completion. The task polls their progress in the object store, and
 //! passes each state to the steps of this node and of the coordinator. While all erasures are complete, it only waits
 //! for the next control entry.
+//!
+//! An erasure deletes all data of some keys, and is identified by its index in the control log. The *coordinator* is
+//! the one node that cleans the object store. Each of its steps stores the index of the last erasure that completed it:
+//! `rebased` (new snapshots exist), `collected` (old ones are deleted), `archived` (no earlier log record is needed)
+//! and `rewritten` (the other objects are clean).
 
 use std::sync::Arc;
 

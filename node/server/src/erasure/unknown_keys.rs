@@ -55,6 +55,7 @@ async fn count_unknown(services: &NodeServices, plan: &Plan, keys: &[ErasureKey]
 
     // Each view is asked only for the keys that no earlier view has.
     for view in views {
+        // The read must include all records that the view's source has now.
         let mut at_least = ends.clone();
         at_least.0.retain(|partition, end| {
             partition.source() == plan.views[view].source && *end > services.progress.start_offset(*partition)
@@ -62,6 +63,7 @@ async fn count_unknown(services: &NodeServices, plan: &Plan, keys: &[ErasureKey]
         for entities in std::mem::take(&mut unknown).chunks(READ_ENTITIES_MAX) {
             let read = RoutedRead {
                 index: plan.index,
+                // No feature is selected, because the time of the newest event shows whether an entity exists.
                 selections: [ResultSelection { view, results: [].into() }].into(),
                 sent: [].into(),
                 entities: entities.into(),

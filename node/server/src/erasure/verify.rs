@@ -1,5 +1,8 @@
 //! Verifies an erasure by searching the object store, all live nodes and the control log for its keys. The search does
 //! not rely on the recorded progress.
+//!
+//! Data is *found* if it belongs to one of the keys. A *mention* is the text of a key in other data, which an erasure
+//! does not remove.
 
 use std::collections::BTreeMap;
 
@@ -66,6 +69,7 @@ impl ErasureService {
     /// Searches one node. There is no deadline, because a data folder may be large. If the node dies, keepalives close
     /// the connection.
     async fn search_node(&self, LiveMember { name, peer }: LiveMember, keys: &[ErasureKey]) -> ErasureFindings {
+        // The member without a peer is this node.
         let Some(peer) = peer else { return self.local.search(keys).await };
         peer.search(keys).await.unwrap_or_else(|error| ErasureFindings {
             problems: vec![format!("node {name} was not searched: {error}; check `featuregrid members`")],

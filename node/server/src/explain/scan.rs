@@ -1,5 +1,8 @@
 //! Reads past records and passes them to the replay that explains a feature value. The input is a list of *stretches*:
 //! runs of consecutive records in an import file, a history file or the log. All functions here do blocking I/O.
+//!
+//! A `LogCursor` is an offset (`next`) with the maximum event time before it (`max`). Decoded rows accumulate in a
+//! decoder until `replay.take` applies them.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -63,6 +66,7 @@ pub(crate) fn schemas(services: &NodeServices) -> SharedSchemas {
     let catalog = Arc::clone(&services.schemas);
     let mut stored = OfflineSchemas::new(Some(Arc::clone(&services.objects)), None);
     SharedSchemas::new(move |needed| {
+        // `Timestamp::MAX` means that the record has no log timestamp.
         let needed = NeededSchema { logged_at: needed.logged_at.filter(|at| *at < Timestamp::MAX), ..needed.clone() };
         catalog.get(&needed).or_else(|_| stored.get(&needed))
     })
@@ -74,6 +78,15 @@ pub(crate) fn filled_lookups(services: &NodeServices, source: &SourcePlan) -> Re
     let store = Arc::clone(&services.objects);
     let fills = StoredFills { store, runtime: services.runtime.clone(), source: source.name.clone() };
     source.past.derived.fill.map(|entry| fills.open(Some(entry))).transpose()
+}
+
+/// Where the records for a decoder come from.
+#[derive(Clone, Copy)]
+enum DecoderInput {
+    /// The log also has late and invalid records, which the decoder must reject.
+    Log,
+    /// The event history has only accepted events.
+    History,
 }
 
 struct StretchReader<'a> {
@@ -93,22 +106,23 @@ impl StretchReader<'_> {
         let source = self.bounds.source;
         match &self.stretch.content {
             StretchContent::Import(import, file) => {
-                past.read_import(source, import, file, file.first_row, &mut |record| self.take(record))
+                past.read_import(source, import, file, file.first_row, &mut |record| self.decode_record(record))
             }
             StretchContent::History(_) => {
                 let file = files.next().unwrap_or_else(|| unreachable!("each such stretch has a file"))?;
-                self.start_decoder(self.stretch.cursors.start, false);
-                past.read_history(source, file, &mut |record| self.take(record))
+                self.start_decoder(self.stretch.cursors.start, DecoderInput::History);
+                past.read_history(source, file, &mut |record| self.decode_record(record))
             }
             StretchContent::Log { first } => self.read_log(past, *first),
         }
     }
 
     /// Starts a decoder for the definitions in force at `start`. Returns the offset at which the next definitions take
-    /// effect.
-    fn start_decoder(&mut self, start: LogCursor, is_log: bool) -> Offset {
+    /// effect, or `Offset::MAX` if there are none.
+    fn start_decoder(&mut self, start: LogCursor, origin: DecoderInput) -> Offset {
         let history = self.services.plans.history();
         let partition = self.stretch.partition;
+        // A derived source uses the offsets of its parent's partition. Any other partition is its own root.
         let root = self.bounds.plan.sources.root_partition(partition);
         let in_force = history.plan_at(root, start.next);
         if in_force.index != self.bounds.plan.index {
@@ -116,13 +130,16 @@ impl StretchReader<'_> {
         }
 
         self.replay.take(&mut self.decoder);
-        self.decoder = match is_log {
-            true => self.replay.decoder_of_log(&in_force.with_erasures_of(&history.latest().plan), partition, start),
-            false => self.replay.decoder_of_events(in_force, partition, start),
+        self.decoder = match origin {
+            DecoderInput::Log => {
+                self.replay.decoder_of_log(&in_force.with_erasures_of(&history.latest().plan), partition, start)
+            }
+            DecoderInput::History => self.replay.decoder_of_events(in_force, partition, start),
         };
         history.next_switch(root, start.next).map_or(Offset::MAX, |(at, _)| at)
     }
 
+    /// Reads a stretch of the log from `first`, which is past the start of the stretch if the record limit has cut it.
     fn read_log(&mut self, past: &mut PastReader<'_>, first: Offset) -> Result<ControlFlow<()>, PastError> {
         let log = &self.services.log;
         let ScanStretch { partition, ref cursors, .. } = *self.stretch;
@@ -135,9 +152,10 @@ impl StretchReader<'_> {
             return Err(PastError::Unreadable(why));
         }
 
+        // The log of a derived source begins at the offset at which that source was added.
         let earliest = retained.earliest.max(self.bounds.source().past.derived.start_of(partition).next);
         let start = first.max(earliest).min(end);
-        let mut next_switch_at = self.start_decoder(LogCursor { next: start, ..cursors.start }, true);
+        let mut next_switch_at = self.start_decoder(LogCursor { next: start, ..cursors.start }, DecoderInput::Log);
         // An upper bound for the times of the events before `start`, which are at most `max_skew` ahead of the first
         // record's timestamp.
         let mut newest_skipped = cursors.end.max;
@@ -149,14 +167,16 @@ impl StretchReader<'_> {
             is_first = false;
 
             if record.offset >= next_switch_at {
-                next_switch_at =
-                    self.start_decoder(LogCursor { next: record.offset, max: self.decoder.position().max }, true);
+                next_switch_at = self.start_decoder(
+                    LogCursor { next: record.offset, max: self.decoder.position().max },
+                    DecoderInput::Log,
+                );
             }
             // Skip the time checks for a derived log: the parent source has already accepted each record, under the
             // rules of its time.
             match record.raw().filter(|_| self.bounds.source().is_derived()) {
-                Some(raw) => self.take(&PastRecord::of_log(&RawRecord { admit: true, ..*raw })),
-                None => self.take(record),
+                Some(raw) => self.decode_record(&PastRecord::of_log(&RawRecord { admit: true, ..*raw })),
+                None => self.decode_record(record),
             }
         });
 
@@ -175,7 +195,7 @@ impl StretchReader<'_> {
     }
 
     /// Decodes one record for the replay. Returns `Break` at the first record beyond the bounds.
-    fn take(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
+    fn decode_record(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
         if record.offset >= self.stretch.cursors.end.next
             || record.visible_at.is_some_and(|time| time > self.bounds.known_at)
             || self.decoder.position().max >= self.bounds.stop_after()

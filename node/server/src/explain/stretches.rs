@@ -87,6 +87,7 @@ fn within_limit(
     let mut budget = bounds.records_max;
     for (partitions_left, stretches) in (1..=partitions.len() as u64).rev().zip(&mut partitions) {
         let mut share = budget / partitions_left;
+        // Select stretches from the newest backwards. A file must fit whole, whereas a log stretch can be shortened.
         let mut skipped = stretches.len();
         for stretch in stretches.iter_mut().rev() {
             let records = stretch.records();
@@ -100,6 +101,7 @@ fn within_limit(
             skipped -= 1;
         }
 
+        // Report a gap if a skipped stretch may affect the value. Import files were selected only if they do.
         let is_needed =
             |stretch: &ScanStretch| stretch.partition.is_import() || stretch.cursors.end.max >= bounds.skip_before();
         if stretches[..skipped].iter().any(is_needed) {
@@ -112,6 +114,7 @@ fn within_limit(
 
 async fn of_import(services: &NodeServices, bounds: &ScanBounds) -> Result<Vec<ScanStretch>, PastError> {
     let source = bounds.source();
+    // Earlier events matter too while their ids can make a later event a duplicate.
     let from = bounds.from - source.id_retention();
     if source.past.import.as_ref().is_none_or(|import| import.newest() < from) {
         return Ok(Vec::new());
@@ -146,8 +149,10 @@ async fn of_partition(
     while walk.needs_more() {
         match older.next().await? {
             Some((file, Ok(footer))) if walk.records <= bounds.records_max => walk.add_file(&file, &footer),
+            // The offsets of a damaged file are read from the log, like any other gap.
             Some((_, Err(PastError::Damaged(_)))) => {}
             Some((_, Err(error))) => return Err(error),
+            // There are no older files, or the record limit is reached.
             _ => return Ok(walk.finish_with_log(start)),
         }
     }
@@ -170,7 +175,7 @@ struct BackwardWalk<'b> {
 
 impl<'b> BackwardWalk<'b> {
     fn new(bounds: &'b ScanBounds, partition: PartitionId, end: LogCursor) -> Self {
-        // An unknown maximum event time must not end the walk early.
+        // `Timestamp::MIN` means that the maximum event time is unknown, which must not end the walk early.
         let later = LogCursor { max: if end.max == Timestamp::MIN { Timestamp::MAX } else { end.max }, ..end };
         Self { bounds, partition, end: end.next, later, records: 0, stretches: Vec::new() }
     }
@@ -182,6 +187,8 @@ impl<'b> BackwardWalk<'b> {
     fn add_file(&mut self, file: &ListedHistoryFile, footer: &HistoryFileMetadata) {
         let Self { bounds, partition, .. } = *self;
         let HistoryFileMetadata { from, to, is_missing, .. } = *footer;
+        // Records after a file boundary are needed unless the events before it are already too new: by their event time
+        // (`max`), or by the time at which they became visible (`applied`).
         let is_needed = |max, applied| max < bounds.stop_after() && applied <= bounds.known_at;
         let cursors =
             LogCursor { next: from.next, max: from.max }..LogCursor { next: to.next.min(self.end), max: to.max };
@@ -194,6 +201,7 @@ impl<'b> BackwardWalk<'b> {
         self.later = cursors.start;
         if is_needed(from.max, from.applied) {
             self.records += cursors.end.next - from.next;
+            // A file with `is_missing` is a placeholder without records.
             self.stretches.push(match is_missing {
                 true => ScanStretch::log(partition, cursors),
                 false => ScanStretch { partition, cursors, content: StretchContent::History(file.clone()) },

@@ -25,6 +25,7 @@ pub const TOO_LARGE: &str = "the profiles of these features exceed 4 MiB; select
 struct KnownFeature<'d> {
     view: &'d str,
     name: &'d str,
+    /// The quantity that is profiled, such as the number itself or the length of a list.
     measure: ProfileMeasure,
     is_vector: bool,
     profile: FeatureProfile,
@@ -85,6 +86,7 @@ pub fn profile(
                 let columns = builder.columns(&table.names).with_context(|| path.display().to_string())?;
                 let numbers =
                     columns.iter().filter(|column| builder.features[column.feature].measure == ProfileMeasure::Number);
+                // Convert numbers from the user's notation, such as a decimal comma.
                 table.rewrite(numbers.map(|column| (column.value, ColumnKind::Number)), notation);
                 for batch in table {
                     builder.add_batch(&columns, &batch?, |line| RowLocation::Line(path, line))?;
@@ -148,6 +150,7 @@ impl ReferenceBuilder<'_> {
         batch: &TableBatch,
         place: impl Fn(usize) -> RowLocation<'p>,
     ) -> anyhow::Result<()> {
+        // `numbers` has each row's line or row number in the file, for error messages.
         self.rows += batch.numbers.len() as u64;
         for column in columns {
             for (row, number) in batch.numbers.iter().enumerate() {
@@ -230,7 +233,8 @@ impl KnownFeature<'_> {
         let is_empty_text =
             self.measure == ProfileMeasure::Text && status == ValueStatus::Present && measured.is_missing();
         let measured = if is_empty_text { MeasuredValue::of_text("") } else { measured };
-        self.profile.add(SampledValue { measured, status, flags: 0 }, 1);
+        let weight = 1;
+        self.profile.add(SampledValue { measured, status, flags: 0 }, weight);
         Ok(())
     }
 
@@ -253,6 +257,7 @@ impl KnownFeature<'_> {
                 "false" | "0" => Some(0.0),
                 _ => None,
             },
+            // Timestamps would always drift, so only their presence is profiled, and the number is a placeholder.
             ProfileMeasure::Presence => Some(0.0),
             ProfileMeasure::Length => match serde_json::from_str(&text).ok()? {
                 Json::Array(items) => Some(items.len() as f64),

@@ -1,6 +1,9 @@
 //! Builds the feature health report. The distribution (profile) of each feature's recently served values is compared
 //! with a reference: a stored training set, or else the previous day. Drift is measured by the population stability
 //! index (PSI).
+//!
+//! Profiles are stored per hour and *series*. Each view has one series per feature (also called a *result*), followed
+//! by one for its staleness. The *current* period consists of this hour and the previous one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +31,8 @@ const TIMELINE_HOURS: u32 = 48;
 const STORED_AGE_MAX: Duration = Duration::from_secs(2);
 const STORE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What a summary was computed from: the time of the reference, and the bytes of the hour's objects.
+/// What a summary was computed from: the time of the reference, and the total size of the hour's objects. The summary
+/// is recomputed when either changes.
 type SummaryBasis = (Option<Timestamp>, u64);
 
 /// A cache of the summaries of past hours.
@@ -103,6 +107,8 @@ impl HealthMonitor {
                     };
                 let psi = stability_index(&served, &reference, measure);
 
+                // Texts and vectors need the details that profiles have from format level 4 on. After an upgrade, older
+                // profiles leave the current period within two hours, and that of the previous day within 26.
                 let is_vector = matches!(result_type, ResultType::Vector(_));
                 if psi.is_some()
                     && (is_vector || measure == ProfileMeasure::Text)
@@ -117,6 +123,7 @@ impl HealthMonitor {
                     coarse.entry(advice).or_default().push(format!("{}:{}", series.view, series.feature));
                 }
 
+                // A vector feature is shown by the distribution of its norms, if both profiles have them.
                 let (shown, served, reference) = match served.of_norms().zip(reference.of_norms()) {
                     Some((served, reference)) if is_vector => ("norm", served, reference),
                     _ => (measure.name(), served, reference),
@@ -262,6 +269,7 @@ fn summary(profile: &FeatureProfile, measure: ProfileMeasure) -> v1::ValueSummar
         sampled_rows: profile.sampled,
         missing_ratio: profile.missing_ratio(),
         statuses: ValueStatus::ALL.map(ValueStatus::name).into_iter().zip(profile.statuses).filter_map(named).collect(),
+        // With all bits set, `flag_names` lists every flag.
         flags: v1::FeatureColumn::flag_names(u32::MAX).zip(profile.flags).filter_map(named).collect(),
         quantiles: quantiles.filter_map(|percent| Some((percent, profile.values.quantile(percent.into())?))).collect(),
     }

@@ -92,6 +92,7 @@ impl ReadSampler {
             let rows = counter.rows.swap(0, Relaxed);
             counter.rows_before.store(rows, Relaxed);
         }
+        // Halved, so that adding a row count cannot overflow.
         self.phase.store(entropy::number() >> 1, Relaxed);
     }
 
@@ -120,6 +121,7 @@ impl ReadSampler {
 
         let mut queue = self.queue.lock();
         let (batches, queued_bytes) = &mut *queue;
+        // The queue may use 1/64 of the memory limit, up to `QUEUE_BYTES_MAX`.
         if *queued_bytes + bytes > memory::share(64, QUEUE_BYTES_MAX) {
             self.dropped.fetch_add(rows as u64, Relaxed);
             return;
@@ -128,8 +130,8 @@ impl ReadSampler {
         batches.push(batch);
     }
 
-    /// Samples a read. `answers` has one list for each of the `selections`. Only the `requested` results are sampled,
-    /// because the client does not receive the others.
+    /// Samples a read. Each of the `selections` names a view and some of its *results* (features), and has one list in
+    /// `answers`. Only the `requested` results are sampled, because the client does not receive the others.
     pub(crate) fn sample_read(
         &self,
         plan: &Plan,
@@ -140,6 +142,7 @@ impl ReadSampler {
     ) {
         for (selection, answers) in selections.iter().zip(answers) {
             let view = selection.view;
+            // With `None`, tests whether any result of the view is requested.
             let is_requested = |result: Option<usize>| {
                 requested
                     .iter()
@@ -180,8 +183,10 @@ impl ReadSampler {
     /// Samples the features that a sink sends to its model. A sink record does not show whether a value is a default,
     /// so the status is inferred from the value.
     pub(crate) fn sample_model_inputs(&self, plan: &Plan, batch: &SinkBatch) {
+        // A batch from earlier definitions is skipped, because its indexes may not match `plan`.
         let Some(model) = batch.sink.model.as_ref().filter(|_| plan.sinks.contains(&batch.sink)) else { return };
         for view in &batch.sink.views {
+            // Pairs of a feature's index in the view and its slot among the values of a sink record.
             let inputs =
                 || view.current.results.iter().zip(&view.current.slots).filter(|(_, slot)| model.inputs.contains(slot));
             if inputs().next().is_none() {

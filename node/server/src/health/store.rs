@@ -21,7 +21,7 @@ use super::reference::TOO_LARGE;
 
 pub(super) const PROFILES_TOO_LARGE: &str = "the health profiles of an hour exceed 4 MiB, so a node does not store them, and the reports of other nodes lack its reads; read fewer features, or ask each node";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Without the object store, a node remembers the hours of the default reference.
+/// How long a node retains profiles that are not stored. Drift is measured against the previous day by default.
 const HOURS_IN_MEMORY: u32 = 25;
 
 /// The profiles that were in the object store when it was last read.
@@ -55,9 +55,11 @@ impl HealthMonitor {
         self.drain();
 
         let now = HealthHour::of(clock::wall());
-        let is_stored = self.is_stored();
+        let can_store = self.is_stored();
+        // `own` has this process's profiles by hour, each with a flag for changes that are not stored yet. Stored hours
+        // can be read back, so only the current and the previous one stay in memory.
         self.own.lock().retain(|hour, (_, is_changed)| {
-            let retained_hours = if is_stored && !*is_changed { 1 } else { HOURS_IN_MEMORY };
+            let retained_hours = if can_store && !*is_changed { 1 } else { HOURS_IN_MEMORY };
             *hour >= now.earlier(retained_hours)
         });
 
@@ -65,7 +67,7 @@ impl HealthMonitor {
             .own
             .lock()
             .iter()
-            .filter(|(_, (_, is_changed))| *is_changed && is_stored)
+            .filter(|(_, (_, is_changed))| *is_changed && can_store)
             .map(|(hour, (profiles, _))| (*hour, profiles.clone()))
             .collect();
 
@@ -117,7 +119,7 @@ impl HealthMonitor {
     async fn load(&self) -> Option<StoredProfiles> {
         let now = clock::wall();
         let mut listing = try_list(&*self.objects, ObjectPrefix::Health).await?;
-        // The janitor deletes expired profiles some minutes later.
+        // Expired profiles are deleted by a background task, some minutes later.
         let has_expired = |hour| HealthHour(hour).has_expired(now, self.settings.retention);
         listing.retain(|listed| !matches!(listed.key, ObjectKey::Health(hour, _) if has_expired(hour)));
 

@@ -82,6 +82,7 @@ impl RecordBlocks {
     fn remove(&mut self, table: &mut Table<'_, u64, &[u8]>, number: u64) -> Result<(), redb::Error> {
         let Some((first, records)) = self.find(number) else { return Ok(()) };
         let live = records.live & !(1 << (number - first));
+        // While more than half of the stored records are live, only the mask changes.
         if 2 * live.count_ones() > records.stored.count_ones() {
             self.blocks.insert(first, BlockRecords { live, ..records });
             return Ok(());
@@ -163,15 +164,16 @@ impl RecordBlocks {
     /// The key and the masks of the block that contains a record, or `None` if the record is absent or removed.
     fn find(&self, number: u64) -> Option<(u64, BlockRecords)> {
         let (first, records) = self.blocks.range(..=number).next_back()?;
-        let is_live = number - first < u64::BITS.into() && records.live >> (number - first) & 1 == 1;
+        let is_live = number - first < u64::BITS.into() && (records.live >> (number - first)) & 1 == 1;
         is_live.then_some((*first, *records))
     }
 }
 
+/// Returns the block with its removed records emptied, so that the others retain their indexes.
 fn only_live(block: &[u8], live: u64) -> Vec<u8> {
     let mut smaller = Vec::new();
     for (at, record) in split(block).enumerate() {
-        append(&mut smaller, if live >> at & 1 == 1 { record } else { &[] });
+        append(&mut smaller, if (live >> at) & 1 == 1 { record } else { &[] });
     }
     smaller
 }

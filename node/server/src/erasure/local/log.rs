@@ -27,7 +27,8 @@ impl<'a> LogEraser<'a> {
     pub(super) fn new(services: &NodeServices, plan: &Plan, is_cancelled: &'a AtomicBool) -> Result<Self, LogError> {
         let plan = Arc::new(services.plans.history().with_earlier_formats(plan));
 
-        // Tables of one topic can share the records of one source, their holder. Group the tables by holder.
+        // If several tables read one topic, the embedded log stores its records under only one of their sources, the
+        // *holder*. Group the tables by holder. All sources of an embedded log have the same topic id.
         let mut tables: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
         let mut topic = TopicId::default();
         for id in plan.sources.ids() {
@@ -59,7 +60,7 @@ impl<'a> LogEraser<'a> {
         Ok(Some(topic))
     }
 
-    /// Runs the read-only passes (surveys) that the erasers need first, and then rewrites the log.
+    /// Rewrites the log. For a source with a row key, read-only passes (*surveys*) first find the affected rows.
     pub(super) fn rewrite(mut self, log: &dyn LocalLog) -> Result<(), ClassifiedError> {
         let surveys =
             self.topics.iter().flat_map(|(source, topic)| topic.surveys().iter().map(|survey| (*source, *survey)));

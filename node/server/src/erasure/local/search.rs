@@ -3,6 +3,9 @@
 //!
 //! A record or an entity is *found* if it belongs to one of the keys. A *mention* is the text of a key in data that
 //! belongs to another key, which an erasure does not remove.
+//!
+//! Records are found with the same code that erases them: `searching` builds a plan that would erase the keys, and a
+//! record belongs to them if an eraser with that plan would change it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,6 +54,7 @@ impl LocalData {
     }
 
     fn place(&self, what: &str) -> String {
+        // A node without a cluster has no name.
         let name = self.services.cluster_members.as_ref().map_or("0", |members| members.name());
         format!("node {name}: {what}")
     }
@@ -88,7 +92,8 @@ impl<'a> LocalSearch<'a> {
         }
     }
 
-    /// Counts the findings among pages, which are the stored states of entities.
+    /// Counts the findings among pages, which are the stored states of entities. `owners` decides whether a page
+    /// belongs to one of the keys.
     fn count_pages<'p>(
         &mut self,
         what: &str,
@@ -165,6 +170,7 @@ impl<'a> LocalSearch<'a> {
 
     fn cache(&mut self) -> anyhow::Result<()> {
         let services = &self.local.services;
+        // Each cached snapshot file is read under the definitions that it was written with, identified by `head.index`.
         let mut owners = BTreeMap::new();
         for part in services.objects.snapshot_cache().into_iter().flat_map(|cache| cache.parts()) {
             let RangeSnapshot { head, pages } = RangeSnapshot::decode(&part)?;

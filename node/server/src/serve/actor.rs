@@ -1,4 +1,7 @@
 //! The `GetActor` call: the location and the stored state of one entity, for inspection.
+//!
+//! A view stores its aggregates in *ladders* of *tiles* (time slices), whose levels run from fine and recent to coarse
+//! and old. A *page* is the state of one entity in one ladder.
 
 use std::sync::Arc;
 
@@ -37,7 +40,7 @@ pub(super) async fn show(
         let facts = node.router.inspect(plan.index, view, Arc::from(bytes)).await.map_err(read_status)?;
 
         reply.views.push(of_view(&plan, view_plan, &facts));
-        // Inspecting the first view loads the whole entity back into memory.
+        // Inspecting the first view loads the whole entity back into memory, so only that view can report the eviction.
         reply.passivated |= facts.is_evicted;
         reply.range = facts.range.to_string();
         reply.epoch = node.epochs(std::iter::once(facts.range)).first().copied().unwrap_or_default();

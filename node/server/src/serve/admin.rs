@@ -58,6 +58,7 @@ impl AdminService {
 
 /// Encodes the usage and cost of the object store.
 fn store(StoreStatus { location: place, usage: used }: StoreStatus) -> v1::StoreStatus {
+    // `ANSWERS` names the request and the outcome of each counter in `outcomes`.
     let counted = ANSWERS.iter().zip(used.outcomes).filter(|(_, count)| *count > 0);
     let requests = counted.map(|((request, outcome), count)| v1::StoreRequests {
         request: (*request).to_owned(),
@@ -121,6 +122,7 @@ fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
 
 /// Flushes the event history, and waits until it is complete up to now.
 async fn write_history(node: &Node, deadline: std::time::Instant) -> Result<(), Status> {
+    // Even if the event history is disabled, `table_history` writes the part that derived sources need.
     let for_lookups =
         node.table_history.as_ref().filter(|_| !node.plans.latest().derivations().derived_sources().is_empty());
     let Some(writer) = node.history_writer.as_ref().or(for_lookups) else {
@@ -139,6 +141,7 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
+        // Whether messages may quote the content of records to this caller.
         let policy = quotation_policy(&request);
         let state = status(&self.node).await;
         let plan = self.node.router.plan();
@@ -328,7 +331,7 @@ impl Admin for AdminService {
             let plan = node.router.plan();
             let hidden = CallerRights::of(&caller, &plan, SEEING).hidden_names();
 
-            // Returns whether the client wants more.
+            // Returns whether the client wants more. A limit of 0 means no limit.
             let mut send = |dead_letter: DeadLetter| {
                 shown += 1;
                 let explanation = examiner.explain(&dead_letter).map(|text| hidden.redact(&text));
@@ -340,16 +343,18 @@ impl Admin for AdminService {
             let mut newest = BTreeMap::new();
             let newest_max = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
             let mut eraser = DeadLetterEraser::latest(&node.plans, &node.objects);
-            let mut checked = Ok(());
+            let mut erasure_check = Ok(());
+            // The callback returns whether to continue.
             let listed = node.dead_letters.for_each(&mut |dead_letter| {
                 if !filter.matches(&dead_letter) {
                     return true;
                 }
                 let dead_letter = match eraser.filter(dead_letter) {
                     Ok(Some(dead_letter)) => dead_letter,
-                    Ok(None) => return checked.is_ok(),
+                    // The dead letter belongs to an erased key, and is skipped.
+                    Ok(None) => return erasure_check.is_ok(),
                     Err(error) => {
-                        checked = Err(error);
+                        erasure_check = Err(error);
                         return false;
                     }
                 };
@@ -363,7 +368,7 @@ impl Admin for AdminService {
                 }
                 !sender.is_closed()
             });
-            if let Err(error) = listed.and(checked) {
+            if let Err(error) = listed.and(erasure_check) {
                 // The client may have disconnected.
                 let _ = sender.blocking_send(Err(ClassifiedError::from(error).into()));
                 return;
@@ -392,6 +397,7 @@ impl Admin for AdminService {
         let source = filter.source.as_ref().and_then(|name| plan.source(plan.sources.id_of(name)?));
         let advice = "An event whose looked-up key is null needs a default with coalesce(...), or a dated row and `apply --refill`";
         if let Some(source) = source {
+            // Fails for a derived source, whose events come from its parent.
             source.require_own_events().map_err(|why| Status::failed_precondition(format!("{why}. {advice}")))?;
         }
         match source.map(|source| (&source.kind, &source.name)) {

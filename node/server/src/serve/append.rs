@@ -18,7 +18,8 @@ use super::push_outcome::PushOutcome;
 /// blocking threads must remain for the object store.
 static APPENDS: Semaphore = Semaphore::const_new(256);
 
-/// Only clients retry a push, so without further pushes the obstacle ends after this time.
+/// How long a failed append is shown as an *obstacle* in the node's status. The node does not retry, so without a
+/// further push nothing else would clear it.
 const OBSTACLE_LIFETIME: Span = Span::seconds(120);
 static OBSTACLE: LazyLock<ObstacleReporter> = LazyLock::new(|| ObstacleReporter::new(ObstacleCause::Append));
 
@@ -55,6 +56,7 @@ fn unknown_outcome(why: &str) -> Status {
 
 fn update_obstacle(error: Option<&LogError>) {
     match error {
+        // A refusal concerns the record, and shows that the log is reachable.
         None | Some(LogError::Refused { .. }) => OBSTACLE.clear(),
         Some(error) => {
             error.report(&OBSTACLE);

@@ -1,4 +1,8 @@
 //! The `Apply` call. New definitions are validated here and activated by the ownership task.
+//!
+//! `served` is the plan in force, and `target` the plan after the change. An *owner* is a team with its own objects;
+//! with `request.only`, the files replace only the objects of their owner. `losses` are warnings that a person should
+//! confirm. A *repair* is a backfill that the cluster starts by itself, and `requested_backfill` is any other.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,6 +53,7 @@ pub(super) async fn apply(
     request: v1::ApplyRequest,
     deadline: ActivationDeadline,
 ) -> Result<v1::ApplyResponse, ClassifiedError> {
+    // The rebuild begins as soon as the brokers have answered.
     let waited = tokio::time::timeout(LOG_TIMEOUT, node.progress.rebuild.begun()).await;
     waited.map_err(|_| {
         ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
@@ -78,7 +83,7 @@ pub(super) async fn apply(
         };
 
         match attempt.run().await {
-            // The objects of one owner can be merged with newer definitions.
+            // A competing change came first. With `only`, the files can be merged into the newer definitions.
             Err(error) if error.code() == Code::Aborted && request.only && began.elapsed() < patience => {
                 let left = patience.saturating_sub(began.elapsed());
                 let _ = tokio::time::timeout(RETRY_DELAY.min(left), node.plans.wait_for_change(served)).await;
@@ -159,10 +164,11 @@ impl ApplyAttempt<'_> {
         let owner_scope = files.owner().map(ObjectScope::of_owner);
         let must_wait = served.requested_backfill().is_some()
             && owner_scope.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
-        // The running backfill may contain other versions of these objects, and would replace them when it ends.
-        let is_lasting =
+        // When such a backfill ends, its definitions replace the served ones. So the files count as already applied
+        // only if the backfill contains them too.
+        let survives_backfill =
             !must_wait || served.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions));
-        if let Some(reply) = self.repeated(&change, must_wait).filter(|_| is_lasting) {
+        if let Some(reply) = self.repeated(&change, must_wait).filter(|_| survives_backfill) {
             return Ok(reply);
         }
         if must_wait && !request.dry_run {
@@ -189,6 +195,7 @@ impl ApplyAttempt<'_> {
         for owner in definition::removed_owners(served, &planned.target).filter(|_| !request.only) {
             planned.losses.push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
         }
+        // Join keys that earlier erasures refer to, and that this change removes.
         let lost_keys = &planned.target.erasure_rules().lost_join_keys() - &served.erasure_rules().lost_join_keys();
         planned.losses.extend(lost_keys.into_iter().map(lost_key_warning));
         if must_wait {
@@ -236,6 +243,7 @@ impl ApplyAttempt<'_> {
             self.node.plans.format_level().require(FormatLevel::DEFINITION_FOLDERS, "--only")?;
         }
 
+        // A request has either a list of `files`, or one text in `definitions`.
         let single = files.is_empty().then(|| DefinitionFile { name: file.clone(), text: definitions });
         let files = files.into_iter().map(|v1::DefinitionFile { name, text }| DefinitionFile { name, text });
         let set = DefinitionSet::merge(&file, &files.chain(single).collect::<Vec<_>>(), &variables, only)?;
@@ -264,6 +272,7 @@ impl ApplyAttempt<'_> {
             let sources = plan
                 .sources
                 .iter()
+                // A derived source does not read the topic itself, and a pending one is not in force.
                 .filter(|source| source.topic == *topic && !source.is_derived() && !source.past.is_pending);
             sources.map(|source| source.name.clone()).chain(sinks.map(|sink| sink.name.clone())).collect()
         };
@@ -345,6 +354,7 @@ pub(super) fn partial_features(plan: &Plan) -> Vec<v1::PartialFeature> {
     let now = clock::wall();
     let features = plan.views.iter().flat_map(|view| view.features.iter().map(move |feature| (view, feature)));
     let partial = features.filter_map(|(view, feature)| {
+        // The time from which the feature's window is complete, or `Timestamp::MAX` if it never will be.
         let whole_from = plan.feature_coverage().whole_from(view, feature);
         (now < whole_from).then(|| v1::PartialFeature {
             view: view.name.clone(),

@@ -12,7 +12,8 @@ use super::apply::offsets;
 use super::rights::CallerRights;
 use crate::node::Node;
 
-/// The backfill that entry `index` began, or else the latest one.
+/// The status of the backfill that began with the control log entry `index`, or of the latest backfill if that is
+/// `None`.
 pub(super) async fn status(
     node: &Node,
     rights: &CallerRights<'_>,
@@ -33,6 +34,7 @@ pub(super) async fn status(
         Some(_) => ("cancelled", None),
     };
 
+    // A node that reports another backfill has not started this one, and is listed only while this one runs.
     let of_node = |(name, progress): (String, BackfillProgress)| match progress.index == began.index {
         true => Some(v1::NodeBackfill {
             name,

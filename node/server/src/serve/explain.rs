@@ -3,6 +3,9 @@
 //! A *replay* recomputes one entity from a *scan* of its past records. It is used if the live state cannot answer for
 //! the requested time, to reproduce an earlier reply (`request.served`), and to list the events behind a value.
 //!
+//! The state consists of *tiles*, each the aggregate of one time slice. A *read index* (`read`) numbers views, joined
+//! views and their joins. `request.scan` limits the records of a scan, where 0 means all.
+//!
 //! `joined` explains the results of joined views, and `reply` encodes the answer.
 
 mod joined;
@@ -132,7 +135,9 @@ impl Explainer<'_> {
         }
         let wants_events = request.events || request.tile_micros.is_some();
         let has_events = matches!(plan.reads().readable(view), ReadableView::Stored(view) if view.table.is_none());
-        if wants_events && (self.result.is_none() || !has_events && request.served.is_none()) {
+        // With an earlier reply, a request for the events of a table or a joined view is ignored rather than refused.
+        let lacks_events = !has_events && request.served.is_none();
+        if wants_events && (self.result.is_none() || lacks_events) {
             let why = "only the features of feature views have events; for a joined view, explain its inputs";
             return Err(Status::invalid_argument(why));
         }
@@ -140,6 +145,7 @@ impl Explainer<'_> {
         let mut reply = match plan.reads().readable(view) {
             ReadableView::Joined(_) => joined::explain(self, view).await?,
             ReadableView::Stored(_) => {
+                // The request values for one view and one entity.
                 let sent = sent(&plan, &[view], 1, &request.request)?.remove(0);
                 let query = ExplainQuery { result: self.result, ..self.query(view, self.key_of(view), sent) };
                 let explanation = self.entity(view, &query).await?;
@@ -186,6 +192,7 @@ impl Explainer<'_> {
         let partitions = self.node.partitions().into_iter().filter(|partition| partition.source() == view.source);
         // A replay is bounded by the offsets `ends`, and includes only the records that were visible at `known_at`.
         let (as_of, ends, known_at) = match self.served(read)? {
+            // A table stores its earlier rows, so it needs no replay.
             Some(served) if view.table.is_some() => {
                 return self
                     .state(&ExplainQuery { as_of: AsOf::At(Timestamp(served.as_of_micros)), ..query.clone() })
@@ -215,7 +222,10 @@ impl Explainer<'_> {
         let from = needed_from(self.plan.source_of(view), view.ladders.iter(), as_of);
         let bounds = ScanBounds { known_at, ..self.bounds(query, ends.clone(), from, Timestamp::MAX) };
         let query = ExplainQuery { as_of: AsOf::At(as_of), ..query.clone() };
-        let replay = self.scan(bounds, EntityReplay::new(&self.plan, &query, as_of..as_of, false)).await?;
+        // The interval `as_of..as_of` is empty, so no events are listed.
+        let replay =
+            self.scan(bounds, EntityReplay::new(&self.plan, &query, as_of..as_of, /* is_found */ false)).await?;
+        // For an earlier reply, which has no bound `known_at`, advance to exactly its offsets before evaluating.
         Ok(replay.finish(&if known_at == Timestamp::MAX { ends } else { BTreeMap::new() }).0)
     }
 
@@ -224,9 +234,9 @@ impl Explainer<'_> {
         // The table of an earlier reply may have another number now.
         let view = &self.plan.views[query.view];
         let latest = self.node.router.plan();
-        let at = latest.view_index(&view.name).filter(|at| latest.views[*at].table == view.table);
-        let at = match self.request.served {
-            Some(_) => at.ok_or_else(|| {
+        let view_now = latest.view_index(&view.name).filter(|view_now| latest.views[*view_now].table == view.table);
+        let view_now = match self.request.served {
+            Some(_) => view_now.ok_or_else(|| {
                 Status::failed_precondition(format!("table `{}` has changed since the reply", view.name))
             })?,
             None if latest.index == self.plan.index => query.view,
@@ -252,7 +262,7 @@ impl Explainer<'_> {
 
         self.node
             .router
-            .explain(latest.index, ExplainQuery { view: at, ..query.clone() }, self.deadline)
+            .explain(latest.index, ExplainQuery { view: view_now, ..query.clone() }, self.deadline)
             .await
             .map_err(read_status)
     }
@@ -294,49 +304,53 @@ impl Explainer<'_> {
         Ok(replay)
     }
 
-    /// Replays the events of the windows or of one tile, and compares the result with `served`.
+    /// Replays the events of the windows or of one tile, and compares the result with `explained`.
     async fn check_events(
         &mut self,
         query: &ExplainQuery,
-        served: &EntityExplanation,
+        explained: &EntityExplanation,
         reply: &mut v1::ExplainResponse,
     ) -> Result<(), Status> {
         let tile = self.request.tile_micros.map(|time| {
-            let tile = served.tiles.iter().find(|tile| tile.times.contains(&Timestamp(time)));
+            let tile = explained.tiles.iter().find(|tile| tile.times.contains(&Timestamp(time)));
             tile.ok_or_else(|| Status::invalid_argument(format!("the entity has no tile at {}", Timestamp(time))))
         });
         let tile = tile.transpose()?;
 
-        let windows = || served.windows.iter().flat_map(|window| [&window.own].into_iter().chain(&window.baseline));
-        let time = served.reading.evaluation_time;
+        let windows = || explained.windows.iter().flat_map(|window| [&window.own].into_iter().chain(&window.baseline));
+        let time = explained.reading.evaluation_time;
         let windows_start = windows().map(|window| window.start).min().unwrap_or(time);
         let windows_end = windows().map(|window| window.end).max().unwrap_or(time);
         let listed = tile.map_or(windows_start..windows_end, |tile| tile.times.clone());
         let (from, to) = match tile {
             Some(_) => (listed.start, listed.end),
             None => {
-                let from = served.windows.iter().map(|window| window.needed_from).min().unwrap_or(time);
-                // Later events decide whether the time is rounded.
-                let is_rounded = served.reading.edge == EdgePrecision::Rounded || served.windows.is_empty();
-                (from, if is_rounded { Timestamp::MAX } else { served.requested + Span::TICK })
+                let from = explained.windows.iter().map(|window| window.needed_from).min().unwrap_or(time);
+                // A rounded evaluation time depends on later events, so the scan then has no end time.
+                let is_rounded = explained.reading.edge == EdgePrecision::Rounded || explained.windows.is_empty();
+                (from, if is_rounded { Timestamp::MAX } else { explained.requested + Span::TICK })
             }
         };
 
-        // An entity whose events are all filtered has no partitions.
-        let mut ends = served.positions.clone();
-        ends.retain(|partition, _| served.partitions.is_empty() || served.partitions.contains(partition));
-        let features = &served.reading.readings[..self.plan.views[query.view].features.len()];
+        // Scan only the partitions that have events of the entity. If all its events were filtered out, none is
+        // recorded, and all partitions are scanned.
+        let mut ends = explained.positions.clone();
+        ends.retain(|partition, _| explained.partitions.is_empty() || explained.partitions.contains(partition));
+        let features = &explained.reading.readings[..self.plan.views[query.view].features.len()];
         let is_found =
             features.iter().any(|feature| ![ValueStatus::NotFound, ValueStatus::OutOfRange].contains(&feature.status));
-        let query =
-            ExplainQuery { as_of: AsOf::At(served.requested), interval: tile.map(|_| listed.clone()), ..query.clone() };
+        let query = ExplainQuery {
+            as_of: AsOf::At(explained.requested),
+            interval: tile.map(|_| listed.clone()),
+            ..query.clone()
+        };
         let replay = EntityReplay::new(&self.plan, &query, listed, is_found);
         let (replayed, listing) =
-            self.scan(self.bounds(&query, ends, from, to), replay).await?.finish(&served.positions);
+            self.scan(self.bounds(&query, ends, from, to), replay).await?.finish(&explained.positions);
 
-        reply.check = Some(self.compare(served, tile, &replayed, &listing));
+        reply.check = Some(self.compare(explained, tile, &replayed, &listing));
         if tile.is_none() {
-            reply.inexact_reason = reply::why_inexact(self, &self.plan.views[query.view], served, Some(&listing));
+            reply.inexact_reason = reply::why_inexact(self, &self.plan.views[query.view], explained, Some(&listing));
         }
         reply.events = reply::events(listing);
         Ok(())
@@ -345,7 +359,7 @@ impl Explainer<'_> {
     /// Compares the served value and event count with those of the replay, for one tile or for the whole window.
     fn compare(
         &self,
-        served: &EntityExplanation,
+        explained: &EntityExplanation,
         tile: Option<&TileFacts>,
         replayed: &EntityExplanation,
         listing: &EventListing,
@@ -355,10 +369,12 @@ impl Explainer<'_> {
         let in_window = |explanation: &EntityExplanation| {
             explanation.tiles.iter().filter(|tile| tile.in_window).map(|tile| tile.events).sum()
         };
-        let FeatureReading { value, partial_coverage, .. } = reading(served);
+        let FeatureReading { value, partial_coverage, .. } = reading(explained);
+        // `counts` has the number of events in the state and in the replay. The replay of a tile yields at most one
+        // tile.
         let (is_equal, value, counts): (_, _, [u64; 2]) = match (tile, replayed.tiles.first()) {
             (None, _) => {
-                (value == reading(replayed).value, Some(reading(replayed).value), [served, replayed].map(in_window))
+                (value == reading(replayed).value, Some(reading(replayed).value), [explained, replayed].map(in_window))
             }
             (Some(tile), Some(again)) => (tile.value == again.value, again.value.clone(), [tile.events, again.events]),
             (Some(tile), None) => (tile.events == 0, None, [tile.events, 0]),
@@ -414,6 +430,7 @@ impl Explainer<'_> {
         });
 
         let is_partial = explained.flags.iter().any(|flag| flag == "partial_coverage");
+        // A failed check of the events takes precedence. Otherwise the verdict depends on the earlier reply's value.
         let mut check = match reply.check.take() {
             Some(of_events) if of_events.verdict != "equal" => of_events,
             of_events => {

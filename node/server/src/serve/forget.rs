@@ -1,5 +1,5 @@
-//! The `ForgetMember` call: deletes the records of a node that is gone for good. Its last lease stays, so that a later
-//! node with the same name never reuses an incarnation number.
+//! The `ForgetMember` call: deletes the stored records of a node that is gone for good. The node's last lease stays, so
+//! that a later node with the same name continues the numbering of its runs (incarnations).
 
 use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_base::error::ClassifiedError;
@@ -20,6 +20,7 @@ pub(super) async fn forget(node: &Node, name: &str) -> Result<v1::ForgetMemberRe
     let Some(newest) = list(store, ObjectPrefix::LeasesOf(absent)).await?.pop() else {
         return Err(ClassifiedError::invalid(format!("the cluster has never had a node `{name}`")));
     };
+    // An open lease can still be renewed by its holder.
     if get_stored::<Lease>(store, &newest.key).await?.is_none_or(|lease| lease.state.is_open()) {
         return Err(ClassifiedError::refused(format!(
             "node `{name}` may still be running; stop it, and wait until its ranges are taken over"
@@ -36,7 +37,7 @@ pub(super) async fn forget(node: &Node, name: &str) -> Result<v1::ForgetMemberRe
     Ok(v1::ForgetMemberResponse { kept_sink_positions })
 }
 
-/// Whether the object of `absent` contains a position of a current sink that no live node has stored.
+/// Whether `absent` has stored a sink position (how far a current sink has delivered) beyond those of all live nodes.
 async fn has_newest_sink_positions(node: &Node, absent: NodeId) -> Result<bool, ClassifiedError> {
     let store = &*node.objects;
     let Some(mut positions) = get_stored::<SinkPositions>(store, &ObjectKey::SinkPositions(absent)).await? else {

@@ -1,5 +1,8 @@
 //! The `Import` and `PutImportFile` calls. A dry run checks the import and lists its stored files, the client sends the
 //! others, and a last call begins the backfill.
+//!
+//! The imported past of a source consists of time *intervals*. A *plain* import replaces all of them, `--from` replaces
+//! a span of time, and `--append` adds an interval at the end. The *index* of an import lists its files.
 
 mod upload;
 
@@ -42,6 +45,7 @@ pub(super) async fn import(
     let mut reply = loop {
         let served = node.plans.latest();
         match check_or_begin(node, &rights, Arc::clone(&served), request.clone()).await {
+            // An automatic backfill has interfered without changing the definitions, so retry.
             Err(error) if error.code() == Code::Aborted && has_repaired_since(node, &served) => {}
             reply => break reply.map_err(|error| redacted(error, &rights))?,
         }
@@ -89,10 +93,12 @@ async fn check_or_begin(
         return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
     }
     if !request.dry_run {
+        // The key without a row number is that of the index.
         let key = ObjectKey::Import(request.source.clone(), id, None);
         put_file(&*node.objects, key, request.index.clone()).await?;
     }
 
+    // A running backfill is acceptable only if it belongs to this very import.
     if let Some(running) = served.requested_backfill() {
         let is_same = running.request.import.as_ref().is_some_and(|import| (import.source, import.id) == (source, id));
         if !is_same || !is_imported(running.target.sources[source].past.import.as_ref()) {
@@ -109,7 +115,8 @@ async fn check_or_begin(
     }
 
     let planner = ChangePlanner::new(&node.services);
-    // Importing the same rows again still replaces the events that were replayed since, unless the rows are appended.
+    // Count the dead letters that were replayed into this time since it was imported. Importing the same rows again
+    // replaces those events, so it has an effect. An append replaces nothing.
     let replayed = match request.append {
         true => 0,
         false => planner.count_replayed(&served, source, proposal.from..proposal.until).await?,
@@ -147,6 +154,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
         node.plans.format_level().require(FormatLevel::IMPORT_INTERVALS, "an import with --append or --from")?;
     }
 
+    // A missing time means the beginning of time.
     let time = |micros: Option<i64>| micros.map_or(Timestamp::MIN, Timestamp);
     let proposal = ImportProposal {
         id: ImportId::of(&request.index),

@@ -64,6 +64,7 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
         found.map_or_else(|| node.to_string(), |peer| peer.name.clone())
     };
     let range = |range: RangeId| {
+        // This node knows its own ranges. The other owners are known from the claims that peers advertise.
         let local = owned.get(&range).map(|manifest| (node.me.node, manifest.epoch));
         let owner = local.or_else(|| claims.owner(range).map(|incarnation| (incarnation.node, claims.epoch(range))));
         v1::Range {
@@ -103,6 +104,7 @@ fn find(cluster_members: &ClusterMembers, name: &str) -> Result<ClusterMember, S
 pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> Result<v1::MoveRangeResponse, Status> {
     let cluster_members = require_cluster(node)?;
     let range: RangeId = request.range.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
+    // A cluster with 2^n ranges identifies each by a prefix of n hash bits.
     if u32::from(range.bits) != node.router.ranges().trailing_zeros() {
         return Err(Status::invalid_argument(format!(
             "there is no range {range}; the cluster has {} ranges",

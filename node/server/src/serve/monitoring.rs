@@ -104,14 +104,15 @@ async fn live() -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, stalls + "\n")
 }
 
-/// The readiness probe. Once state is recovered, it does not depend on peers, Kafka or the object store:
-/// obstacles are listed, but a node that waits still answers reads.
+/// The readiness probe. After state is recovered, readiness does not depend on peers, Kafka or the object store. The
+/// body lists the *obstacles* that the node is waiting for, but such a node still answers reads.
 async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
     let is_leaving =
         |node: &Arc<Node>| node.cluster_members.as_ref().is_some_and(|cluster_members| cluster_members.is_leaving());
     let unready = |why| (StatusCode::SERVICE_UNAVAILABLE, why);
     let (code, summary) = match state.node.get() {
         None => unready("the node is starting"),
+        // The rebuild begins as soon as the brokers have answered.
         Some(node) if !state.is_serving.load(Ordering::Relaxed) => match node.progress.rebuild.has_begun() {
             _ if state.access.as_ref().is_some_and(|access| access.awaits_keys()) => {
                 unready("the node waits up to a minute for the keys of an issuer; its log says why they are missing")

@@ -52,6 +52,7 @@ impl<T: AsRef<ResolvedRead>> NameCache<T> {
         resolve: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
         let index = plan.revision();
+        // A caller with rights to only some objects has a scope, whose hash becomes a prefix of the key.
         let with_scope = caller.scope(&[AccessRole::Read]).map(|scope| {
             let mut hash = Xxh3Default::new();
             scope.hash(&mut hash);
@@ -70,6 +71,7 @@ impl<T: AsRef<ResolvedRead>> NameCache<T> {
         let resolved = Arc::new(resolved);
 
         let mut cached = self.0.write();
+        // The cache may take a 128th of the memory limit, up to 32 MiB.
         if cached.index != index || cached.bytes + bytes > memory::share(128, 32 << 20) {
             *cached = CachedNames::new(index);
         }

@@ -46,7 +46,7 @@ use crate::node::Node;
 use crate::routing::ReadError;
 
 struct DecodedEvent {
-    /// The event time; with `explode`, that of the newest row.
+    /// The event time. If the source explodes a list in the record into several rows, that of the newest row.
     ts: Timestamp,
     /// The event time of the oldest row.
     oldest: Timestamp,
@@ -60,6 +60,7 @@ struct DecodedEvent {
 impl DecodedEvent {
     fn add_keys(&mut self, plan: &Plan, rows: &RowBatch) {
         self.keys.extend(rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))));
+        // In reverse order, so that the first row wins if several have a join key of the same name.
         for (view, key) in self.keys.iter().rev().filter_map(|(view, key)| Some((plan.views.get(*view)?, key))) {
             self.named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
         }
@@ -71,6 +72,7 @@ struct PushRead<'a> {
     caller: &'a CallerIdentity,
     requested: &'a RequestedResults,
     service: &'a str,
+    /// The request values (inputs of formulas that the client sends), by view.
     sent: &'a BTreeMap<usize, TypedRequestColumns>,
 }
 
@@ -129,11 +131,12 @@ async fn push_in_stages(
     let mut record = new_record(node, &plan, source, event)?;
     let mut decoded = decode_event(node, &plan, &mut record, deadline).await?;
     // The event time and the log timestamp, unless the record bypasses the lateness check.
-    let times = (!record.admit).then_some((decoded.oldest, record.timestamp));
+    let lateness_times = (!record.admit).then_some((decoded.oldest, record.timestamp));
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
     require_running(node, at.partition)?;
 
+    // The offsets that a state must have reached to include the event.
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
     let read_sources: BTreeSet<SourceId> =
         views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
@@ -164,8 +167,8 @@ async fn push_in_stages(
     let history = node.plans.history();
     let source = &plan.sources[source];
     let plan_at_event = history.plan_at(at.partition, at.offset);
-    let by_import = PushLateness::of_import(plan_at_event, at, decoded.oldest, times.is_none());
-    let lateness = match (by_import, times) {
+    let by_import = PushLateness::of_import(plan_at_event, at, decoded.oldest, lateness_times.is_none());
+    let lateness = match (by_import, lateness_times) {
         (Some(lateness), _) => lateness,
         (None, Some((oldest, logged))) => {
             PushLateness::of(source, oldest, logged, at, &positions_before, &positions_after)
@@ -235,7 +238,7 @@ async fn decode_event(
     let CheckedEvent { chunk, warnings, .. } = checked.map_err(Status::invalid_argument)?;
     let rows = chunk.rows;
 
-    // A record with an empty list has no event time.
+    // The maximum stays `Timestamp::MIN` if the record explodes an empty list, and so has no event time.
     let ts = if chunk.max_after == Timestamp::MIN { new.timestamp } else { chunk.max_after };
     let oldest = rows.heads().iter().map(|head| head.ts).min().unwrap_or(ts);
     let mut decoded = DecodedEvent { ts, oldest, keys: Vec::new(), named_keys: fields.unwrap_or_default(), warnings };
@@ -258,7 +261,7 @@ fn read_failure_status(error: ReadError) -> Status {
     Status::new(read_status(error).code(), why)
 }
 
-/// Reads the event's entity in every requested view, at the event time and one tick later, from the same state.
+/// Reads the event's entity in every requested view, at the event time and a microsecond later, from the same state.
 /// With `explode`, reads the entity of the view's first row, before and after all rows.
 async fn read(
     node: &Arc<Node>,
@@ -270,7 +273,8 @@ async fn read(
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
     let event_key =
         |view: usize| decoded.keys.iter().find(|(key_view, _)| *key_view == view).map(|(_, key)| Arc::clone(key));
-    // A view that does not accept the event has no entity to read, nor has a joined view if the event lacks its keys.
+    // Views without an entity to read are left out. A joined view or a table needs all its join keys among the event's
+    // values. Any other view must have accepted the event.
     let has_entity = |selection: &ResultSelection| match plan.reads().joined_view(selection.view) {
         Some(joined) => joined.keys.iter().all(|name| decoded.named_keys.contains_key(name)),
         None if plan.views[selection.view].table.is_some() => {
@@ -322,6 +326,7 @@ async fn read(
     let [before, after] = [0, 1].map(|row| {
         let answers: Vec<_> = answers.iter().map(|column| vec![column[row]]).collect();
         let answers = AnswerColumns { selections: &selections, answers: &answers };
+        // Feature health samples either row 0 (before the event) or row 1 (after it).
         if row == usize::from(node.health.settings.counts_after_push) {
             layout.resolved.sample(node, plan, answers);
         }

@@ -56,6 +56,7 @@ impl ReadService {
         tracing::Span::current().record("entities", request.rows());
         let has_times =
             !request.entities.is_empty() && request.entities.iter().all(|entity| entity.as_of_micros.is_some());
+        // A read without explicit times is evaluated at this node's clock, which must not be known to be wrong.
         if request.options.as_of_micros.is_none() && !has_times {
             self.node.clock.require_right()?;
         }
@@ -73,6 +74,8 @@ impl ReadService {
     }
 }
 
+/// Resolves the requested names and checks the caller's rights. `names` is an encoded request that has only the fields
+/// which name features.
 fn resolve(plan: &Plan, caller: &CallerIdentity, names: &[u8]) -> Result<ReplyLayout, Status> {
     let names = v1::GetFeaturesRequest::decode(names).map_err(wire::malformed)?;
     let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);

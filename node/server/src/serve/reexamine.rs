@@ -56,14 +56,16 @@ impl DeadLetterExaminer {
             // A topic may hold dead letters in any order, and a decoder skips offsets that it has passed.
             offset: dead_letter.offset.max(decoder.position().next),
             log_timestamp: dead_letter.timestamp,
+            // Like a replay, skip the lateness check.
             admit: true,
+            // Without a payload, a table's record is a deletion, and any other record cannot be examined.
             payload: if is_table { dead_letter.payload.as_deref() } else { Some(dead_letter.payload.as_deref()?) },
             key: dead_letter.key.as_deref(),
             headers: RecordHeaders::new(&dead_letter.headers),
             leader_epoch: None,
         };
 
-        // After a failure of the store, the listing continues without waiting for it again.
+        // If the store fails, switch to a schema source without a store, so that later dead letters do not wait for it.
         let loaded = decoder.schemas().load(&record, |needed| self.schemas.get(needed));
         if loaded.is_err() {
             self.schemas = OfflineSchemas::new(None, None);
@@ -71,6 +73,7 @@ impl DeadLetterExaminer {
         }
 
         let outcome = decoder.record(&record)?;
+        // Discard the decoded rows; only the outcome is needed.
         decoder.cut();
         Some(DecodedLetter { record, outcome, decoder })
     }
@@ -79,6 +82,7 @@ impl DeadLetterExaminer {
     /// covers.
     pub(super) fn import_overlap(&mut self, dead_letter: &DeadLetter) -> Option<ImportOverlap> {
         let DeadLetter { partition, offset, .. } = *dead_letter;
+        // `Timestamp::MIN` means that the source has no import.
         let until =
             Some(self.plan.imports().imported_until(partition.source())).filter(|until| *until > Timestamp::MIN)?;
         let decoded = self.decode(dead_letter).filter(|decoded| decoded.outcome.is_accepted())?;
@@ -96,6 +100,7 @@ impl DeadLetterExaminer {
 
         let DecodedLetter { record, outcome, decoder } = self.decode(dead_letter)?;
         let allowed = decoder.source_plan().allowed_lateness;
+        // Tables and derived sources, whose logs are stored as segments, do not support replays.
         let is_replayable = !decoder.source_plan().has_segments();
         match &*dead_letter.reason {
             "late" if outcome.is_accepted() => {

@@ -1,4 +1,4 @@
-//! The `ReplayDeadLetters` call: appends dead letters to their topics again.
+//! The `ReplayDeadLetters` call: appends dead letters (records that ingest has rejected) to their topics again.
 
 use std::sync::Arc;
 
@@ -110,8 +110,8 @@ impl DeadLetterReplay<'_> {
         let node = self.node;
         // Records of tables and derived sources are never replayed: an old row would replace a newer one, and the
         // parent of a derived source would get the event twice.
-        let is_loaded = node.plans.latest().sources.has_segments(dead_letter.partition.source());
-        if is_loaded
+        let is_table_or_derived = node.plans.latest().sources.has_segments(dead_letter.partition.source());
+        if is_table_or_derived
             || dead_letter.payload.is_none()
             || !self.selection.matches(&dead_letter)
             || node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?
@@ -119,11 +119,13 @@ impl DeadLetterReplay<'_> {
             return Ok(());
         }
 
+        // `remains` is `Some` if an erasure affects the record.
         if self.eraser.remains(&dead_letter)?.is_some() {
             self.erased += 1;
             return Ok(());
         }
         match self.examiner.import_overlap(&dead_letter) {
+            // A record that an import has replaced is replayed only if the caller selects it by its offset.
             Some(ImportOverlap::Replaced) if self.selection.filter.offset.is_none() => {
                 self.replaced += 1;
                 return Ok(());

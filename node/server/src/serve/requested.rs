@@ -1,4 +1,7 @@
 //! Resolves the view, feature and service names of a request to results, in reply order.
+//!
+//! A *result* is one output column of a view. Most features have one result, but a sequence has one for each of its
+//! fields. A *read index* numbers the stored views first, and then the joined views.
 
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::diagnostics::suggest;
@@ -7,7 +10,7 @@ use featuregrid_protocol::plan::{Plan, ReadableView, ServiceResult, UnknownName}
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-/// The requested results, as read and result indices.
+/// The requested results, each as the read index of its view and its index within that view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RequestedResults {
     pub(super) results: Vec<ServiceResult>,
@@ -119,6 +122,7 @@ pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result
         found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.reads().readable(at).results())))?;
 
     let result = found.map(|found| found.results[0].result);
+    // If the first result has another name than the feature, the feature is a sequence.
     if let Some(first) =
         result.and_then(|index| plan.reads().readable(at).results().nth(index)).filter(|name| *name != feature)
     {

@@ -1,5 +1,8 @@
 //! A read whose feature names are resolved against the definitions: which views to read, where each reply column finds
 //! its values, and how large the reply can be. The gRPC and Feast APIs share this form.
+//!
+//! The *first round* of a read uses the keys of the request. A second round reads the joins whose keys are computed. A
+//! *result* is one output column of a view.
 
 use std::sync::Arc;
 
@@ -22,6 +25,7 @@ pub(super) struct ResolvedRead {
     requested: RequestedResults,
     /// The name of the requested feature service, or empty if there is none.
     service: String,
+    /// The callers whose use of these features is already recorded in the current period.
     readers: RecentReaders,
     pub(super) read: PreparedRead,
     /// The views that are read in the first round, with the keys of the request.
@@ -45,13 +49,14 @@ pub(super) struct ResolvedRead {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplyColumn {
-    /// The read index of the column's view.
+    /// The index of the column's view, where joined views are numbered after the stored ones.
     pub(super) view: usize,
     pub(super) result: usize,
     /// The index of the value in the readings of the view.
     pub(super) place: usize,
+    /// Whether the values take memory beyond a fixed size, as texts and lists do.
     is_variable: bool,
-    /// Whether the column counts towards [`REPLY_VECTOR_BYTES_MAX`]. The list types of earlier releases do not.
+    /// Whether the column counts towards [`REPLY_VECTOR_BYTES_MAX`]. Only the list types added at format level 4 do.
     is_bounded_list: bool,
 }
 
@@ -173,7 +178,8 @@ impl ResolvedRead {
         Err(format!("the lists of {rows} entities exceed {limit} MiB, the limit of a reply; request at most {fitting}"))
     }
 
-    /// The larger of an entity's answers and their encoding. Both exist only while the reply is written.
+    /// The memory to reserve per entity: the size of its answers or of their encoding, whichever is larger. The two
+    /// coexist only while the reply is written.
     pub(super) fn size(&self, width: EncodedWidth) -> ReplySize {
         let encoded = self.columns.len() * width.value + self.vector_bytes / size_of::<f32>() * width.vector_number;
         ReplySize {

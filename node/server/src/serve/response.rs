@@ -2,6 +2,8 @@
 //!
 //! The names are encoded once, in a [`ReplyLayout`]. `column` gathers the values of a feature, which `named` or
 //! `packed` writes. `views` adds times and tokens, and `protobuf` has the few rules of the encoding that they need.
+//!
+//! A *named* reply has one message per feature. In a *packed* reply, all features of one type share a buffer.
 
 mod column;
 mod named;
@@ -64,6 +66,7 @@ pub(super) struct ReplyOptions {
 }
 
 impl ReplyOptions {
+    /// Estimates the encoded sizes in bytes. A vector's number is either a raw `f32` or a whole `Value` message.
     pub(super) fn width(self) -> EncodedWidth {
         EncodedWidth { value: 12, vector_number: if self.packed.is_some() || self.packs_vectors { 4 } else { 11 } }
     }
@@ -99,6 +102,7 @@ impl ReplyLayout {
         let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
         let mut sources = Vec::new();
         for source in &plan.sources {
+            // A hidden source gets an empty name, so that the others keep their positions.
             let name = if rights.sees_source(&source.name) { &source.name } else { "" };
             sources.nested(SOURCES, |out| out.extend_from_slice(name.as_bytes()));
         }
@@ -171,8 +175,8 @@ impl ReplyLayout {
     }
 }
 
-/// The type as it is sent. The list types of earlier releases omit their maximum length, so that their replies stay the
-/// same; `Describe` reports it.
+/// The type as it is sent. The list types from before format level 4 omit their maximum length, so that their replies
+/// stay the same; `Describe` reports it.
 fn reply_type(result_type: ResultType) -> v1::DataType {
     match result_type {
         ResultType::List(list) if !list.needs_level_four() => v1::DataType { max_length: 0, ..result_type.into() },

@@ -50,6 +50,7 @@ impl<'p> CallerRights<'p> {
         self.scope.is_some()
     }
 
+    /// Whether the caller's grants include an object, by its name or by its owner (the responsible team).
     pub(super) fn covers(&self, kind: ObjectKind, name: &str) -> bool {
         // An object that a running backfill adds has its owner only in the backfill's target plan.
         let target = self
@@ -63,7 +64,7 @@ impl<'p> CallerRights<'p> {
     /// Fails if a caller with limited rights names an object that is not granted or not served.
     pub(super) fn require(&self, kind: ObjectKind, name: &str) -> Result<(), Status> {
         let exists = || self.plans().any(|plan| plan.object_names(kind).contains(&name));
-        if !self.is_limited() || self.covers(kind, name) && self.plan.object_names(kind).contains(&name) {
+        if !self.is_limited() || (self.covers(kind, name) && self.plan.object_names(kind).contains(&name)) {
             return Ok(());
         }
         if self.covers(kind, name) {
@@ -141,6 +142,7 @@ impl<'p> CallerRights<'p> {
         [self.plan].into_iter().chain(self.plan.backfill().map(|backfill| &backfill.target))
     }
 
+    /// Sorts all object names and topics into those that the caller may see and those to redact.
     pub(super) fn hidden_names(&self) -> HiddenNames<'p> {
         let mut hidden = BTreeSet::new();
         let mut visible = BTreeSet::new();
@@ -150,6 +152,7 @@ impl<'p> CallerRights<'p> {
                     plan.object_names(kind).into_iter().chain(plan.metadata.of_kind(kind).keys().map(String::as_str))
                 {
                     let names = if self.covers(kind, name) { &mut visible } else { &mut hidden };
+                    // A source's topic is as visible as the source. A derived source has no topic of its own.
                     let sources =
                         plan.sources.iter().filter(|source| kind == ObjectKind::Source && source.name == name);
                     names.extend(
@@ -158,6 +161,7 @@ impl<'p> CallerRights<'p> {
                 }
             }
 
+            // A granted view also reveals the names of its entity and its source.
             let views = plan.views.iter().filter(|view| self.covers(ObjectKind::View, &view.name));
             visible.extend(views.flat_map(|view| [&*view.entity, &plan.source_of(view).name]));
         }

@@ -59,6 +59,7 @@ impl PortSecurity {
 
     /// The console has no guard of its own: each page passes its credential on to the gRPC API.
     pub(super) fn serve_console(&self, port: BoundPort, routes: Router) -> RunningServer {
+        // The console uses TLS whenever the Feast port does, except on a loopback address.
         let tls = self.tls(ClientApi::Feast).filter(|_| !port.address.ip().is_loopback());
         let router = Server::builder().accept_http1(true).add_routes(routes.into());
         port.serve_with("the console", router, tls, ClientCertificates::Optional)
@@ -86,13 +87,14 @@ impl PortSecurity {
             // `with_state` finalizes the routes, which each call would otherwise build again.
             routes: routes.with_state(()),
             read_path,
+            // Reads may bypass `routes` only if these have no access control.
             shortcut: self.access.is_none().then_some(read),
             admission: Arc::clone(node.router.admission()),
         };
         port.serve_reads(calls, self.tls(api), if is_grpc { self.certificates } else { ClientCertificates::Optional })
     }
 
-    /// See [`AccessControl::awaits_keys`].
+    /// Whether the node still waits for the signing keys of a token issuer. See [`AccessControl::awaits_keys`].
     #[must_use]
     pub fn awaits_keys(&self) -> bool {
         self.access.as_ref().is_some_and(|access| access.awaits_keys())

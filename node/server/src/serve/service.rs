@@ -79,7 +79,9 @@ impl FeatureGrid for FeatureGridService {
     async fn describe(&self, request: Request<v1::DescribeRequest>) -> Result<Response<v1::DescribeResponse>, Status> {
         let plan = self.node.router.plan();
         let caller = CallerIdentity::of(request.extensions());
-        // A right to push everywhere shows a limited reader all sources, but no further views.
+        // Sources are shown under any role. Other objects are shown under the roles in `SEEING`, so that a broad right
+        // to push reveals no further views to a limited reader. A caller without any of these roles is judged by the
+        // roles that it has.
         let roles = if SEEING.iter().any(|role| caller.roles.contains(*role)) { SEEING } else { &AccessRole::ALL };
         let mut description = v1::Description::from(&*plan);
         CallerRights::new(caller, &plan, roles)
@@ -128,7 +130,7 @@ pub(super) fn outcome<T>(answer: &Result<T, Status>) -> RequestOutcome {
     }
 }
 
-/// The request values of a call, for each of `views`.
+/// The request values of a call (the inputs of formulas that the client sends), for each of `views`.
 pub(super) fn sent(
     plan: &Plan,
     views: &[usize],
@@ -169,6 +171,7 @@ pub(super) fn read_status_with_halt(node: &Node, caller: &CallerIdentity, error:
     }
 }
 
+/// An event time for a reply. `Timestamp::MIN` means that there is no event.
 pub(super) fn event_micros(ts: Timestamp) -> Option<i64> {
     (ts > Timestamp::MIN).then_some(ts.0)
 }

@@ -55,6 +55,7 @@ impl Sinks for SinkService {
         let evaluator = self.evaluator(&sink)?;
         let sink = &evaluator.sink;
 
+        // A slot is the index of a value in the sink's records. Fill the slots of the join keys from the request.
         let slots: BTreeSet<usize> = sink.views.iter().flat_map(|view| view.keys.clone()).collect();
         let names: Vec<&str> = slots.iter().map(|slot| sink.slots[*slot].name.as_str()).collect();
         let mut record = evaluator.new_record(String::new(), Vec::new(), clock::wall());
@@ -76,6 +77,7 @@ impl Sinks for SinkService {
             return Err(Status::invalid_argument(format!("sink `{name}` logs reads, which cannot be sent again")));
         }
 
+        // From format level 3 on, the request is stored, and so survives a change of owner.
         if self.0.sinks.stores_resends() {
             self.0.sinks.store_resend(&sink).await.map_err(|error| error.context("the request may not be stored"))?;
             // Any query makes the other nodes read the request.
@@ -83,6 +85,7 @@ impl Sinks for SinkService {
             return Ok(Response::new(v1::ResendSinkResponse {}));
         }
 
+        // Otherwise each node is asked directly. A summary has offsets only if all ranges have answered.
         let sinks =
             self.0.sinks.summarize(&SinkQuery { resend: Some(name.clone()) }, QuotationPolicy::Hide).await.sinks;
         if sinks.iter().any(|sink| sink.name == name && sink.offsets.is_empty()) {
@@ -103,6 +106,7 @@ impl Sinks for SinkService {
         let filter = checked(request)?;
         // The dead letters of a removed sink can still be listed, so only a name that never existed is refused.
         if !self.0.plans.history().iter().any(|activation| activation.plan.sink(&filter.sink).is_some()) {
+            // Fails with the error for an unknown sink.
             self.evaluator(&filter.sink)?;
         }
 

@@ -1,4 +1,5 @@
-//! The `SplitRanges` call: proposes the split, and waits until its ranges have owners (PROTOCOLS H).
+//! The `SplitRanges` call: divides the key space into more *ranges*, the units that nodes own and snapshot, and waits
+//! until the new ranges have owners (PROTOCOLS H).
 
 use std::time::Instant;
 
@@ -62,11 +63,12 @@ fn refusal(error: ApplyError) -> Status {
     }
 }
 
+/// The number of ranges that this node does not own, and that no peer has announced as its own.
 fn unowned(node: &Node) -> u32 {
-    let view = node.router.replicas().view();
+    let replicas = node.router.replicas().view();
     let claims = node.cluster_members.as_ref().map(|members| members.advertised_claims()).unwrap_or_default();
-    let is_owned = |range: RangeId| view.owned.contains(range) || claims.is_announced(range);
-    view.states().filter(|(range, _)| !is_owned(*range)).count() as u32
+    let is_owned = |range: RangeId| replicas.owned.contains(range) || claims.is_announced(range);
+    replicas.states().filter(|(range, _)| !is_owned(*range)).count() as u32
 }
 
 /// The number of ranges to split into if the largest snapshot has this size, or 0 if no split is advised.

@@ -60,6 +60,8 @@ impl Tables for TableService {
 
         let deadline = deadline(&request);
         let sync = |mode| self.0.tables.sync(table, mode, quotation_policy(&request), deadline);
+        // `Compare` checks the whole source against the table. `Accept` also loads a source that looks cut off or
+        // wrong, and `Prune` also removes the rows that the files no longer have.
         let synced = match (accept, prune) {
             (true, true) => sync(LoadMode::Accept).and_then(|_| sync(LoadMode::Prune)).await,
             (true, false) => sync(LoadMode::Accept).await,

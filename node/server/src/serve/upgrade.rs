@@ -1,7 +1,8 @@
 //! The `Upgrade` call: asks all members for their newest format level, then raises that of the cluster.
 //!
-//! The members come from gossip, which may miss a node. So the coordinator compares the confirmations with the leases,
-//! and aborts if one is missing (PROTOCOLS B7).
+//! The *format level* is the version of what nodes may write. The list of members comes from gossip, which may miss a
+//! node. So `ownership.apply` aborts unless every node that holds a lease in the object store has confirmed the level
+//! (PROTOCOLS B7).
 
 use std::time::{Duration, Instant};
 

@@ -32,6 +32,7 @@ pub(super) async fn of_change(
     target: &Plan,
 ) -> v1::GetUsageResponse {
     let redefined = redefined_results(served, target);
+    // A feature is affected if it is redefined itself, or is computed from one that is.
     let results =
         served.reads().all_results().filter(|result| !served.lineage().with_inputs([*result]).is_disjoint(&redefined));
     let services = redefined_services(served, target).map(|service| UsageSubject::Service(service.name.clone()));
@@ -54,6 +55,7 @@ async fn report(
     subjects: Vec<UsageSubject>,
 ) -> v1::GetUsageResponse {
     let ClusterUsage { mut record, warnings } = node.usage.of_cluster().await;
+    // Sinks that do not follow the log only record the reads of clients, and so are not readers themselves.
     for sink in served.sinks.iter().filter(|sink| sink.follows_log() && target.sink(&sink.name).is_some()) {
         let name = if rights.covers(ObjectKind::Sink, &sink.name) { &sink.name } else { HIDDEN };
         record.add_results(

@@ -1,4 +1,7 @@
 //! The `GetDefinitions` call: one version of the definitions, a page of versions, or all of them.
+//!
+//! Each version has its text, and the encoded control log *entry* that introduced it, which usually contains the same
+//! text.
 
 use std::sync::Arc;
 
@@ -41,6 +44,7 @@ pub(super) fn definitions(
     let history = node.plans.history();
     let latest = history.latest().index;
     let reply = match (caller.scope(SEEING), selection) {
+        // A caller with rights to only some objects gets just its part of the latest version.
         (Some(scope), _) => {
             let text = definition::visible_text(&node.plans.text(latest), &scope);
             let version = v1::Definitions { control_index: latest.0, text, ..v1::Definitions::default() };
@@ -138,6 +142,7 @@ fn omit_text(change: &mut ControlChange, text: &str) {
 /// who may see it. The digests and salt of an erasure would let a caller test who was erased.
 fn public_entry(mut entry: ControlEntry) -> ControlEntry {
     match &mut entry.change {
+        // `to_string` omits the part of the reason that quotes input records.
         ControlChange::EndBackfill { end: BackfillEnd::Failed(why), .. } => *why = why.to_string().into(),
         ControlChange::Erase { request, .. } => {
             request.digests.clear();

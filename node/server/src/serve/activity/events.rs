@@ -64,6 +64,7 @@ impl NewestRecords {
         entities
     }
 
+    /// Adds a record, and drops the oldest one if there are more than `limit`.
     fn keep(&mut self, partition: PartitionId, record: v1::RecentRecord) {
         let clock = self.clocks.entry(partition).or_insert(Timestamp::MIN);
         *clock = record.timestamp_micros.map_or(*clock, Timestamp).max(*clock);
@@ -102,6 +103,7 @@ impl TailCollector for NewestRecords {
 
         let Some(outcome) = outcome? else { return Ok(()) };
         if is_erased(record, outcome, decoder) {
+            // `cut` takes the rows decoded so far. Discard them, so that they are not shown with the next record.
             decoder.cut();
             return Ok(());
         }
@@ -129,6 +131,7 @@ impl TailCollector for NewestRecords {
 /// record with an unreadable payload, although its key or a header may identify the entity.
 fn is_erased(record: &PastRecord<'_>, outcome: RecordOutcome, decoder: &mut RecordDecoder) -> bool {
     let refused = record.raw().filter(|_| outcome.refusal().is_some());
+    // `remains` returns what an erasure would leave of the record, which has no payload if all of it is erased.
     decoder.erased().is_some()
         || refused
             .and_then(|raw| decoder.erasure_matcher().remains(raw))
@@ -162,6 +165,7 @@ fn json_of(value: &DecodedField<'_>) -> Option<String> {
         DecodedField::Missing => return None,
         DecodedField::Null => "null".to_owned(),
         DecodedField::Bool(truth) => truth.to_string(),
+        // A composite value without its text.
         DecodedField::Composite(text) if text.is_empty() => quoted("(a list or an object)"),
         DecodedField::Text(text) | DecodedField::Composite(text) | DecodedField::Invalid(text) => quoted(text),
         DecodedField::Bytes(bytes) => {
@@ -175,8 +179,8 @@ fn json_of(value: &DecodedField<'_>) -> Option<String> {
 }
 
 fn quoted(text: &str) -> String {
-    let cut = text.char_indices().nth(TEXT_CHARS_MAX).map(|(end, _)| format!("{}…", &text[..end]));
-    serde_json::Value::from(cut.as_deref().unwrap_or(text)).to_string()
+    let shortened = text.char_indices().nth(TEXT_CHARS_MAX).map(|(end, _)| format!("{}…", &text[..end]));
+    serde_json::Value::from(shortened.as_deref().unwrap_or(text)).to_string()
 }
 
 #[cfg(test)]

@@ -17,7 +17,8 @@ use crate::past::PastRecord;
 const RECORDS: u64 = 2000;
 /// The minimum number of offsets to read per partition, because the last ones may be transaction markers.
 const DEPTH_MIN: u64 = 10;
-/// The maximum number of keys to count; further keys are left out. Only exploded records can reach the limit.
+/// The maximum number of keys to count; further keys are left out. Only records that `explode` into many events can
+/// reach the limit.
 const KEYS_MAX: usize = 20_000;
 
 pub(super) struct KeyTally {
@@ -65,6 +66,7 @@ impl TailCollector for KeyTally {
         schemas: &SharedSchemas,
     ) -> anyhow::Result<()> {
         record.decode(decoder, schemas, |_| {})?;
+        // `cut` takes the rows that the record has produced, for all views.
         let Some(chunk) = decoder.cut() else { return Ok(()) };
         self.records += 1;
 

@@ -59,11 +59,12 @@ impl SourceTail {
         let schemas = crate::explain::schemas(services);
         let mut tails = self.partitions(services, collector)?;
         let logged = tails.values().map(|tail| tail.unread.end - tail.unread.start).sum();
+        // The depth for a single partition is the total number of records wanted.
         let lacking = collector.depth(1).saturating_sub(logged);
 
         let source = &self.plan.sources[self.source];
-        // A fill holds the lookups that were computed for past events. The last fill of a removed source may be
-        // deleted.
+        // A derived source adds looked-up fields to its events, and its *fill* holds those of past events. A pending
+        // source is not in force, so its fill may have been deleted.
         let mut filled = if source.past.is_pending { None } else { crate::explain::filled_lookups(services, source)? };
         let mut take = |record: &PastRecord<'_>, decoder: &mut RecordDecoder| {
             if let Some(filled) = &mut filled {
@@ -72,6 +73,7 @@ impl SourceTail {
             collector.take(record, decoder, &schemas)
         };
 
+        // With `Timestamp::MAX`, only the newest interval of the import is opened.
         if lacking > 0
             && let Some(import) =
                 services.runtime.block_on(open_import_from(&*services.objects, source, Timestamp::MAX))?
@@ -103,6 +105,7 @@ impl SourceTail {
             return Ok(());
         }
 
+        // The `import_name` of a derived source is the name of its parent.
         let parent = services.runtime.block_on(services.history_of(&self.plan, source.import_name()))?;
         let reader = PastReader::new(&self.plan, services, is_cancelled);
         for (partition, PartitionTail { unread, decoder }) in early {

@@ -86,6 +86,7 @@ impl ReadSample {
         let successful = self.successful.since(&earlier.successful);
         let invalid = self.invalid - earlier.invalid;
         let failed = self.failed - earlier.failed;
+        // A percentile above the last histogram bucket is reported as `i64::MAX`.
         let latency =
             |percent| (successful.total() > 0).then(|| successful.percentile(percent).map_or(i64::MAX, |span| span.0));
         v1::ReadTraffic {
@@ -104,6 +105,7 @@ impl LagSample {
     /// after a drain.
     fn of(services: &NodeServices) -> Option<Self> {
         let replicas = services.router.replicas().view();
+        // `fed` returns the ranges that receive records from the log.
         if !replicas.is_restored() || replicas.fed().is_empty() {
             return None;
         }

@@ -35,7 +35,8 @@ struct JoinedEntity {
     view_reading: ViewReading,
 }
 
-/// The entities read so far, by the read index of their join. A join whose key is null has no entry.
+/// The entities read so far, by *read index*, the number that identifies a view or a join in a read. A join whose key
+/// is null has no entry.
 type JoinedEntities = BTreeMap<usize, JoinedEntity>;
 
 /// Explains the joined view with the read index `view`.

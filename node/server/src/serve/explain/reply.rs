@@ -1,4 +1,5 @@
-//! Converts the explanation of an entity, with its windows, tiles, inputs and events, into the gRPC reply.
+//! Converts the explanation of an entity, with its windows, tiles (aggregates of time slices), inputs and events, into
+//! the gRPC reply.
 
 use std::ops::Range;
 
@@ -27,6 +28,7 @@ pub(super) fn of_entity(
     let view = &plan.views[view];
     let values = values(ReadableView::Stored(view), &reading.readings, reading.edge);
 
+    // `result` is the index of the requested feature, if any. Aggregates are numbered first, then derived features.
     let aggregate = result.and_then(|result| Some((view.features.get(result)?, &reading.readings[result])));
     let derived = result.and_then(|result| view.derived.get(result.checked_sub(view.features.len())?));
     let input = |(input, _)| match view.formula_input(input) {
@@ -44,6 +46,7 @@ pub(super) fn of_entity(
     v1::ExplainResponse {
         kind: kind.to_owned(),
         as_of_micros: reading.evaluation_time.0,
+        // There is a scan report only if the value was recomputed from past records instead of read from a range.
         is_replayed: explainer.report.is_some(),
         range: if explainer.report.is_some() { String::new() } else { reading.range.to_string() },
         source: plan.source_of(view).name.clone(),
@@ -204,10 +207,12 @@ pub(super) fn join_input(
 
 /// Describes an input that is a request value, as the caller sent it.
 pub(super) fn request_input(request: &v1::ExplainRequest, declared: &RequestValue) -> v1::ExplainedInput {
+    // The request has a single row, so any entry in `nulls` means that the value is null.
     let column = request.request.iter().find(|column| column.name == declared.name && column.nulls.is_empty());
     let value = column.and_then(|column| match column.values.as_ref()? {
         Values::Ints(ints) => Some(Value::Int((*ints.values.first()?).into())),
         Values::Decimals(decimals) => {
+            // An `i128` holds at most 38 decimal digits.
             Some(Value::Decimal { unscaled: (*decimals.unscaled.first()?).into(), scale: decimals.scale.min(38) as u8 })
         }
         Values::Floats(floats) => Some(Value::Float(*floats.values.first()?)),
@@ -218,7 +223,7 @@ pub(super) fn request_input(request: &v1::ExplainRequest, declared: &RequestValu
 
     let is_bare = |text: &str| serde_json::from_str(text).is_ok_and(|json: Json| json.is_number() || json.is_boolean());
     let value = match value {
-        // The command line sends all values as text.
+        // The command line sends all values as text, so show its numbers and booleans without quotes.
         Some(Value::Text(text)) if declared.kind != FieldKind::Text && is_bare(&text) => text.to_string(),
         value => value.unwrap_or(Value::Null).to_string(),
     };

@@ -1,6 +1,6 @@
 //! A read through Feast's HTTP API.
 //!
-//! One timeout covers receiving the body, waiting for a turn and the read. A reply has a single evaluation time,
+//! One timeout covers receiving the body, waiting for admission and the read. A reply has a single evaluation time,
 //! returned in the header `featuregrid-instant`; `featuregrid get --as-of` with that time returns the same values.
 
 use std::sync::Arc;
@@ -64,6 +64,7 @@ pub(super) fn handler(node: Arc<Node>) -> ReadHandler {
 
 async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent: Arc<UnsentReplies>) -> Response {
     let begin = clock::monotonic();
+    // The value of the caller's `traceparent` header.
     let caller = caller(request.headers());
     let span = traceparent::read_span("feast", caller);
     let _traced = traces::span("read", caller);
@@ -82,6 +83,7 @@ async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent:
 }
 
 async fn respond(state: &HandlerState, request: Request, unsent: Arc<UnsentReplies>) -> Result<Response, FeastError> {
+    // The ticket is the read's place in admission control, and accounts for its memory.
     let ticket = state.node.router.admission().ticket(unsent.class(), TIMEOUT);
     let (Parts { extensions, .. }, body) = request.into_parts();
     let caller = CallerIdentity::of(&extensions);
@@ -142,8 +144,10 @@ async fn answer(
     }
 }
 
-/// Reads all groups at one evaluation time: the wall clock or, if a read at "now" counts events ahead of the clock, one
-/// microsecond after the latest of them.
+/// Reads all entities at one evaluation time, usually the wall clock.
+///
+/// An entity with events ahead of the clock is evaluated just after its newest event. If that happens, all entities are
+/// read again at the latest such time.
 async fn read_at_common_time<'q>(
     node: &Node,
     plan: &Plan,

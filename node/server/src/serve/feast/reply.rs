@@ -28,14 +28,15 @@ pub(super) fn encode(
     counters: &FeatureStatusCounters,
 ) -> String {
     let resolved = &query.names.resolved;
-    let constant = query.names.encoded.len() + (1 + query.entities.len() + resolved.columns.len()) * COLUMN_BYTES;
-    let row = resolved.size(WIDTH).fixed + query.entities.len() * WIDTH.value;
-    let mut text = String::with_capacity(constant + query.rows * row + variable_bytes);
+    let fixed_bytes = query.names.encoded.len() + (1 + query.entities.len() + resolved.columns.len()) * COLUMN_BYTES;
+    let row_bytes = resolved.size(WIDTH).fixed + query.entities.len() * WIDTH.value;
+    let mut text = String::with_capacity(fixed_bytes + query.rows * row_bytes + variable_bytes);
 
     text.push_str("{\"metadata\":{\"feature_names\":");
     list(&mut text, query.entities.iter().map(|(name, _)| *name), quote);
     // Remove the closing bracket of the JSON array, to append the feature names.
     text.pop();
+    // Each encoded name begins with a comma, which the first element of the array must not have.
     text.push_str(if query.entities.is_empty() {
         query.names.encoded.trim_start_matches(',')
     } else {

@@ -59,6 +59,7 @@ pub(super) fn parse_query<'a>(
     cache: &NameCache<FeastNames>,
     bytes: &'a [u8],
 ) -> Result<FeastQuery<'a>, FeastError> {
+    // The features stay unparsed, as part of the cache key. Only a cache miss parses them.
     let body = parse_body::<&RawValue>(bytes)?;
     let service = body.feature_service.as_deref().unwrap_or_default();
     // In the cache key, the flag also separates the features from the service, because JSON contains no byte 0 or 1.
@@ -69,6 +70,7 @@ pub(super) fn parse_query<'a>(
         FeastNames::new(plan, caller, service, &features, body.full_feature_names)
     })?;
 
+    // Views without join keys need no entities, and then have one row.
     let rows = match body.entities.is_empty() && !names.resolved.has_join_keys {
         true => 1,
         false => rows(&body.entities, names.resolved.columns.len())?,
@@ -129,6 +131,7 @@ fn request_values(
     let requested_views = || views.iter().map(|view| plan.reads().readable(*view));
 
     let mut columns = Vec::new();
+    // `FEAST_KEYLESS_COLUMN` is the dummy key that Feast sends for views without join keys, so it is never a typo.
     for (name, values) in entities {
         if requested_views().any(|view| declares(view, name)) {
             request::check_count(columns.len() + 1, rows)
@@ -179,9 +182,11 @@ fn encode(
     Ok(plan.key_encoder().encode_read_keys(view, &columns, rows))
 }
 
-/// The text of one join key: a string, or a number as the source spells it. `None` for null.
+/// The text of one join key, or `None` for null. A number is formatted by the source's rules (`reading`), so that it
+/// matches the keys of events.
 fn part(name: &str, row: usize, value: &RawValue, reading: ReadingVersion) -> Result<Option<String>, FeastError> {
     let written = value.get();
+    // The first byte of a JSON value determines its type.
     let text = match written.as_bytes().first() {
         Some(b'n') => return Ok(None),
         Some(b'"') => serde_json::from_str(written).ok(),

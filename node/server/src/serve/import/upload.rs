@@ -33,6 +33,7 @@ pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) ->
     let request = Arc::new(request);
     let row = (!request.is_index).then_some(request.first_row);
     let key = ObjectKey::Import(request.source.clone(), ImportId(request.import), row);
+    // Later iterations overwrite the stored file, if it has erased rows (`records`).
     let mut is_stored = false;
     loop {
         let plan = node.plans.latest();
@@ -63,6 +64,7 @@ async fn without_erased_rows(
     if request.is_index || plan.erasures.is_empty() {
         return Ok(unchanged());
     }
+    // Finding erased rows needs the description of the columns, which older clients do not send.
     if request.columns.is_empty() {
         return Err(ClassifiedError::refused("the cluster has erased keys; import with the release that it runs"));
     }

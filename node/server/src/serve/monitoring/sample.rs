@@ -1,4 +1,7 @@
 //! Samples metrics at scrape time from the same data as `featuregrid status`, so that the two agree.
+//!
+//! An array of metrics has one entry per label value, in the order given in `telemetry::names`, and is zipped with
+//! values in that order. `raise` advances a counter to a total that is maintained elsewhere.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -49,6 +52,7 @@ pub(super) async fn sample(node: &Node) {
 }
 
 async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
+    // The brokers have not answered since the start.
     if !node.progress.rebuild.has_begun() {
         return Ok(());
     }
@@ -81,6 +85,7 @@ impl SampledMetrics {
             state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
         let now = clock::wall();
         for view in plan.views.iter().filter(|view| view.table.is_none()) {
+            // The newest event time of the source, or `Timestamp::MIN` if it has no events.
             let newest = t_max(&positions, view.source);
             if newest > Timestamp::MIN {
                 let labels = labels(&names::FEATURE_FRESHNESS, &[&view.name]);
@@ -128,17 +133,20 @@ impl SampledMetrics {
         let owned = node.ownership.owned().all();
         let states: Vec<&str> = match &node.cluster_members {
             Some(cluster_members) => cluster_members.all().iter().map(ClusterMember::state).collect(),
+            // A single node counts as one member in the state `alive`.
             None => vec![MEMBER_STATES[0]],
         };
-        for (gauge, state) in self.members.iter().zip(MEMBER_STATES) {
-            gauge.set(states.iter().filter(|member_state| **member_state == state).count() as u64);
+        for (gauge, label) in self.members.iter().zip(MEMBER_STATES) {
+            gauge.set(states.iter().filter(|member_state| **member_state == label).count() as u64);
         }
-        let fed = state.partitions.iter().filter(|status| node.progress.is_fed_remotely(status.partition)).count();
-        for (gauge, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
+        let fed_by_peers =
+            state.partitions.iter().filter(|status| node.progress.is_fed_remotely(status.partition)).count();
+        for (gauge, partitions) in self.partitions.iter().zip([state.partitions.len() - fed_by_peers, fed_by_peers]) {
             gauge.set(partitions as u64);
         }
         let count_replicas =
             |is_counted: fn(ReplicaState) -> bool| node.router.replicas().view().ranges_where(is_counted).len();
+        // Serving or draining.
         let held = count_replicas(|replica| replica >= ReplicaState::Serving);
         let starting = count_replicas(|replica| matches!(replica, ReplicaState::Restoring | ReplicaState::CatchingUp));
         for (gauge, ranges) in self.ranges.iter().zip([owned.len(), held, starting]) {
@@ -180,9 +188,9 @@ impl SampledMetrics {
         self.snapshot_debt.set(debt);
         self.snapshot_alarm.set(u64::from(alarm));
 
-        let v = offsets(&positions);
+        let applied_offsets = offsets(&positions);
         for (at, source) in plan.sources.iter().enumerate() {
-            if let Some(staleness) = node.progress.staleness(SourceId(at as u16), &v) {
+            if let Some(staleness) = node.progress.staleness(SourceId(at as u16), &applied_offsets) {
                 self.staleness.get_or_create(&labels(&names::STALENESS, &[&source.name])).set(seconds(staleness));
             }
         }

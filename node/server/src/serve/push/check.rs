@@ -40,7 +40,7 @@ pub(super) fn new_record(
     let mut record = NewRecord {
         source,
         key: event.key,
-        // Kafka stores milliseconds, and the timestamp may be the event time.
+        // A field may read the record's timestamp, even as the event time. Round it as Kafka will, to milliseconds.
         timestamp: if reads_record { now.floor(Span::millis(1)) } else { now },
         payload: Some(event.payload),
         headers: event.headers.into_iter().map(|header| (header.name, header.value)).collect(),
@@ -81,6 +81,7 @@ impl EventChecker {
         RawRecord {
             offset: self.0.position().next,
             log_timestamp: new.timestamp,
+            // Skips the lateness check.
             admit: true,
             payload: new.payload.as_deref(),
             key: new.key.as_deref(),
@@ -132,14 +133,17 @@ impl EventChecker {
         if let Some(RecordOutcome::Dead(reason)) = outcome {
             return Err(format!("it would become a dead letter ({}): {}", reason.name(), warning.unwrap_or_default()));
         }
-        // An earlier event may have left its time in the decoder.
+        // The decoder remembers the last event time. That time is this record's only if the record has one, or is the
+        // first.
         if let Some(why) =
             decoder.explainer().explain_implausible_time().filter(|_| times.is_some() || record.offset == 0)
         {
             return Err(why);
         }
 
-        // A default key would become the value of the fields that read the key.
+        // The default key is the row key if the source has one, and otherwise the first entity key, preferring views
+        // with join keys. No default is set if a field reads the record key, because it would become that field's
+        // value.
         if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
             let entity = || chunk.rows.iter().min_by_key(|row| row.key == key::KEYLESS).map(|row| row.key);
             new.key = decoder.changed_row().map(|row| &row.key[..]).or_else(entity).map(producer_key);

@@ -69,6 +69,7 @@ impl PushLateness {
             |after: &PartitionPosition| before.is_some_and(|before| before.counters.late == after.counters.late);
 
         match after {
+            // Events that were already late when `allowed_lateness` was raised stay late.
             _ if oldest < source.stays_late_before(at.partition) => Self::Late,
             _ if source.lateness_clock == LatenessClock::AppendTime => {
                 if is_behind(logged) {
@@ -78,6 +79,8 @@ impl PushLateness {
                 }
             }
             _ if before.is_some_and(|before| is_behind(before.max)) => Self::Late,
+            // The maximum has moved too far since `before`, and some record was late. If this event is the last record,
+            // the maximum moved before it. Otherwise a later record may have moved it.
             Some(after) if is_behind(after.max) && !none_was_late(after) => {
                 if after.next == at.offset + 1 {
                     Self::Late
@@ -97,6 +100,7 @@ impl PushLateness {
         mut before: PartitionPositions,
         after: &PartitionPositions,
     ) -> Vec<Self> {
+        // The late counter that each partition would have if only the events known to be late had raised it.
         let mut explained = BTreeMap::new();
         let mut verdicts = Vec::with_capacity(events.len());
         for &AppendedEvent { at, oldest, newest, logged, by_import } in events {
@@ -106,6 +110,8 @@ impl PushLateness {
                     verdict => verdict,
                 });
 
+            // Advance `before` past this event, as ingest would. An event that is stored as a dead letter because of an
+            // import neither counts as late nor moves the maximum.
             let known = before.entry(at.partition).or_insert_with(|| PartitionPosition::start(0));
             let late = explained.entry(at.partition).or_insert(known.counters.late);
             match (by_import, by_time) {

@@ -45,6 +45,7 @@ pub(in crate::serve) async fn push_many(
     request: v1::PushManyRequest,
     deadline: Instant,
 ) -> Result<v1::PushManyResponse, Status> {
+    // The stage tells the client of a failed call whether its events were appended.
     let mut stage = PushStage::Checking;
     let pushed = push_in_stages(node, caller, request, deadline, &mut stage).await;
     pushed.map_err(|status| stage.explain(status))
@@ -77,6 +78,7 @@ async fn push_in_stages(
 
     let before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let positions = stage.append_all(Arc::clone(&node.log), records, deadline).await?;
+    // The offsets that a state must have reached to include all events.
     let mut token = OffsetVector::default();
     for at in &positions {
         let next = token.0.entry(at.partition).or_default();
@@ -139,7 +141,8 @@ async fn check(
                 if !checked.warnings.is_empty() {
                     batch.reply.warnings.push(v1::EventProblem { index, message: checked.warnings.join("; ") });
                 }
-                // A record with an empty list has no event time, and is never late.
+                // A record that explodes an empty list has no event time. With these bounds it is never late, and never
+                // raises the partition's maximum.
                 let (oldest, newest) = checked.times.unwrap_or((Timestamp::MAX, Timestamp::MIN));
                 let logged = (!record.admit).then_some(record.timestamp);
                 batch.events.push(ValidEvent { index, oldest, newest, logged });

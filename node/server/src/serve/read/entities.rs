@@ -24,6 +24,7 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let clock = clock::wall();
     let keys = keys(plan, selections, request)?;
     let views = || selections.iter().map(|selection| selection.view).collect::<Vec<_>>();
+    // The request values: the inputs of formulas that the client sends with its read.
     let sent = match &request.options.request[..] {
         [] => Arc::default(),
         columns => sent(plan, &views(), keys.len(), columns)?.into(),

@@ -47,6 +47,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     let deadline = ticket.expires() - deadline_margin(timeout);
 
     service.node.metrics.record_request(client(&headers));
+    // The value of the caller's `traceparent` header.
     let caller = caller(&headers);
     let span = traceparent::read_span("grpc", caller);
     let traced = traces::span("read", caller);

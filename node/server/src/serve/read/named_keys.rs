@@ -56,6 +56,7 @@ fn key_columns<'r>(
     read: &JoinedRead<'_>,
 ) -> Result<Cow<'r, [v1::KeyColumn]>, Status> {
     let views = read.joined.iter().map(|(selection, _)| selection).chain(&read.direct);
+    // If the request has named columns, the filter removes all views, and the columns are returned unchanged.
     let mut names = views
         .filter(|_| request.options.keys.is_empty())
         .map(|selection| plan.reads().readable(selection.view).join_keys());

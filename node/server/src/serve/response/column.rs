@@ -8,6 +8,7 @@ use featuregrid_protocol::value::{CompactValue, EdgePrecision, PackedKind, Packe
 /// The most compact form that holds all values of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnForm {
+    /// All values are null.
     Absent,
     Bools,
     /// Integers or timestamps.
@@ -20,11 +21,13 @@ pub(super) enum ColumnForm {
     Vectors {
         dimension: usize,
     },
+    /// Each value is encoded separately, with its own type.
     Mixed,
 }
 
 pub(super) struct GatheredColumn<'a> {
     rows: &'a [ViewAnswer<'a>],
+    /// Whether the evaluation time of some row was rounded, which sets the flag `rounded` on all values of that row.
     has_rounded_edge: bool,
     /// The index of the current feature in the readings of each row.
     place: usize,
@@ -50,6 +53,7 @@ impl<'a> GatheredColumn<'a> {
     #[inline]
     pub(super) fn gather(&mut self, place: usize, counts: &mut [u64; ValueStatus::ALL.len()]) {
         let Some(first) = self.rows.first().map(|row| row.readings.packed(place)) else { return };
+        // Uniform rows have the same type, status and flags, and differ only in their words.
         let mut is_uniform = !self.has_rounded_edge;
         for (word, row) in self.words.iter_mut().zip(self.rows) {
             let reading = row.readings.packed(place);
@@ -67,6 +71,7 @@ impl<'a> GatheredColumn<'a> {
             self.gather_states(counts);
         }
 
+        // Values that do not fit into a word (`Large`) are `Mixed` at first, but may have a more compact form.
         if self.form == ColumnForm::Mixed {
             self.narrow_form();
         }
@@ -81,7 +86,9 @@ impl<'a> GatheredColumn<'a> {
             counts[reading.status() as usize] += 1;
             let has_type = (reading.kind() == typed.kind()) & (reading.scale() == typed.scale());
             has_one_type &= has_type | (reading.kind() == PackedKind::Null);
-            state(reading.with_flags(false, false, self.has_rounded_edge && row.context.edge == EdgePrecision::Rounded))
+            let is_rounded = self.has_rounded_edge && row.context.edge == EdgePrecision::Rounded;
+            // `with_flags` only adds flags, so `false` leaves a flag as it is.
+            state(reading.with_flags(/* inexact_input */ false, /* partial_coverage */ false, is_rounded))
         }));
         self.form = if has_one_type { form(typed) } else { ColumnForm::Mixed };
     }
@@ -130,7 +137,7 @@ impl<'a> GatheredColumn<'a> {
 /// Packs the status into the low four bits, and the flags into the high four.
 #[inline(always)]
 fn state(reading: PackedReading) -> u8 {
-    encode::status(reading.status()) as u8 | reading.flags() << 4
+    encode::status(reading.status()) as u8 | (reading.flags() << 4)
 }
 
 #[inline(always)]

@@ -36,6 +36,8 @@ pub(super) fn write(out: &mut Vec<u8>, head: &[u8], column: &GatheredColumn<'_>,
     out.nested(FEATURES, |out| {
         out.extend_from_slice(head);
         write_values(out, column, packs_vectors);
+        // A state has the status in its low four bits and the flags in its high four. `collapsed` writes a single item
+        // if all are equal.
         out.collapsed(STATUSES, column.states.iter().map(|state| u64::from(state & 0xf)));
         out.collapsed(FLAGS, column.states.iter().map(|state| u64::from(state >> 4)));
     });
@@ -43,6 +45,7 @@ pub(super) fn write(out: &mut Vec<u8>, head: &[u8], column: &GatheredColumn<'_>,
 
 #[inline]
 pub(super) fn write_values(out: &mut Vec<u8>, column: &GatheredColumn<'_>, packs_vectors: bool) {
+    // `words` holds the raw bits of each row's number or boolean.
     let signed = column.words.iter().map(|word| zigzag(*word as i64));
     match column.form {
         ColumnForm::Absent => {}
@@ -77,6 +80,7 @@ pub(super) fn write_values(out: &mut Vec<u8>, column: &GatheredColumn<'_>, packs
 /// `Value` message first.
 fn write_mixed(out: &mut Vec<u8>, value: CompactValue<'_>) {
     out.nested(ITEMS, |out| match value {
+        // `number` omits a zero, but a member of a `oneof` must be written even then. So zero takes the last arm.
         CompactValue::Int(int) | CompactValue::Large(&Value::Timestamp(Timestamp(int))) if int != 0 => {
             out.number(INT, zigzag(int))
         }

@@ -31,10 +31,12 @@ pub(super) struct PackedWriter {
     ints: Vec<u8>,
     floats: Vec<u8>,
     bools: Vec<u8>,
+    /// One byte per value, with the status in the low four bits and the flags in the high four.
     states: Vec<u8>,
 }
 
 impl PackedWriter {
+    /// Opens the message. The column names and types are omitted if the client already has them, as `known_layout`.
     pub(super) fn begin(out: &mut Vec<u8>, layout: &ReplyLayout, known_layout: u64, rows: usize) -> Self {
         let message = out.open(PACKED);
         out.number(ENTITIES, rows as u64);
@@ -43,6 +45,7 @@ impl PackedWriter {
             out.extend_from_slice(&layout.packed_heads);
         }
 
+        // The numbers are the bytes that one column may add to each buffer.
         let [kinds, scales, ints, floats, bools, states] =
             [1, 1, 8 * rows, 8 * rows, rows, rows].map(|bytes| Vec::with_capacity(bytes * layout.heads.len()));
         Self { message, rows, kinds, scales, ints, floats, bools, states }
@@ -68,13 +71,14 @@ impl PackedWriter {
                 Kind::Vectors
             }
             ColumnForm::Texts | ColumnForm::Mixed => {
-                out.nested(OTHERS, |out| named::write_values(out, column, true));
+                out.nested(OTHERS, |out| named::write_values(out, column, /* packs_vectors */ true));
                 Kind::Other
             }
         };
 
         self.kinds.push(kind as u8);
         self.scales.push(if let ColumnForm::Decimals { scale } = column.form { scale } else { 0 });
+        // A column has a single state if it applies to all rows.
         match column.states[..] {
             [all] => self.states.resize(self.states.len() + self.rows, all),
             _ => self.states.extend_from_slice(&column.states),

@@ -84,6 +84,7 @@ impl ProtobufBuffer for Vec<u8> {
     }
 }
 
+/// Writes a length that needs more than the byte reserved at `start - 1`, after moving the content to make room.
 fn close_long(out: &mut Vec<u8>, start: usize, length: usize) {
     let further = encoded_len_varint(length as u64) - 1;
     out.resize(out.len() + further, 0);
@@ -94,5 +95,5 @@ fn close_long(out: &mut Vec<u8>, start: usize, length: usize) {
 /// The varint of a `sint64`.
 #[inline(always)]
 pub(super) fn zigzag(number: i64) -> u64 {
-    (number << 1 ^ number >> 63) as u64
+    ((number << 1) ^ (number >> 63)) as u64
 }

@@ -1,5 +1,5 @@
 //! Writes the `ViewColumn`s of a reply, with the times, epochs and staleness of each row, and the tokens that they
-//! refer to. A token lists the log offsets that a value includes.
+//! refer to. A *token* lists the log offsets that a value includes, and an *epoch* counts the owners of its key range.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ const OFFSET: u8 = 2;
 pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColumns<'_>) {
     let rows = all.rows();
     let mut tokens = DistinctTokens::default();
-    let mut indexes = Vec::with_capacity(rows);
+    let mut token_indexes = Vec::with_capacity(rows);
     // The staleness in microseconds, by selection and then by row.
     let mut staleness: Vec<i64> = Vec::with_capacity(all.selections.len() * rows);
     let mut staleness_by_token = Vec::new();
@@ -45,13 +45,13 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
         };
         if previous.is_empty() || !previous.iter().zip(answers).all(is_same) {
             epochs = node.epochs(contexts().map(|context| context.range));
-            indexes.clear();
-            indexes.extend(answers.iter().map(|answer| tokens.index_of(answer.token)));
+            token_indexes.clear();
+            token_indexes.extend(answers.iter().map(|answer| tokens.index_of(answer.token)));
         }
         previous = answers;
 
         match plan.reads().readable(*view) {
-            // A joined view is as stale as its stalest join.
+            // A joined view is as stale as its stalest join. Joins come first, so their staleness is already known.
             ReadableView::Joined(joined) => {
                 let selection = |join: &JoinPlan| all.selections.iter().position(|selected| selected.view == join.read);
                 let joins: Vec<usize> = joined.joins.iter().filter_map(selection).collect();
@@ -62,11 +62,14 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
             ReadableView::Stored(stored) => {
                 staleness_by_token.clear();
                 staleness_by_token.resize(tokens.distinct.len(), None);
-                staleness.extend(indexes.iter().zip(answers).map(|(index, answer)| {
-                    // A join whose key is null has read nothing.
-                    if *view >= plan.views.len() && answer.readings.iter().len() == 0 {
+                staleness.extend(token_indexes.iter().zip(answers).map(|(index, answer)| {
+                    // Joins with a computed key are numbered after the plan's views. If the key is null, nothing was
+                    // read.
+                    let is_keyed_join = *view >= plan.views.len();
+                    if is_keyed_join && answer.readings.iter().len() == 0 {
                         return 0;
                     }
+                    // An unknown staleness is sent as `i64::MAX`.
                     let compute = || node.progress.staleness(stored.source, answer.token).map_or(i64::MAX, |age| age.0);
                     *staleness_by_token[*index].get_or_insert_with(compute)
                 }));
@@ -81,7 +84,7 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
                 contexts().map(|context| zigzag(context.newest_event.unwrap_or(Timestamp::MIN).0)),
             );
             out.varints(EPOCHS, epochs.iter().copied());
-            out.varints(TOKEN_INDEXES, indexes.iter().map(|index| *index as u64));
+            out.varints(TOKEN_INDEXES, token_indexes.iter().map(|index| *index as u64));
             out.collapsed(STALENESS, staleness[staleness.len() - rows..].iter().map(|micros| *micros as u64));
         });
     }

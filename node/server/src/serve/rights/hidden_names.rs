@@ -43,6 +43,7 @@ impl<'p> HiddenNames<'p> {
 /// command.
 fn names_any(quoted: &str, names: &BTreeSet<&str>) -> bool {
     if let Some(arguments) = quoted.strip_prefix("featuregrid ").or(quoted.strip_prefix("--")) {
+        // The first word is the subcommand or the option, rather than a name.
         return arguments.split_whitespace().skip(1).any(|word| names.contains(word));
     }
 

@@ -61,6 +61,7 @@ impl CallerRights<'_> {
         status.input_problems.retain(|problem| !hidden.occur_in(problem));
         status.schema_conflicts.clear();
         for obstacle in &mut status.obstacles {
+            // The free text may name hidden objects, so it is replaced by the general category.
             obstacle.waiting_for.clone_from(&obstacle.cause);
             withhold(&mut obstacle.help);
         }
@@ -86,6 +87,7 @@ impl CallerRights<'_> {
         reply.at.retain(|at| !hidden.contains(&at.source));
 
         let change_count = reply.changes.len();
+        // A subject ends with the name of its object, as in `sink alerts`.
         reply.changes.retain(|change| !change.subject.rsplit(' ').next().is_some_and(|name| hidden.contains(name)));
         if reply.changes.len() < change_count {
             reply
@@ -94,8 +96,10 @@ impl CallerRights<'_> {
         }
 
         reply.partial_features.retain(|partial| {
+            // A view that the earlier definitions lack was added by the caller's own change.
             self.plan.view(&partial.view).is_none() || self.sees_feature(&partial.view, &partial.feature)
         });
+        // Drop the warnings that name only hidden objects, and redact the others.
         reply.warnings = reply
             .warnings
             .iter()

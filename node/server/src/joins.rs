@@ -1,4 +1,4 @@
-//! Reads joined views, whose features are computed from several views at read time.
+//! Reads joined views, whose features are computed from several views at read time (PROTOCOLS J).
 //!
 //! A read has up to two rounds. The first reads the *direct* views, whose keys are in the request. The second reads the
 //! joins that have a `key` expression, which may use the results of the first. The features of the joined views are
@@ -147,7 +147,7 @@ impl ReadConditions<'_> {
     }
 
     /// Reads one view for its keyed joins, and returns a table for each join. A key that a row has already read is not
-    /// read again.
+    /// read again (trace J1).
     async fn read_keyed(
         &self,
         selection: &ResultSelection,

@@ -47,6 +47,7 @@ pub const DEFAULT_ACTIVATION: ActivationDeadline = ActivationDeadline::after_sta
 const MEMORY_PERCENT: usize = 90;
 
 pub struct NodeServices {
+    /// This run of this node's process.
     pub me: Incarnation,
     /// `None` for a single node. [`Self::live_members`] treats both alike.
     pub cluster_members: Option<Arc<ClusterMembers>>,
@@ -82,7 +83,8 @@ pub struct NodeServices {
 }
 
 impl NodeServices {
-    /// Activates a change that was checked against revision `after`. It waits for other proposals of this node.
+    /// Puts a change into force in the cluster. `after` is the revision of the definitions against which the change was
+    /// checked. Waits while this node is busy with another change.
     pub async fn activate(
         &self,
         change: &ControlChange,
@@ -111,7 +113,8 @@ impl NodeServices {
         (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
     }
 
-    /// Opens the catalog of a source's history files, including those that it inherits under `plan`.
+    /// Opens the catalog of a source's history files. For a derived source, the catalog includes the files that it
+    /// inherits from its parent.
     pub(crate) async fn history_of(&self, plan: &Plan, source: &str) -> Result<SourceHistory, StoreTimeoutError> {
         SourceHistory::open_with_parent(&self.objects, source, plan, Some(plan)).await
     }

@@ -64,9 +64,10 @@ impl Default for SinkSettings {
 pub struct SinkContext {
     pub services: Arc<NodeServices>,
     pub settings: SinkSettings,
-    /// The id of the cluster, which separates its guards in Redis and its positions in Kafka from those of an earlier
+    /// The id of the cluster, which separates what its sinks record in Redis and Kafka from the records of an earlier
     /// cluster.
     pub cluster: Nonce,
+    /// The link to the log readers, whose `feed` holds the recent rows that trigger sinks.
     pub gate: SinkGate,
     pub health: Arc<HealthMonitor>,
     pub registry: Option<RegistryClient>,
@@ -90,7 +91,7 @@ impl SinkContext {
 /// The sinks of a node.
 pub struct NodeSinks {
     context: Arc<SinkContext>,
-    /// Locked before the feed, and never by a read.
+    /// Must be locked before `gate.feed`, and never by a read.
     engine: Mutex<SinkEngine>,
     reads: reads::ReadLog,
     resends: resend::KnownResends,
@@ -116,16 +117,21 @@ impl NodeSinks {
         let NodeServices { progress, plans, .. } = &*self.context.services;
         let mut statuses = self.engine.lock().statuses(&self.context.gate.feed.lock());
         let plan = plans.latest();
+        // Forget the sinks that can no longer wait for a table. `tokens` is set if a sink reads a table or a joined
+        // view.
         self.context.loading.lock().retain(|name, _| plan.sink(name).is_some_and(|sink| sink.tokens.is_some()));
 
         for status in statuses.iter_mut().filter(|status| status.ranges > 0) {
             let lag = plan.sink(&status.name).and_then(|sink| progress.staleness(sink.source, &status.offsets));
+            // If the lag is unknown, the age of the oldest sample of the log's end offsets stands in for it.
             let oldest_sample = || Some(clock::monotonic() - progress.log_end_samples().first()?.at);
             status.lag = lag.or_else(oldest_sample).unwrap_or_default();
         }
         statuses
     }
 
+    /// Answers a status query, after starting the resend that it may request. Also wakes the task that polls the stored
+    /// resend requests.
     pub(crate) fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
         self.resends.queried.notify_one();
         if let Some(sink) = &query.resend {

@@ -1,8 +1,9 @@
 //! Runs the loaders of tables (PROTOCOLS T). `featuregrid_actors::tables` has the decisions.
 //!
-//! A `loader` copies the source of a table to its table log, and does its I/O through `ports` and `logged_rows`. It
-//! runs on the node that owns the range to which the table's name hashes. During a backfill, a table is *staged*: its
-//! loader reads the source under the new definitions, and these rows are served only after the switch.
+//! A `loader` copies the source of a table to its *table log* in the object store, and does its I/O through `ports` and
+//! `logged_rows`. The loader runs on the node that owns the key range to which the table's name hashes. During a
+//! backfill, a table is *staged*: its loader reads the source under the new definitions, and these rows are served only
+//! after the switch to those definitions. `staging.is_served` tells a changed table from a new one.
 //!
 //! `commands` answers `featuregrid tables` for the whole cluster, and `holds` pauses loaders for an erasure.
 
@@ -41,7 +42,7 @@ pub struct NodeTables {
     services: Arc<NodeServices>,
     backfills: Arc<NodeBackfills>,
     loaders: Mutex<BTreeMap<SourceId, RunningLoader>>,
-    /// The name of the node whose loader has last answered a sink of this node.
+    /// For each table, the node on which its loader was last found.
     loader_nodes: Mutex<BTreeMap<SourceId, String>>,
     /// The statuses of the loaders and repairs of derived sources, by source name and task, for reporting to other
     /// nodes.
@@ -104,8 +105,8 @@ impl NodeTables {
         }
     }
 
-    /// Logs new warnings about topics of the embedded log that sources do not share. `apply` warns too, but a first
-    /// push to a table between its check and the activation can still separate a topic.
+    /// Logs new warnings about sources that name the same topic, but do not share its records in the embedded log.
+    /// `apply` warns too, but a push between its check and the activation can still cause this.
     fn warn_of_unshared_topics(&self, plan: &Plan, logged: &mut BTreeSet<String>) {
         if self.services.log.local().is_none() {
             return;
@@ -128,6 +129,7 @@ impl NodeTables {
             let staging = self.staging(served, table);
             if loaders.get(&table.source).is_none_or(|loader| loader.staging() != staging) {
                 loaders.remove(&table.source);
+                // A staged table is loaded under the backfill's target plan.
                 let plan = staging.and(served.backfill()).map_or(served, |backfill| &backfill.target);
                 let table = plan.view(&table.name).unwrap_or(table);
                 let log = || self.services.segment_logs.of(table.source);
@@ -146,12 +148,15 @@ impl NodeTables {
         refusal
     }
 
-    /// Returns the staged load of a table, if it is due. A served table stops following its source once it is staged,
-    /// so staging is normally the last step of a backfill.
+    /// Returns the staged load of a table, if it is due.
+    ///
+    /// A new table is staged immediately. A served table stops following its source when it is staged, so it waits
+    /// until the backfill has read the past events (`has_read`), unless the backfill looks up its rows or the staging
+    /// has already begun.
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
             let has_begun = || self.services.segment_logs.of(table.source).stage(staging.index).is_some();
-            // The past of a derived source is read after its fill, which needs the new rows.
+            // A fill computes the lookups of past events before they are read, and needs the new rows for that.
             let is_looked_up = |backfill: &BackfillPlan| {
                 backfill
                     .fills
@@ -171,7 +176,7 @@ impl NodeTables {
                 self.statuses().into_iter().chain(self.derived_statuses.lock().values().cloned()).collect(),
             ),
             TableRequest::Load(table, mode) => {
-                // Staged rows are not served, so the caller asks again until the switch.
+                // The staged rows of a served table are not visible yet, so the caller asks again until the switch.
                 let serves = |loader: &&RunningLoader| loader.staging().is_none_or(|staging| !staging.is_served);
                 let Some(loaded) = self.loaders.lock().get(&table).filter(serves).map(|loader| loader.request(mode))
                 else {
@@ -207,8 +212,9 @@ impl NodeTables {
         }
 
         let router = &self.services.router;
-        let view = router.replicas().view();
-        router.positions(&view.fed(), &OffsetVector([(PartitionId::of_table(table), end)].into())).await;
-        view.is_restored()
+        let replicas = router.replicas().view();
+        // Called only to wait until the ranges that follow the log have reached the offset.
+        router.positions(&replicas.fed(), &OffsetVector([(PartitionId::of_table(table), end)].into())).await;
+        replicas.is_restored()
     }
 }

@@ -146,7 +146,7 @@ pub async fn status(node: &Node) -> NodeStatus {
     let mut partitions = Vec::new();
     let mut totals = PartitionCounters::default();
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
-    // After a range was split, its parts cannot tell how many of the earlier rows were theirs.
+    // After a range was split, its parts cannot tell how many of the earlier rows were theirs (PROTOCOLS H3).
     let mut can_check_views = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
     let mut first_loads = BTreeMap::new();

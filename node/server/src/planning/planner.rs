@@ -141,7 +141,7 @@ impl ChangePlanner {
         }
 
         // A *corrected* view may now accept events that it has rejected. Try to rebuild such views completely, because
-        // a replayed dead letter is included in all features of a view or in none.
+        // a replayed dead letter is included in all features of a view or in none (trace G12).
         let with_rebuilds = ChangeRequest { rebuild: &change.rebuild | &corrected, allow_gap: false, ..change.clone() };
         match self.plan_as_requested(served, &with_rebuilds).await {
             Ok((replanned, _)) => return Ok(replanned),

@@ -101,8 +101,8 @@ impl LoaderStatus {
 }
 
 impl ReadRouter {
-    /// Raises `at_least` to the end of the first load of each table in the read, so that no half-loaded table answers.
-    /// Also applies the requested offsets of a parent to its derived sources.
+    /// Raises `at_least` to the end of the first load of each table in the read, so that no half-loaded table answers
+    /// (PROTOCOLS T R4). Also applies the requested offsets of a parent to its derived sources.
     ///
     /// Fails if a first load has not ended. `Ok(Some(error))` is the error to report instead of `Behind` if the read
     /// does not reach these offsets. There is none if the caller requested offsets too.

@@ -26,7 +26,7 @@ pub(crate) struct MemberReply<T> {
     pub(crate) reply: anyhow::Result<T>,
 }
 
-/// The live members, by whether they can read a format level.
+/// The live members, by whether they can read a format level (a version of the stored and sent formats).
 #[derive(Default)]
 pub(crate) struct MemberLevels {
     pub(crate) confirmed: BTreeSet<Incarnation>,
@@ -49,7 +49,10 @@ impl NodeServices {
         all
     }
 
-    /// The members that run release 0.4.0 or later. Empty if an activation does not need to know (PROTOCOLS B R12).
+    /// The members that run release 0.4.0 or later, whose reported offsets can be trusted when a change is activated.
+    ///
+    /// Empty if that does not matter: the format level already guarantees it, or there are so few ranges that the
+    /// activation reads their manifests instead (PROTOCOLS B R12).
     pub(crate) async fn upgraded_nodes(&self) -> BTreeSet<Incarnation> {
         if self.plans.format_level() >= FormatLevel::TRUSTED_REPORTS
             || self.router.ranges() as usize <= MANIFESTS_IN_HOLD_MAX

@@ -33,8 +33,8 @@ impl NodeServices {
         bounds(&*self.log, &self.partitions()).map(|(_, ends)| ends)
     }
 
-    /// The end offsets of the log, including those that the derived logs will reach. The request runs on another
-    /// thread, because it blocks while the brokers are unreachable.
+    /// The end offsets of the log. A derived source gets those of its parent, which it will reach. The request runs on
+    /// another thread, because it blocks while the brokers are unreachable.
     pub(crate) async fn all_log_ends(&self) -> Result<OffsetVector, LogError> {
         let log = Arc::clone(&self.log);
         let partitions = self.partitions();
@@ -53,13 +53,15 @@ impl NodeServices {
     pub async fn reaches(&self, offsets: &OffsetVector, deadline: Instant) -> bool {
         let reached = async {
             let mut target = offsets.clone();
-            // A newly discovered partition is at its start offset until its first frame.
+            // A partition has no position until records arrive, so do not wait for one that is already at its target.
             target.0.retain(|partition, next| *next > self.progress.start_offset(*partition));
-            let mut views = self.router.replicas().subscribe();
-            while views.changed().await.is_ok() {
-                let view = Arc::clone(&views.borrow_and_update());
-                let fed = view.fed();
-                if view.is_restored() && self.router.positions(&fed, &target).await.len() == fed.len() {
+            let mut updates = self.router.replicas().subscribe();
+            while updates.changed().await.is_ok() {
+                let replicas = Arc::clone(&updates.borrow_and_update());
+                // `fed` are the ranges that follow the log. `positions` waits until they reach `target`, and omits
+                // those of a stopped shard, in which case the wait is repeated after the next change.
+                let fed = replicas.fed();
+                if replicas.is_restored() && self.router.positions(&fed, &target).await.len() == fed.len() {
                     break;
                 }
             }
@@ -72,6 +74,7 @@ impl NodeServices {
             _ = tasks::fatal_failure() => return false,
             () = tokio::time::sleep_until(deadline.into()) => {}
         }
+        // The wait was cut short, but the offsets may have been reached nevertheless.
         self.recovery.failure.get().is_none() && !self.is_behind(offsets).await
     }
 

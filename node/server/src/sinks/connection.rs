@@ -25,6 +25,7 @@ pub struct ConnectionSettings {
     pub ca: Option<PathBuf>,
     pub proxy: Option<HttpProxy>,
     pub headers: Option<ReloadedValue<ConnectionHeaders>>,
+    /// Whether the URL is that of a Redis cluster.
     pub is_cluster: bool,
     pub kafka: KafkaSettings,
 }

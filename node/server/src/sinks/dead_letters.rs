@@ -1,4 +1,5 @@
-//! Lists and replays the dead letters of a sink.
+//! Lists and replays the *dead letters* of a sink: the records that it could not deliver, which are stored in batches
+//! as objects. A *slot* describes one value of a sink's records.
 
 use std::time::Duration;
 
@@ -98,6 +99,7 @@ impl NodeSinks {
         if let ObjectKey::SinkDeadLetters(_, name) = &key
             && !remaining.is_empty()
         {
+            // A name begins with its creation time. The new name has the same time, and a random suffix.
             let name = format!("{}-{:016x}", name.split('-').next().unwrap_or_default(), entropy::number());
             let rest = ObjectKey::SinkDeadLetters(sink.name.clone(), name);
             get_or_create(&*self.context.services.objects, rest, &SinkDeadLetters(remaining)).await?;
@@ -116,6 +118,7 @@ impl NodeSinks {
         let slots = &history.plan(record.index)?.sink(&evaluator.sink.name)?.slots;
         let value = |slot| record.values.get(slots.iter().position(|known| known == slot)?).cloned();
         let values = evaluator.sink.slots.iter().map(value).collect::<Option<_>>()?;
+        // `index` names the version of the definitions whose slots describe the values.
         let index = if *slots == evaluator.sink.slots { record.index } else { evaluator.plan.index };
         Some(SinkRecord { values, index, ..SinkRecord::clone(record) })
     }

@@ -1,7 +1,11 @@
 //! Computes the feature values of a sink's records.
 //!
 //! The views of the triggering entity are evaluated in its shard. Views of other entities, tables and joined views may
-//! be on other nodes, so they are read afterwards through the read router.
+//! be on other nodes, so they are read afterwards through the read router. All these views have `is_joined` set.
+//!
+//! A *token* records the offsets at which a view was read, so that a training set can reproduce the record.
+//! `sink.tokens` is set only if the sink reads a table or a joined view. A *read index* identifies a view or a join
+//! within a read.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -51,7 +55,8 @@ pub(super) async fn evaluate(
         let mut shard_tasks: Vec<_> = tasks.extract_if(.., |task| ranges.contains(&task.grant.range)).collect();
         async move {
             let mut evaluations = Vec::new();
-            // One slice at a time, so that reads and frames come between them.
+            // A task that scans entities is slow, so it is sent alone, and the shard can serve reads and ingest in
+            // between.
             while let Some(first) = shard_tasks.first() {
                 let turn = shard_tasks.drain(..if first.is_scan() { 1 } else { shard_tasks.len() }).collect();
                 evaluations.extend(shard.evaluate(Arc::clone(evaluator), turn).await.unwrap_or_default());
@@ -84,6 +89,7 @@ pub(super) async fn evaluate(
         return Vec::new();
     }
 
+    // All lookups have succeeded, so the sink no longer waits for a table.
     if sink.tokens.is_some() && !outcomes.is_empty() {
         let mut loading = loading.lock();
         if let Some(obstacle) = loading.remove(&sink.name) {
@@ -102,11 +108,11 @@ async fn look_up(
 ) -> Result<(), ReadError> {
     let events = ends_of_events(outcomes.iter().filter_map(|outcome| with_keys(view, outcome)));
     match table_waits.offsets(&services.progress, &evaluator.plan, view.view, &events).await {
-        Ok(tables) => {
+        Ok(table_offsets) => {
             for outcomes in outcomes.chunks_mut(JOINED_ENTITIES) {
-                match join(&services.router, evaluator, view, &tables, outcomes).await {
+                match join(&services.router, evaluator, view, &table_offsets, outcomes).await {
                     Err(ReadError::TooManySteps | ReadError::TooLarge) => {
-                        join_singly(&services.router, evaluator, view, &tables, outcomes).await?
+                        join_singly(&services.router, evaluator, view, &table_offsets, outcomes).await?
                     }
                     joined => joined?,
                 }
@@ -129,6 +135,7 @@ fn with_keys<'o>(view: &SinkView, outcome: &'o TriggerOutcome) -> Option<&'o Sin
     if let TriggerOutcome::Record(record) = outcome { has_keys(view, record).then_some(record) } else { None }
 }
 
+/// For each partition, the offset after the last event that triggered one of the records.
 fn ends_of_events<'r>(records: impl Iterator<Item = &'r SinkRecord>) -> OffsetVector {
     let mut ends = OffsetVector::default();
     for event in records.filter_map(|record| record.event) {
@@ -143,11 +150,11 @@ async fn join_singly(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
     view: &SinkView,
-    tables: &OffsetVector,
+    table_offsets: &OffsetVector,
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
     for outcome in outcomes {
-        match join(router, evaluator, view, tables, std::slice::from_mut(outcome)).await {
+        match join(router, evaluator, view, table_offsets, std::slice::from_mut(outcome)).await {
             Err(ReadError::TooManySteps | ReadError::TooLarge) if let Some(record) = with_keys(view, outcome) => {
                 **outcome = TriggerOutcome::skipped(record, "its lists are too long to be read")
             }
@@ -162,18 +169,19 @@ async fn join(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
     view: &SinkView,
-    tables: &OffsetVector,
+    table_offsets: &OffsetVector,
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
     let records = outcomes.iter().enumerate().filter_map(|(at, outcome)| Some((at, with_keys(view, outcome)?)));
     let mut pending: Vec<_> = records.map(|(at, record)| (at, AsOf::At(evaluator.lookup_time(view, record)))).collect();
-    // A second round repeats the reads that were rounded down.
+    // A read whose evaluation time was rounded down would lack the triggering event, so a second round repeats it with
+    // the time rounded up (`including_time`).
     while !pending.is_empty() {
         let (places, times): (Vec<_>, Vec<_>) = std::mem::take(&mut pending).into_iter().unzip();
         let records = places
             .iter()
             .filter_map(|at| if let TriggerOutcome::Record(record) = &*outcomes[*at] { Some(record) } else { None });
-        let readings = read(router, evaluator, view, tables, &records.collect::<Vec<_>>(), &times).await?;
+        let readings = read(router, evaluator, view, table_offsets, &records.collect::<Vec<_>>(), &times).await?;
 
         for (at, JoinedReading { reading, reads, out_of_range }) in places.into_iter().zip(readings) {
             let TriggerOutcome::Record(record) = &mut *outcomes[at] else { continue };
@@ -183,6 +191,7 @@ async fn join(
                 continue;
             }
 
+            // `fill` fails if the evaluation time is outside the time that the state covers.
             let is_filled = evaluator.fill(record, &view.current, reading).is_some();
             if is_filled {
                 for (read, time, token) in &reads {
@@ -196,16 +205,17 @@ async fn join(
     Ok(())
 }
 
+/// Whether the record has all join keys of `view`. A key is a text unless it is null.
 fn has_keys(view: &SinkView, record: &SinkRecord) -> bool {
     view.keys.iter().all(|slot| matches!(record.values[*slot], Value::Text(_)))
 }
 
-/// Reads a view for records that all have its keys. `tables` are the offsets that its tables must have reached.
+/// Reads a view for records that all have its keys, after its tables have reached `table_offsets`.
 async fn read(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
     view: &SinkView,
-    tables: &OffsetVector,
+    table_offsets: &OffsetVector,
     records: &[&SinkRecord],
     times: &[AsOf],
 ) -> Result<Vec<JoinedReading>, ReadError> {
@@ -222,13 +232,14 @@ async fn read(
     });
 
     let (mut at_least, accepts_backlog) = needed_offsets(router, evaluator, view, records);
-    at_least.raise(tables);
+    at_least.raise(table_offsets);
     let conditions = ReadConditions {
         router,
         metrics: None,
         plan,
         times,
         at_least: &at_least,
+        // With a staleness limit, however large, a replica that does not serve yet may answer.
         max_staleness: accepts_backlog.then_some(DURATION_MAX),
         deadline: Instant::now() + READ_TIMEOUT,
         ticket: None,

@@ -37,6 +37,7 @@ pub(super) struct HttpEndpoint {
     /// The headers from the definitions.
     headers: HeaderMap,
     timeout: Span,
+    /// Tracks the pauses and retries that the endpoint has requested.
     patience: Mutex<EndpointPatience>,
 }
 
@@ -49,6 +50,7 @@ impl HttpEndpoint {
         timeout: Span,
     ) -> anyhow::Result<Self> {
         let connection = settings.connection(name, "http")?;
+        // Fail early if the headers are invalid. Each request builds them again.
         connection.http_headers().with_context(|| format!("connections.{name}"))?;
         let base = if path.is_empty() { &connection.url } else { connection.url.trim_end_matches('/') };
         Ok(Self {
@@ -114,8 +116,8 @@ impl HttpEndpoint {
         Ok(response.into_body())
     }
 
-    /// Classifies an error response as transient or permanent. Only the body of a refusal is quoted, because other
-    /// error pages often repeat the URL.
+    /// Classifies an error response: `unavailable` is retried, and `refused` makes the records dead letters. Only the
+    /// body of a 400 or 422 is quoted, because other error pages often repeat the URL.
     fn judge(&self, key: &str, response: &Response<Option<Bytes>>) -> SinkError {
         let status = response.status();
         let why = |advice: &str| self.explain(format_args!("HTTP {status}{advice}"));
@@ -150,7 +152,8 @@ impl HttpEndpoint {
     }
 }
 
-/// The idempotency header: the id and revision of a single record, or a hash of these for several records.
+/// The idempotency header: the id of a single record, with its revision if it corrects an earlier one, or a hash of
+/// these for several records.
 pub(super) fn idempotency_key<'r>(sink: &str, records: impl Iterator<Item = &'r SinkRecord>) -> (&'static str, String) {
     let id = |record: &SinkRecord| {
         [Some(sink.to_owned()), Some(record.id.clone()), revision(record)]

@@ -32,6 +32,7 @@ impl ModelClient {
                 instances::numbers(model, &answer)
             }
             ModelProtocol::InferenceHttp => {
+                // The idempotency key is also the id of the request.
                 let request = tensors::json_request(&headers[0].1, &tensors::inputs(model, batch));
                 tensors::json_numbers(model, &self.post(context, model, headers, request).await?)
             }
@@ -62,8 +63,8 @@ impl ModelClient {
         });
         let answer = endpoint.await.map_err(unavailable)?.post(headers, body.into()).await?;
         let answer = answer.ok_or_else(|| SinkError::refused("the answer of the model is larger than 1 MiB"))?;
-        // Python writes `NaN`, which is not JSON, if a single record is bad. So the error is attributed to the records
-        // rather than to the model.
+        // A single bad record can make a Python model write `NaN`, which is not JSON. So the error is `refused`, which
+        // blames the records, rather than `unavailable`, which would retry them.
         serde_json::from_slice(&answer)
             .map_err(|error| SinkError::refused(format!("the answer of the model is not JSON: {error}")))
     }

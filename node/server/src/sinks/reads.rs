@@ -48,6 +48,7 @@ impl ReadLog {
         let mut known = self.evaluators.lock();
         if known.first().is_none_or(|evaluator| evaluator.plan.index != plan.index) {
             let shared = Arc::new(plan.clone());
+            // Only the sinks with `trigger: read` do not follow the event log.
             let logs = plan.sinks.iter().filter(|sink| !sink.follows_log());
             *known = logs.map(|sink| Arc::new(SinkEvaluator::new(Arc::clone(&shared), Arc::clone(sink)))).collect();
         }
@@ -75,10 +76,10 @@ impl NodeSinks {
         }
 
         let served: Vec<_> = served.into_iter().collect();
-        let read = entropy::number();
+        let read_id = entropy::number();
         for evaluator in self.reads.evaluators(plan) {
             let rows = 0..served.first().map_or(0, |views| views.keys.len());
-            let outcomes = rows.filter_map(|row| record(&evaluator, &served, joined, read, row)).map(|record| {
+            let outcomes = rows.filter_map(|row| record(&evaluator, &served, joined, read_id, row)).map(|record| {
                 let passes = [ConditionStage::Event, ConditionStage::Features]
                     .into_iter()
                     .all(|stage| evaluator.passes(&record, stage));
@@ -90,13 +91,13 @@ impl NodeSinks {
     }
 }
 
-/// Builds the record for one row of the read with the random id `read`. Returns `None` if the read has none of the
+/// Builds the record for one row of the read with the random `read_id`. Returns `None` if the read has none of the
 /// sink's features. Features that the read lacks, or whose key is null, are null in the record.
 fn record(
     evaluator: &SinkEvaluator,
     served: &[ServedViews<'_>],
     joined: &[(ResultSelection, AnswerTable)],
-    read: u64,
+    read_id: u64,
     row: usize,
 ) -> Option<SinkRecord> {
     let direct = served.iter().flat_map(|views| {
@@ -106,6 +107,7 @@ fn record(
             .zip(views.answers.of_entity(row))
             .map(|(selection, answer)| (selection, answer, &views.keys[row]))
     });
+    // A null key is encoded as empty.
     let direct: Vec<_> = direct.filter(|(.., key)| !key.is_empty()).collect();
     let key_part = |name: &String| {
         direct.iter().find_map(|(selection, _, key)| {
@@ -116,6 +118,7 @@ fn record(
 
     let mut record = None;
     for view in &evaluator.sink.views {
+        // A joined view has no key in the read, so assemble one from the join keys of the direct views.
         let of_joined_view = || {
             let (selection, table) = joined.iter().find(|(selection, _)| selection.view == view.view)?;
             let parts: Vec<String> =
@@ -128,6 +131,7 @@ fn record(
         let found = found.map(|(selection, answer, key)| (*selection, *answer, key.to_vec()));
         let Some((selection, answer, key)) = found.or_else(of_joined_view) else { continue };
 
+        // For each feature of the sink that the read has: its slot in the record, and its position in the answer.
         let wanted = view.current.results.iter().zip(&view.current.slots);
         let values: Vec<_> = wanted.filter_map(|(result, slot)| Some((*slot, selection.index_of(*result)?))).collect();
         if values.is_empty() {
@@ -137,7 +141,7 @@ fn record(
         let record = record.get_or_insert_with(|| SinkRecord {
             key: key.clone(),
             offsets: (**answer.token).clone(),
-            ..evaluator.new_record(format!("{read:016x}/{row}"), Vec::new(), answer.context.evaluation_time)
+            ..evaluator.new_record(format!("{read_id:016x}/{row}"), Vec::new(), answer.context.evaluation_time)
         });
         SinkEvaluator::fill_keys(&mut record.values, view, &key);
         for (slot, at) in values {

@@ -1,4 +1,4 @@
-//! Decodes records of the log again, for a sink that is behind the recent frames.
+//! Decodes records of the log again, for a sink that has fallen behind the decoded rows which are still in memory.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,11 +53,14 @@ impl LogRereader {
                 consumer.poll(POLL_WAIT, &mut |event| decode_until(&services.schemas, &mut decoder, until, event));
             polled.map_err(|error| match error {
                 LogError::Retention { earliest, .. } | LogError::LostSegment { earliest, .. } => earliest,
+                // The consumer retries transient errors itself, so after any other error the whole interval counts as
+                // gone.
                 _ => until,
             })?;
         }
 
         self.0.lock().push(((partition, decoder.next()), Instant::now(), consumer));
+        // End the open chunk, so that `take` includes it.
         decoder.cut();
         Ok(decoder.take())
     }

@@ -1,6 +1,6 @@
-//! Durable requests of `sinks resend`, from format level 3 on. A request is stored with the ranges that are left, and
-//! an owner removes a range only when its records are delivered. After a crash or a move, the next owner of a range
-//! therefore still finds the request.
+//! Stores the requests of `featuregrid sinks resend` in the object store, from format level 3 on. A request lists the
+//! key ranges that are left, and the node that owns a range removes it only when its records are delivered. After a
+//! crash or a move, the next owner therefore still finds the request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ResendRequest {
-    /// The entry that added the sink. A later sink of the same name ignores the request.
+    /// The control log entry that added the sink. A later sink of the same name ignores the request.
     since: ControlIndex,
     /// A random id that is new with each request.
     number: u64,
@@ -69,6 +69,7 @@ impl NodeSinks {
     /// last known numbers are returned.
     pub async fn ranges_left_to_resend(&self) -> BTreeMap<String, usize> {
         let plan = self.context.services.router.plan();
+        // Sinks that do not follow the event log record reads, which cannot be resent.
         let sinks = plan.sinks.iter().filter(|sink| sink.follows_log() && self.stores_resends());
         let _ =
             tokio::time::timeout(READ_TIMEOUT, join_all(sinks.map(|sink| self.update_resend(sink, |_| None)))).await;

@@ -62,6 +62,7 @@ impl NodeSinks {
 fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32, policy: QuotationPolicy) -> v1::SinkSummary {
     let nodes = || statuses.iter().filter(|status| status.name == sink.name);
     let sum = |count: fn(SinkCounts) -> u64| nodes().map(|status| count(status.counts)).sum();
+    // Whether all key ranges have reported. A sink that records reads, instead of following the log, has no ranges.
     let is_complete = !sink.follows_log() || nodes().map(|status| status.ranges).sum::<u32>() == ranges;
     let obstacle = nodes().find_map(|status| status.obstacle.clone());
     let state = match obstacle {

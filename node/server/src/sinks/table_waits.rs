@@ -1,5 +1,6 @@
-//! Makes the lookup of a sink wait until a table has the records that its topic had when the event arrived
-//! (PROTOCOLS J R5).
+//! Makes the lookup of a sink wait until a table has the records that its topic had when the event arrived (PROTOCOLS J
+//! R5). For that, the sink requests a *load*, in which the table's loader copies the topic's new records to the *table
+//! log*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +49,8 @@ impl TableWaits {
         Self { tables, barriers: Mutex::default() }
     }
 
-    /// The offsets that the tables of a read must have reached for the events before `events`.
+    /// Waits for the tables behind the view with the index `read`, and returns the offsets that they must have reached
+    /// for the events before `events`.
     pub(super) async fn offsets(
         &self,
         progress: &IngestProgress,
@@ -83,6 +85,7 @@ impl TableWaits {
             return Err(LookupError::Read(ReadError::Loading { table: table.name.clone(), records }));
         }
 
+        // The load also serves all other events that are known to be in the log by now.
         let mut arrived = events.clone();
         if let Some(sample) = progress.last_log_end_sample() {
             arrived.raise(&sample.ends);

@@ -49,6 +49,7 @@ impl NodeSinks {
     /// Delivers what is buffered, and stores the positions.
     pub async fn flush(&self) {
         self.reads.submit(&mut self.engine.lock());
+        // `stop` can be called repeatedly, and returns whether everything buffered has been sent.
         let is_flushed = || self.context.services.router.plan().sinks.is_empty() || self.engine.lock().stop();
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, wait_until(is_flushed)).await;
     }
@@ -74,6 +75,7 @@ struct Driver {
 impl Driver {
     async fn run(mut self) -> Result<(), JoinError> {
         let context = Arc::clone(&self.sinks.context);
+        // Wait until the first replicas are restored. If sinks are disabled, this waits forever.
         context.services.router.replicas().wait_until(|view| view.has_started && context.settings.is_enabled).await;
 
         let mut reported = Instant::now();
@@ -109,12 +111,14 @@ impl Driver {
         let partitions = partitions(&context.services);
         let mut engine = engine.lock();
         reads.submit(&mut engine);
+        // A receipt confirms the delivery of submitted records to the caller that waits for it.
         for receipt in engine.take_receipts() {
             if let Some(waiting) = receipts.lock().remove(&receipt) {
                 let _ = waiting.send(());
             }
         }
 
+        // The feed holds the recent rows from the log readers.
         let mut feed = context.gate.feed.lock();
         feed.partitions = partitions;
         // Read under the lock, so that the feed has no rows of later definitions.
@@ -195,7 +199,8 @@ impl Driver {
                 SinkReply::Evaluated(ticket, evaluation::evaluate(&context, &evaluator, tasks).await)
             }),
             SinkCommand::Predict(ticket, batch) => {
-                // The predictor may have earlier definitions, with another destination.
+                // The batch may be from earlier definitions with another destination. Prefer the current sink if it has
+                // the same model, so that `clients_of` does not replace the current clients.
                 let plan = context.services.router.plan();
                 let current = plan.sink(&batch.sink.name).filter(|sink| sink.model == batch.sink.model);
                 let clients = self.clients_of(current.unwrap_or(&batch.sink));
@@ -224,12 +229,14 @@ impl Driver {
     }
 }
 
+/// Describes the partitions for the engine, with their end offsets at the last sample.
 fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTreeMap<PartitionId, SourcePartition> {
     let sample = progress.last_log_end_sample();
     let sampled_at = sample.as_ref().map_or(Timestamp::MIN, |sample| clock::wall() - (clock::monotonic() - sample.at));
 
     let plan = plans.latest();
-    // A derived log grows only when the node answers lookups, so its replay must not wait for more than it has.
+    // The sampled end of a derived source is that of its parent. But the derived log grows only when the node answers
+    // lookups, after its initial replay, so until then its actual end is used.
     let cannot_grow =
         |partition: PartitionId| plan.sources.is_derived(partition.source()) && !progress.rebuild.has_ended();
     let describe = |partition| SourcePartition {

@@ -1,4 +1,8 @@
 //! The active definitions and all earlier ones, shared across the node. The ownership task adds activations.
+//!
+//! Each change of the definitions is a numbered *entry* in the control log, and a *plan* is its compiled form. An
+//! *activation* puts an entry into force at certain log offsets. An *amendment* changes only metadata: the plan keeps
+//! its `index`, and its `revision` becomes the number of the amendment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +27,7 @@ pub struct PlanRegistry {
 }
 
 impl PlanRegistry {
-    /// Starts with the genesis definitions, at the newest format level.
+    /// Starts with the first definitions of a cluster, at the newest format level.
     #[must_use]
     pub fn new(genesis: Arc<Plan>, text: &str) -> Self {
         let texts = Mutex::new([(genesis.index, text.into())].into());

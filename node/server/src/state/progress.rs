@@ -1,4 +1,7 @@
 //! Ingest progress per partition, for status, waiting and metrics.
+//!
+//! A *frame* is a batch of decoded rows from one partition. A partition *halts* after an error that retries cannot fix.
+//! The log's end offsets are *sampled* periodically, and the samples tell how stale a state is.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,9 +29,11 @@ pub struct IngestProgress {
     ends: RwLock<LogEndHistory>,
     /// Notified of each sample, which may lower the staleness of a state.
     pub sampled: Notify,
+    /// Raised whenever the samples are used, to tell the sampling thread that they are needed.
     pub demand: SampleDemand,
     /// Progress of the initial replay.
     pub rebuild: RebuildProgress,
+    /// For each table whose first load has ended, the offset after that load.
     pub first_loads: Arc<FirstLoads>,
     /// Set if the node has started without brokers.
     outage: Option<LogOutage>,
@@ -177,8 +182,10 @@ impl IngestProgress {
         self.sampled.notify_waiters();
     }
 
-    /// Like [`Self::record_log_ends`]. A derived source is as stale as it is behind its parent (PROTOCOLS L R9).
+    /// Like [`Self::record_log_ends`], but gives each derived source the ends of its parent, against which its
+    /// staleness is measured (PROTOCOLS L R9).
     pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
+        // Mark halted partitions first, so that derived sources inherit the unreachable end of a halted parent.
         ends.0.extend(self.unreachable_ends());
         ends.0.retain(|partition, _| !plan.derivations().is_removed_derived(partition.source()));
         self.record_log_ends(LogEndSample { at, ends: plan.derivations().with_derived_ends(ends) });

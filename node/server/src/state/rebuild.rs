@@ -80,8 +80,8 @@ impl RebuildProgress {
         }
     }
 
-    /// Ends the replay of a partition at a record whose schema was not in the store after this node had started. No
-    /// earlier process can have served more, so reads do not go back.
+    /// Ends the initial replay of a partition early, at a record whose schema is not in the object store. No earlier
+    /// process can have decoded that record either, so the node may serve without returning older values than before.
     pub fn stop_at(&self, partition: PartitionId, offset: Offset) {
         self.stops.lock().0.entry(partition).or_insert(offset);
         self.stopped.notify_waiters();

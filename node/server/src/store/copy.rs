@@ -1,5 +1,9 @@
 //! Makes a copy of the store of a running cluster (PROTOCOLS B10).
 //!
+//! The *control log* has an entry and a decision for each change of the cluster. A *manifest* lists the *parts* of one
+//! key range's snapshot. *Bookmarks* and the *coverage* record how far the event history is written. *Segments* hold
+//! the logs of tables and derived sources. An object is either *write-once*, or *replaced* under its key.
+//!
 //! Invariant: the objects of a complete copy are from a time without a new control entry or decision, and each is at
 //! least as new as those that refer to it. A round therefore takes them in this order:
 //!
@@ -120,8 +124,10 @@ pub async fn copy_store(
         {
             let mut unused = dated.unused;
             unused.extend(&transfer.present() - &objects);
+            // Verify the copy as it will be after the cleanup, before deleting anything.
             let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
 
+            // Objects that were not copied because they failed their checks.
             let mut damage = transfer.unrefreshed();
             progress.set_verifying(true);
             let cleaned = FinishedCopy::preview(Arc::clone(&target.store), hidden, coverage.clone());
@@ -160,11 +166,13 @@ async fn copy_round(
     let source = &*transfer.source;
     let listing_began = Instant::now();
     let before = list_undated(source).await?;
+    // A decision beyond the plan means that the definitions may have changed.
     if before.iter().any(|listed| matches!(listed.key, ObjectKey::Decision(index) if index > plan.index))
         && let Some(cluster) = read_control_log(source).await?
     {
         *plan = Arc::clone(&cluster.log.history.latest().plan);
     }
+    // Tells which objects an erasure may have rewritten since they were copied.
     let rewrites = RewriteWindow::read(transfer, plan, &before, listing_began).await?;
 
     let ranges = inventory::current_ranges(&before).into_iter().map(|(range, _)| copy_parts(transfer, range));
@@ -193,6 +201,7 @@ async fn copy_round(
     target.mark_incomplete(leases.keys()).await?;
     replaced.extend(leases.into_iter().map(|(key, lease)| (key, released(lease))));
 
+    // The parts are already copied. Data objects are the possibly large ones, which are not in `replaced`.
     let is_pending = |listed: &ListedObject| match listed.key {
         ObjectKey::Part(..) => false,
         ref key => key.is_write_once() || key.is_data(),
@@ -204,6 +213,7 @@ async fn copy_round(
     let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
     objects.extend(pending.into_iter().zip(found).filter(|(_, was_found)| *was_found).map(|(listed, _)| listed.key));
 
+    // An erasure may have removed records from the segments that the copied snapshots still need.
     if erasures::have_overtaken(source, &manifests, &objects).await? {
         return Ok(None);
     }
@@ -211,12 +221,14 @@ async fn copy_round(
         return Ok(None);
     }
 
-    // The start of a history is raised before its old files are deleted.
+    // The start of a history is raised before its old files are deleted. Reading it last therefore explains every file
+    // that has expired during the round.
     replaced.extend(get_all(source, vec![ObjectKey::HistoryStarts]).await?);
     let starts = replaced.get(&ObjectKey::HistoryStarts).and_then(|body| codec::decode(body).ok());
     dated.distrust_losses(plan, &starts.unwrap_or_default(), &mut verified.history);
     verified.objects.retain(|key| objects.contains(key));
 
+    // The erasure progress advances only if all rewritten objects were copied. Otherwise the earlier record stays.
     let erasure_progress = rewrites.new_progress.filter(|_| transfer.unrefreshed().is_empty());
     replaced.extend(erasure_progress.map(|body| (ObjectKey::ErasureProgress, body)));
     objects.extend(before.into_iter().map(|listed| listed.key).filter(|key| *key == ObjectKey::ErasureProgress));
@@ -228,9 +240,11 @@ async fn copy_round(
     Ok(Some(CopiedRound { objects, dated, coverage }))
 }
 
-/// Lists the undated objects, including all that they refer to. A listing reaches the blocks of a fill before its
-/// index, so the blocks are listed a second time. Table logs are already listed after the derived segments that looked
-/// them up.
+/// Lists the undated objects, including all that they refer to.
+///
+/// An object must be listed after those that refer to it, or it may be missed if both are written meanwhile. The usual
+/// order violates that for a *fill* (stored lookups of past events), whose blocks come before its index. So the blocks
+/// are listed a second time. Table logs already come after the derived segments that refer to them.
 async fn list_with_referents(source: &dyn ObjectStore) -> anyhow::Result<Vec<ListedObject>> {
     let mut listed = list_undated(source).await?;
     if listed.iter().any(|listed| matches!(listed.key, ObjectKey::FillIndex(..))) {

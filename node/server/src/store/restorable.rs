@@ -1,5 +1,8 @@
-//! Checks that a store has all that a node needs to serve. A start does so before its first write, because it would
-//! otherwise abort an entry whose decision is lost, or claim a range whose manifest is lost as a new one.
+//! Checks that an object store has all that a node needs to serve.
+//!
+//! A starting node checks this before its first write, because it would mistake a lost object for one that never
+//! existed. For example, it would treat a key range whose *manifest* (the description of its snapshot) is lost as new
+//! and empty.
 
 use std::sync::Arc;
 
@@ -24,8 +27,8 @@ pub enum RestorableError {
     Lost(String),
 }
 
-/// Reads and checks the stored cluster, or returns `None` if there is none. Parts and segments are checked only when
-/// they are read.
+/// Reads and checks the stored cluster, or returns `None` if there is none. The contents of snapshots and table logs
+/// are checked later, when they are read.
 ///
 /// # Errors
 /// An object that every node needs is lost.
@@ -37,6 +40,7 @@ pub async fn require_restorable(store: &Arc<dyn ObjectStore>) -> Result<Option<S
         return Err(RestorableError::Lost(format!("{}/{loss}", store.location())));
     }
 
+    // The logs of tables and derived sources must reach as far as the snapshots and the history have read them.
     let logs = NeededRecords::all(store, &cluster).await.map_err(ControlLogError::from)?;
     if let Some(loss) = join_all(logs.iter().map(lost_end)).await.into_iter().flatten().next() {
         return Err(RestorableError::Lost(loss));

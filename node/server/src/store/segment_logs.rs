@@ -1,4 +1,7 @@
 //! Checks that table logs and derived logs have the segments that snapshots and histories rely on (PROTOCOLS T R5).
+//!
+//! Such a log is a series of objects, its *segments*, each named by its first offset and starting where the previous
+//! one ends.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,6 +38,8 @@ impl NeededRecords {
         cluster: &StoredCluster,
     ) -> Result<Vec<Self>, StoreTimeoutError> {
         let plan = cluster.log.served();
+        // A derived source has a log for each partition of its parent (its root). The snapshots tell which partitions
+        // exist.
         let read = cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
         let roots: BTreeSet<_> = read
             .filter(|partition| !partition.is_import())
@@ -63,6 +68,8 @@ impl NeededRecords {
         log: SegmentLog,
         log_name: String,
     ) -> Result<Self, StoreTimeoutError> {
+        // The bookmark records where the history ends. Without one, the history needs the log from offset 0. A damaged
+        // one is ignored.
         let bookmark = get(store, &ObjectKey::Bookmark(log.partition), None).await?;
         let end_of = |bytes: &[u8]| codec::decode::<HistoryBookmark>(bytes).ok().map(|stored| stored.link.next);
         let history = bookmark.map_or(Some(0), |object| end_of(&object.bytes));
@@ -100,7 +107,7 @@ pub(super) async fn verify_segments(
     let mut stored = ReadAhead::new(store, &Handle::current(), list(&**store, log.prefix()).await?.into_iter());
     while let Some((listed, found)) = stored.fetch_next().await {
         let (ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first)) = listed.key else { continue };
-        // A listing may lack a segment that was written during it.
+        // A listing may lack a segment that was written during it, so confirm a gap by fetching one byte.
         if let Some(gap) = next.filter(|next| *next < first)
             && get(&**store, &log.key(gap), Some(0..1)).await?.is_none()
         {

@@ -97,6 +97,7 @@ async fn verify_records(store: &dyn ObjectStore, report: &mut dyn FnMut(String))
     for used in &keys {
         let ObjectKey::SchemaUse(_, id) = used else { continue };
         let schema = ObjectKey::Schema(*id);
+        // The listing may have missed a schema that was written meanwhile.
         if !keys.contains(&schema) && get(store, &schema, None).await?.is_none() {
             report(format!(
                 "{}/{schema} is missing, although {used} was written after it; {RESTORE}",

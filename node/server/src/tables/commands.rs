@@ -1,5 +1,8 @@
 //! Cluster-wide commands for tables: lists them, and loads one on request. `catch_up` waits until the table log has the
 //! current rows of the source, and `sync` until all nodes serve them.
+//!
+//! One node runs the *loader* of a table, which copies its source to the *table log* in the object store. All nodes
+//! apply that log. Requests go to all nodes, and those without the loader answer `Unable`.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -119,6 +122,7 @@ impl NodeTables {
             if self.services.plans.latest().index == index {
                 return Ok(summary);
             }
+            // The thorough load, if one was requested, is done. A plain load suffices for the repetition.
             mode = LoadMode::Requested;
         }
     }
@@ -135,7 +139,7 @@ impl NodeTables {
             self.services.plans.format_level().require(FormatLevel::TABLE_LEDGERS, "pruning a table")?;
         }
 
-        let synced = async {
+        let load_and_wait = async {
             let loaded = self.load(table, mode, deadline).await;
             // A refused file does not block other files, so a refused load may have appended rows too.
             let end = match &loaded {
@@ -158,7 +162,7 @@ impl NodeTables {
 
         // The margin leaves time to fetch the summary.
         let margin = REPLY_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 4);
-        let synced = tokio::time::timeout_at((deadline - margin).into(), synced).await;
+        let synced = tokio::time::timeout_at((deadline - margin).into(), load_and_wait).await;
         let summaries = tokio::time::timeout_at(deadline.into(), self.summarize(policy)).await.unwrap_or_default();
         let summary = summaries.into_iter().find(|summary| summary.name == name).unwrap_or_default();
 
@@ -183,6 +187,7 @@ impl NodeTables {
             return Err(ClassifiedError::damaged(format!("halted: {why}")));
         }
 
+        // The first round asks only the node that had the loader last time, and later rounds ask all.
         let mut only = self.loader_nodes.lock().get(&table).cloned();
         // Earlier requests stay open, because a load may take longer than a round.
         let mut replies = SelectAll::new();
@@ -274,6 +279,7 @@ fn warnings(source: &SourcePlan, cursor: &LoaderCursor) -> Vec<String> {
         format!("retention has deleted records of the topic, so older rows may be absent{retained}{advice}")
     });
 
+    // The rows of a dated table have timestamps, and are assumed to arrive within `delay` of them.
     let delay = source.table().and_then(|table| table.dated).map(|dated| dated.delay);
     let late = cursor.arrival_delay.zip(delay).filter(|(arrival, delay)| arrival > delay).map(|(arrival, delay)| {
         let arrival = Span::seconds(arrival.0 / 1_000_000);

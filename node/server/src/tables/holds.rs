@@ -1,5 +1,7 @@
-//! Pauses (*holds*) the loaders of the tables that an erasure affects, on whichever nodes they run, so that the erasure
-//! is activated at the end of their logs (PROTOCOLS X R7).
+//! Pauses (*holds*) the loaders of the tables that an erasure affects, on whichever nodes they run.
+//!
+//! A *loader* copies a table's source to its *table log*. While it is held, the log does not grow, so the erasure of
+//! some keys can take effect exactly at the end of that log (PROTOCOLS X R7).
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -48,6 +50,7 @@ impl NodeTables {
     pub async fn release_holds(&self, plan: &Plan) {
         // If the plan has changed, each loader must stay held until its own node has the new plan.
         if self.services.plans.latest().index == plan.index && plan.tables().next().is_some() {
+            // `count` only drives the requests to completion.
             self.ask_all(TableRequest::Release(self.holder(plan)), Instant::now() + REPLY_TIMEOUT).count().await;
         }
     }
@@ -100,6 +103,7 @@ impl NodeTables {
         }
     }
 
+    /// Identifies this node, the only member without a peer connection, as the holder.
     fn holder(&self, plan: &Plan) -> LoaderHolder {
         let own = self.services.live_members().into_iter().find(|member| member.peer.is_none());
         LoaderHolder { node: own.map(|member| member.name).unwrap_or_default(), index: plan.index }

@@ -1,4 +1,8 @@
 //! The thread of one table loader, which copies the table's source to the table log at an interval and on request.
+//! The *table log* is a series of objects, its *segments*, in the object store.
+//!
+//! A `LoadMode` is ordered by thoroughness. Routine polls and the requests of sinks are `Periodic`, the lowest mode;
+//! the requests of users are `Requested` or higher.
 //!
 //! An erasure can *hold* the loader. The thread then prepares the erasure, reports the end of its log, and loads
 //! nothing until the hold ends (PROTOCOLS X R7).
@@ -47,7 +51,9 @@ struct SharedLoader {
     table: String,
     /// The interval at which files are checked for changes; zero for a topic.
     check: Duration,
+    /// The right to run the loader, which ends when the plan or the responsible node changes.
     grant: LoaderGrant,
+    /// Set if the rows are loaded for a backfill, under definitions that are not served yet.
     staging: Option<TableStaging>,
     state: Mutex<LoaderState>,
     woken: Condvar,
@@ -85,7 +91,7 @@ impl RunningLoader {
     ) -> Option<Self> {
         let source = plan.source_of(table);
         let files = source.files();
-        let rows = staging.map_or(table.id, |staging| staging.rows);
+        let rows_view = staging.map_or(table.id, |staging| staging.rows);
         let shared = Arc::new(SharedLoader {
             grant: LoaderGrant::new(services, &source.name, index)?,
             table: source.name.clone(),
@@ -106,7 +112,7 @@ impl RunningLoader {
         let plan = Arc::new(plan.clone());
         let table = table.clone();
         let thread = tasks::spawn_thread(TaskKind::TableLoader, move |_| {
-            loader.run(&NodePorts::new(&services, &loader.grant, &log, &plan, table.source, rows), &table);
+            loader.run(&NodePorts::new(&services, &loader.grant, &log, &plan, table.source, rows_view), &table);
         });
         match thread {
             Ok(thread) => Some(Self { shared, thread }),
@@ -234,12 +240,13 @@ impl SharedLoader {
             let mode = requests.iter().map(|(mode, _)| *mode).max().unwrap_or(LoadMode::Periodic);
 
             let began = Instant::now();
-            let end = ports.log.end();
+            let end_before_load = ports.log.end();
             let load = |loader: &mut TableLoader| loader.load(ports, mode).map(|()| loader.head().end);
             let loaded = with_loader(&mut loader, ports, table, self.staging, load);
 
             // The outcome is recorded before the requests are answered, because their senders then ask for the status.
             self.note(began, loaded.clone().map(drop));
+            // After any other error, the requests stay for the next attempt.
             if let Ok(_) | Err(LoadError::Refused(_)) = loaded {
                 for (_, sender) in requests.extract_if(.., |(requested, _)| mode.includes(*requested)) {
                     let _ = sender.send(loaded.clone());
@@ -251,10 +258,11 @@ impl SharedLoader {
                 Ok(_) | Err(LoadError::Refused(_)) => self.check,
                 Err(_) => self.check.min(RETRY_INTERVAL),
             };
-            let least = pause.min(if ports.log.end() == end { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
+            let minimum_pause =
+                pause.min(if ports.log.end() == end_before_load { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
             // An explicit request ends the pause immediately; that of a sink only after the minimum.
-            self.wait_for_request(LoadMode::Requested, least);
-            self.wait_for_request(LoadMode::Periodic, pause - least);
+            self.wait_for_request(LoadMode::Requested, minimum_pause);
+            self.wait_for_request(LoadMode::Periodic, pause - minimum_pause);
             self.serve_holds(&mut loader, ports, table);
         }
     }
@@ -293,8 +301,8 @@ fn with_loader<T>(
     outcome
 }
 
-/// Whether the stored position may refer to other records. In the embedded log, a position does not tell which source's
-/// partitions its offsets belong to.
+/// Whether the stored position may refer to other records. In the embedded log, a table reads the partitions of a
+/// *holder* source, which can change with the definitions, and a position does not name its holder.
 fn may_have_read_other_records(ports: &NodePorts<'_>, table: &ViewPlan) -> Result<bool, LoadError> {
     if ports.services.log.local().is_none() || ports.plan.source_of(table).files().is_some() {
         return Ok(false);

@@ -1,4 +1,5 @@
-//! Reads a table log for its loader: from its segments, and from the event history where those are deleted.
+//! Reads a *table log*, the records that a loader has copied from a table's source. Recent records are in *segments* in
+//! the object store. Where those have been deleted, the records come from the event history.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -89,6 +90,7 @@ impl LoggedRows<'_> {
                     continue;
                 }
             };
+            // Such a file stands for records that were deleted before they reached the history.
             if file.footer.is_missing {
                 self.note_gap(file.footer.from.next.max(offsets.start));
             }
@@ -111,7 +113,7 @@ impl LoggedRows<'_> {
     }
 }
 
-/// Whether a record is erased. The answer is the same before and after its file has been rewritten.
+/// Whether a record is erased: either its file was already rewritten, or an erasure would replace it (`remains`).
 fn is_erased(erasures: &mut RecordDecoder, record: &RawRecord<'_>) -> bool {
     record.is_erased() || erasures.erasure_matcher().remains(record).is_some()
 }

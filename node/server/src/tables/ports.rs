@@ -1,5 +1,8 @@
 //! The blocking I/O of a table loader (`LoaderPorts`): reads the table's topic or files, appends segments to the table
 //! log, and fetches the stored rows from replicas.
+//!
+//! The *table log* holds the copied records as a series of objects, its *segments*. `crash::at` marks the points at
+//! which tests can crash the process, and does nothing otherwise.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -41,8 +44,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The right of a loader to write. The grant is valid while this node owns the range to which the table's name hashes,
-/// at the same epoch and under the same plan.
+/// The right of a loader to write. The grant is valid while the plan stays the same, and this node owns the key range
+/// to which the table's name hashes without interruption (at the same epoch).
 pub(super) struct LoaderGrant {
     range: RangeId,
     epoch: Epoch,
@@ -169,6 +172,8 @@ impl LoaderPorts for NodePorts<'_> {
         DiskSort::new()
     }
 
+    /// Creates a segment and returns `None`. If another segment already starts at its offset, returns the end of that
+    /// one.
     fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError> {
         let is_large = segment.records.iter().map(TableRecord::bytes).sum::<usize>() > SEGMENT_BYTES / 2;
         let body: Arc<[u8]> = segment.encode(self.source_plan().level).map_err(waiting)?.into();
@@ -187,6 +192,8 @@ impl LoaderPorts for NodePorts<'_> {
             verdict.map_err(|_| format!("{} does not answer", store.location()))
         })?;
 
+        // `Lost` means that the conditional write failed, and `found` is what the key holds. Equal bytes are from an
+        // earlier attempt.
         match verdict {
             WriteVerdict::Lost { found: Some(other) } if other.bytes != body => {
                 SegmentHead::decode(&other.bytes).map(|head| Some(head.end)).map_err(waiting)
@@ -217,6 +224,7 @@ impl LoaderPorts for NodePorts<'_> {
         })
     }
 
+    /// Passes the records at `offsets` to `take`. Returns a description of the gap if some are lost.
     fn read_log(
         &self,
         offsets: Range<Offset>,

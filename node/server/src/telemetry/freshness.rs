@@ -1,6 +1,6 @@
 //! Measures the age of events when they become visible in every shard of the node.
 //!
-//! Buckets are a quarter of a power of two wide, so percentiles are off by at most 19 %. Only events of the last minute
+//! Buckets are a quarter of a power of two wide, so percentiles are off by at most 25 %. Only events of the last minute
 //! count, which excludes a replayed backlog. The metrics histogram instead records every event after the initial
 //! replay, so that it shows a lagging consumer.
 
@@ -82,7 +82,8 @@ impl FreshnessTracker {
     }
 }
 
-/// Index of the quarter power of two that holds an age.
+/// The bucket of an age: four times the position of its highest set bit, plus the next two bits. Ages below 4 µs lack
+/// those bits, and count as 4 µs.
 fn bucket(age: Span) -> usize {
     let micros = age.0.max(4).unsigned_abs();
     let power = micros.ilog2();
@@ -90,7 +91,7 @@ fn bucket(age: Span) -> usize {
     (power as usize * 4 + quarter as usize).min(BUCKETS - 1)
 }
 
-/// The largest age of a bucket.
+/// The upper bound of a bucket: `2^power * (1 + (quarter + 1) / 4)`.
 fn upper(bucket: usize) -> Span {
     let power = bucket / 4;
     let quarter = bucket % 4;

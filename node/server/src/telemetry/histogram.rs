@@ -1,7 +1,8 @@
 //! A lock-free histogram that records values in batches.
 //!
-//! The client library's own histogram takes a mutex for each value; frames become visible on every shard's task, a
-//! thousand events at a time, so here a batch is counted on the stack and added bucket by bucket.
+//! The Prometheus library's own histogram takes a mutex for each value. Ingest records a thousand events at a time, so
+//! this one counts a batch on the stack and adds it bucket by bucket. An *edge* is the upper bound of a bucket, and a
+//! bare `Span(n)` is in microseconds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -78,6 +79,7 @@ pub struct AtomicHistogram(Arc<Inner>);
 struct Inner {
     edges: &'static [Span],
     buckets: [AtomicU64; EDGES_MAX + 1],
+    /// The sum of all values.
     micros: AtomicU64,
 }
 

@@ -43,6 +43,7 @@ struct ProblemState {
 /// The problems of one source. Each new plan resets them, so a problem disappears with the definitions that caused it.
 #[derive(Debug, Default)]
 struct SourceProblems {
+    /// The version of the definitions under which the problems were found.
     index: ControlIndex,
     counters: BTreeMap<FieldSlot, IntCounter>,
     /// The latest example for each reason and field: the second in which it was recorded, and its text.
@@ -81,6 +82,7 @@ impl ProblemSampler {
                 self.has_tombstone = true;
                 is_first
             }
+            // A fault is a field value that was needed and could not be used.
             _ => !decoder.faults().is_empty() || decoder.new_schema().is_some(),
         }
     }
@@ -124,6 +126,7 @@ impl InputProblems {
             problems.counters.entry(fault.slot).or_insert_with(register).inc();
         }
 
+        // `Timestamp::MIN` means that no event time was decoded.
         let has_event = outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN;
         if has_event && is_current {
             problems.update_unseen(decoder, record);
@@ -142,6 +145,7 @@ impl InputProblems {
             Some(reason) => reason,
             None if slot.is_some() => "partly used",
             None if decoder.explainer().finds_no_rows(outcome) => "no rows",
+            // The last possible problem is an implausible event time. Without it, there is nothing to report.
             None => epoch::implausibility(decoder.last_event_time()).filter(|_| has_event)?,
         };
 

@@ -79,6 +79,7 @@ pub fn start(format: LogFormat, quiet: bool) {
 
 /// Extends the filter: each directive that selects a moved module is repeated for the module's new path.
 fn with_moved_targets(filter: &str) -> String {
+    // Split each directive into its target and the rest, such as `=debug`.
     let directives = filter.split(',').map(|text| text.split_at(text.find(['[', '=']).unwrap_or(text.len())));
     let mut directives: Vec<_> = directives.filter(|(target, _)| !target.is_empty()).collect();
     // If two added directives have the same target, the later one wins. So the more specific must come last.
@@ -86,6 +87,7 @@ fn with_moved_targets(filter: &str) -> String {
 
     let mut copies = String::new();
     for (target, rest) in directives {
+        // A directive that already matches the new path needs no copy.
         for (old, new) in MOVED_TARGETS.into_iter().filter(|(_, new)| !new.starts_with(target)) {
             // The target is either the moved module or one of its submodules, or else one of its ancestors.
             if let Some(submodule) = target.strip_prefix(old).or(old.starts_with(target).then_some("")) {

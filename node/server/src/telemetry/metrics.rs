@@ -1,5 +1,7 @@
 //! The values of all metrics, in one struct that the components share. [`crate::serve::monitoring`] sets those that are
 //! sampled at scrape time.
+//!
+//! `names` describes each metric. A *frame* is a batch of decoded rows from one partition.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -56,7 +58,7 @@ pub enum PipelineStage {
     Queue,
     /// From the first record of a poll to the end of its batch.
     Decode,
-    /// From a decoded chunk until every shard has received its frames, including the wait for permits.
+    /// From a decoded chunk until every shard has received its frames, including the wait for room in their mailboxes.
     Route,
     /// Applying one frame in one shard.
     Fold,
@@ -102,6 +104,7 @@ pub enum ReadApi {
     Feast,
 }
 
+// Label values. The first four arrays are indexed by the enums above, and must list the variants in the same order.
 const READ_APIS: [&str; 2] = ["grpc", "feast"];
 const STAGES: [&str; 8] = ["queue", "decode", "route", "fold", "visible", "read", "snapshot", "activate"];
 const CAUSES: [&str; 4] = ["shards", "dead_letters", "memory", "definitions"];
@@ -130,6 +133,7 @@ pub struct NodeMetrics {
     pushes: [AtomicHistogram; REQUEST_OUTCOMES.len()],
     requests: [IntCounter; ClientLibrary::LABELS.len()],
     backpressure: [SecondsCounter; CAUSES.len()],
+    /// Counts the events of the replication feed, by which nodes send decoded rows to each other.
     feed: BTreeMap<&'static str, IntCounter>,
     pub(crate) unverified_starts: IntCounter,
     pub(crate) local_log_deleted: IntCounter,
@@ -431,8 +435,8 @@ impl NodeMetrics {
     }
 }
 
-/// Encodes the metrics of obstacles and task failures. These end every metrics page, and are the whole page of a node
-/// that cannot start.
+/// Encodes the metrics of obstacles (what the node is waiting for) and task failures. These end every metrics page, and
+/// are the whole page of a node that cannot start.
 pub(crate) fn encode_obstacles() -> Result<String, std::fmt::Error> {
     let mut registry = Registry::default();
     let gauges: [IntGauge; _] = series(&mut registry, &names::OBSTACLE, ObstacleCause::NAMES);

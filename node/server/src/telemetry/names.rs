@@ -68,6 +68,7 @@ const fn gauge(name: &'static str, labels: &'static [&'static str], help: &'stat
     MetricDescriptor { name, kind: MetricKind::Gauge, unit: None, labels, help }
 }
 
+/// A histogram of durations.
 const fn seconds(name: &'static str, labels: &'static [&'static str], help: &'static str) -> MetricDescriptor {
     MetricDescriptor { name, kind: MetricKind::Histogram, unit: SECONDS, labels, help }
 }
@@ -510,6 +511,7 @@ pub const SINK_HOLDS_INGEST: MetricDescriptor =
     gauge("featuregrid_sink_holds_ingest", &["sink"], "1 while events of a backlog wait for a sink");
 pub const MODEL: MetricDescriptor = seconds("featuregrid_model_seconds", &["sink"], "Duration of a request to a model");
 
+// Tables. Each is reported by the node that runs its loader, which copies the table's source to the object store.
 pub const TABLE_STATE: MetricDescriptor = gauge(
     "featuregrid_table_state",
     &["table", "state"],
@@ -530,6 +532,8 @@ pub const TABLE_STALE_ROWS: MetricDescriptor = gauge(
     &["table"],
     "Rows of its table that stay although their file is gone or their new row is rejected",
 );
+
+// Derived sources, which add looked-up fields to the events of a parent source.
 pub const DERIVED_RECORDS: MetricDescriptor = gauge(
     "featuregrid_derived_records",
     &["source", "outcome"],
@@ -550,6 +554,7 @@ pub const DERIVED_LAG: MetricDescriptor = gauge(
     &["source"],
     "How far its views on this node are behind the topic of its parent",
 );
+
 pub const ERASURE_PENDING: MetricDescriptor =
     gauge("featuregrid_erasure_pending_seconds", &[], "Age of the oldest erasure that is not complete, or 0");
 pub const ERASED_RECORDS: MetricDescriptor = counter(
@@ -577,6 +582,8 @@ pub const LIFETIME_LIMIT_USED: MetricDescriptor = gauge(
     &["limit"],
     "Share of a lifetime limit that the cluster has used: erased_keys, sources or backfills",
 );
+
+// Feature health, which is computed from a sample of the served values.
 pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     "featuregrid_feature_drift",
     &["view", "feature"],
@@ -592,6 +599,7 @@ pub const HEALTH_DROPPED: MetricDescriptor = counter(
     &[],
     "Sampled rows that feature health lacks, because its queue was full",
 );
+
 pub const ACCESS: MetricDescriptor = counter(
     "featuregrid_access_total",
     &["api", "role", "outcome"],

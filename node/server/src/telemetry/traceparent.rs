@@ -33,7 +33,7 @@ pub(super) fn sampled(header: &[u8]) -> Option<SpanContext> {
     let Traceparent { trace_id, parent_id, .. } = parse(header).filter(|parsed| parsed.is_sampled)?;
     let trace = TraceId::from_hex(trace_id).ok()?;
     let parent = SpanId::from_hex(parent_id).ok()?;
-    Some(SpanContext::new(trace, parent, TraceFlags::SAMPLED, true, TraceState::default()))
+    Some(SpanContext::new(trace, parent, TraceFlags::SAMPLED, /* is_remote */ true, TraceState::default()))
 }
 
 fn parse(header: &[u8]) -> Option<Traceparent<'_>> {

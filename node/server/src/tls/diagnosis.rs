@@ -34,7 +34,7 @@ const INVALID_FRAME: &str = "frame with invalid size";
 #[derive(Debug)]
 pub enum ProbeFailure {
     Tls(String),
-    /// The reply is a TLS alert or HTTP/1, which look the same. The text explains the former.
+    /// The reply is a TLS alert or HTTP/1, which cannot be told apart. The message assumes a TLS alert.
     NotHttp2(String),
     NoHealthService,
 }

@@ -38,8 +38,8 @@ impl HttpSink {
         let bodies: Vec<_> = bodies.collect();
         let mut outcomes: Vec<_> = bodies.iter().map(|body| check_size(body.len())).collect();
 
-        // Records are assigned to parallel queues by key. The rate limit assumes full requests, so a batching sink with
-        // such a limit uses a single queue.
+        // Records are assigned to parallel queues by key. A rate limit (`spacing`) assumes that each request has
+        // `to.batch` records, so a batching sink with such a limit uses a single queue, which fills its requests.
         let parallel = if to.spacing.is_some() && to.batch > 1 { 1 } else { to.in_flight };
         let mut queues = vec![Vec::new(); parallel];
         for (at, record) in batch.records.iter().enumerate().filter(|(at, _)| outcomes[*at].is_ok()) {
@@ -99,6 +99,7 @@ fn encode(sink: &SinkPlan, record: &SinkRecord, is_element: bool) -> Vec<u8> {
     let mut body = Vec::new();
     json::write_record(sink.columns(), &record.values, &mut body);
     if is_element {
+        // Remove the closing brace, to append fields.
         body.pop();
         let revision = serde_json::json!(revision(record));
         body.extend(

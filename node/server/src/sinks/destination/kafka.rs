@@ -24,7 +24,7 @@ use self::format::MessageFormat;
 use self::groups::GroupLimit;
 use crate::sinks::SinkContext;
 
-/// Short segments let compaction keep the topic small: each start of a range reads all of it.
+/// Short segments let compaction keep the positions topic small, because each `open` reads all of it.
 const POSITIONS_CONFIG: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.ms", "600000")];
 
 #[derive(Default)]
@@ -124,6 +124,7 @@ impl KafkaSink {
 
         let mut current = self.producer.lock();
         let session = batch.transaction.as_ref().map(|transaction| transaction.session);
+        // A producer without transactions is created on demand. A transactional one comes only from `open`.
         if session.is_none() && current.as_ref().is_none_or(|open| open.producer.is_broken()) {
             let producer = SinkProducer::new(&cluster(context, to.connection.as_deref())?, None)?;
             *current = Some(OpenProducer { producer, session, is_healthy: false });
@@ -145,6 +146,8 @@ impl KafkaSink {
         if let Err(error) = context.check_rights(batch) {
             return Ok(vec![Err(error); messages.len()]);
         }
+        // Sending stops if the node loses its lease. That does not apply to transactions, which Kafka fences, or to a
+        // batch without `grants`, which depends on the ownership of no key range.
         let is_allowed =
             || to.is_exactly_once || batch.grants.is_empty() || context.services.router.replicas().is_leased();
         if to.is_exactly_once {
@@ -173,6 +176,7 @@ impl KafkaSink {
                     .into_iter()
                     .collect::<Result<(), _>>()?;
             }
+            // Commits the transaction if all records were delivered, and aborts it otherwise.
             producer.end(*is_healthy)?;
         }
         Ok(outcomes)

@@ -33,6 +33,7 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
 
     let path = format!("day={:.10}/{}-{:016x}.parquet", now.to_string(), now.0, entropy::number());
     let key = ObjectKey::SinkFile(sink.name.clone(), path);
+    // The stored version of the file, which is `None` until the first write.
     let mut version = None;
     loop {
         let plan = context.services.plans.latest();
@@ -42,6 +43,7 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
         records.retain(|record| !plan.erasure_rules().erases_sink_record(&sink, record));
         let file = background::run(move || encode(&plan, &sink, &records, now)).await??;
 
+        // Only the first write needs the node to own the ranges. A rewrite merely removes erased records.
         if version.is_none()
             && let Err(error) = context.check_rights(&batch)
         {
@@ -68,6 +70,7 @@ fn check(sink: &SinkPlan, record: &SinkRecord) -> DeliveryOutcome {
 fn encode(plan: &Plan, sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timestamp) -> anyhow::Result<Vec<u8>> {
     let has_native_lists = matches!(sink.destination, SinkDestination::Parquet { has_native_lists: true, .. });
     let array = |of, values: Vec<&Value>| arrow::array(of, has_native_lists, &values);
+    // Each column is `(name, values, is_nullable)`.
     let mut columns = Vec::new();
     for (slot, column) in sink.columns().iter().enumerate() {
         columns.push((
@@ -79,7 +82,8 @@ fn encode(plan: &Plan, sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timest
 
     // Feast takes the row that was created last. Creation times therefore increase within the file, so that a
     // correction wins over the record that it corrects.
-    let created: Vec<_> = (0..records.len() as i128).rev().map(|later| Value::Int(i128::from(now.0) - later)).collect();
+    let created: Vec<_> =
+        (0..records.len() as i128).rev().map(|rows_after| Value::Int(i128::from(now.0) - rows_after)).collect();
     let evaluated: Vec<_> = records.iter().map(|record| Value::Int(record.at.0.into())).collect();
     for (name, times) in [(SinkPlan::CREATED_TIMESTAMP, created), (SinkPlan::AS_OF, evaluated)] {
         columns.push((name, array(ResultType::Scalar(ValueType::Timestamp), times.iter().collect())?, true));

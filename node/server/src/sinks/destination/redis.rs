@@ -1,7 +1,8 @@
 //! Writes the newest values of each entity to Redis, in Feast's layout (`feast_layout`) or one key per feature.
 //!
-//! Each write runs a Lua script that compares the record's epoch and sequence with a *guard* stored with the entity, so
-//! that a former owner of a range cannot overwrite newer values (PROTOCOLS S R3).
+//! Each write runs a Lua script that compares the record's version with a *guard*, the version last written for the
+//! entity. A version consists of the epoch, which grows whenever a key range changes its owner, and a sequence number.
+//! So a former owner cannot overwrite newer values (PROTOCOLS S R3).
 
 mod feast_layout;
 
@@ -143,13 +144,16 @@ fn script_call(
     let guard = format!("_fg:{}", sink.name);
     let parts = key::parts(&record.key);
     let features = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |slot| (view, *slot)));
+    // A slot is one value of a record. Only the first `sink.columns` slots are sent.
     let features =
         features.filter(|(_, slot)| *slot < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));
+    // The column that flags approximate inputs, if the sink has one. In Feast's layout, it belongs to the first view.
     let flag = sink.inexact_input.map(|at| (&sink.views[0], &sink.slots[at], &record.values[at]));
 
     if to.layout == RedisLayout::Plain {
         let entity = parts.join(":");
         call.key(format!("{entity}:{guard}"));
+        // The script deletes a key whose argument is empty, and otherwise stores what follows the `=`.
         for (_, slot, value) in features {
             call.key(format!("{entity}:{}", slot.name)).arg(if *value == Value::Null {
                 String::new()
@@ -165,6 +169,7 @@ fn script_call(
     }
 
     let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
+    // Feast gives an entity without join keys a dummy key with an empty value.
     let keyless = parts.is_empty().then_some((key::FEAST_KEYLESS_COLUMN, ""));
     let entity = feast_layout::entity_key(
         &names.zip(parts.iter().map(String::as_str)).chain(keyless).collect(),

@@ -30,6 +30,7 @@ impl EndpointPatience {
         let pause = match httpdate::parse_http_date(header) {
             Ok(date) => date.duration_since(wall).unwrap_or_default(),
             Err(_) if header.is_empty() || !header.bytes().all(|byte| byte.is_ascii_digit()) => return,
+            // Only digits remain, so parsing can fail only by overflow.
             Err(_) => header.parse().map_or(PAUSE_MAX, Duration::from_secs),
         };
         self.paused_until = self.paused_until.max(Some(now + pause.min(PAUSE_MAX)));

@@ -55,6 +55,7 @@ pub(super) struct InferenceChannel {
 impl InferenceChannel {
     pub(super) fn new(settings: &SinkSettings, model: &ModelPlan) -> anyhow::Result<Self> {
         let connection = settings.connection(&model.connection, "http")?;
+        // Fail early if the headers are invalid. Each request builds them again.
         connection.http_headers().with_context(|| format!("connections.{}", model.connection))?;
         let mut endpoint = Endpoint::from_shared(connection.url.clone())
             .with_context(|| format!("connections.{}.url", model.connection))?;

@@ -66,6 +66,7 @@ impl ModelTensor {
 /// Builds the input tensors, with one row per record. Null becomes NaN or the empty text, and a vector takes one column
 /// for each of its numbers.
 pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
+    // A slot is the index of a value in a record, and `slots[..].of` is its type.
     let tensor = |name: &str, slots: &[usize]| {
         let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
         let width =
@@ -96,6 +97,7 @@ pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
         }
     };
 
+    // Either all inputs form one named matrix, or each is a tensor of its own.
     match &model.matrix {
         Some(name) => vec![tensor(name, &model.inputs)],
         None => model.inputs.iter().map(|slot| tensor(&batch.sink.slots[*slot].name, &[*slot])).collect(),

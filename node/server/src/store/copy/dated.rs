@@ -14,7 +14,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use super::erasures::RewriteWindow;
 use super::transfer::{OBJECTS_MAX, ObjectTransfer};
 
-/// The dated files of one round.
+/// The dated files of one *round*, which is one attempt to copy the store.
 pub(super) struct DatedFiles {
     /// The history catalog of each source, which ends where the history ended when the round had read its other
     /// objects.
@@ -28,7 +28,8 @@ pub(super) struct DatedFiles {
 }
 
 impl DatedFiles {
-    /// Fixes the ends of the history. Files that are written later may depend on control entries that the round lacks.
+    /// Records where the history ends now. Later files are not copied, because they may depend on changes of the
+    /// definitions that the round lacks.
     pub(super) async fn open(transfer: &ObjectTransfer<'_>, plan: &Plan) -> anyhow::Result<Self> {
         let mut histories = BTreeMap::new();
         for source in &plan.sources {
@@ -38,8 +39,8 @@ impl DatedFiles {
         Ok(Self { histories, oldest: BTreeMap::new(), count: 0, unused: Vec::new() })
     }
 
-    /// Transfers the files. Returns `false` if a history file was deleted meanwhile, which would leave a gap in the
-    /// copy.
+    /// Transfers the files. `verified` tells how far an earlier run has checked the history. Returns `false` if a
+    /// history file was deleted meanwhile, which would leave a gap in the copy.
     pub(super) async fn copy(
         &mut self,
         transfer: &ObjectTransfer<'_>,
@@ -61,7 +62,7 @@ impl DatedFiles {
                 copies.into_iter().map(|listed| (listed.key, listed.bytes)).collect();
 
             let update = async |listed: &ListedObject| match (&listed.key, copies.get(&listed.key)) {
-                // The verification will skip this file, so it is checked while it is copied.
+                // The copy lacks a file in the part that the verification skips. `refresh` checks it while copying.
                 (ObjectKey::History(name), None) if is_verified(name, verified) => {
                     transfer.refresh(&listed.key, listed.bytes).await
                 }
@@ -87,6 +88,7 @@ impl DatedFiles {
         Ok(true)
     }
 
+    /// Whether a file belongs to the copy: any sink file, or a history file within the ends that `open` has recorded.
     fn includes(&self, key: &ObjectKey) -> bool {
         let ObjectKey::History(name) = key else { return true };
         self.histories.get(&name.source).is_some_and(|history| history.partition(name.partition).includes(name.start()))
@@ -100,6 +102,7 @@ impl DatedFiles {
             let oldest = self.oldest.get(&(name.source.clone(), name.partition)).copied();
             let start = starts.get(&name.source, name.partition).or(oldest);
             let is_table = plan.sources.id_of(&name.source).is_some_and(|id| plan.sources.has_table_log(id));
+            // The history of a table never expires.
             let has_expired = !is_table && start.is_some_and(|start| name.start() < start);
             if !has_expired && let Some(source) = verified.sources.get_mut(&name.source) {
                 source.ends.remove(&name.partition);

@@ -1,5 +1,8 @@
 //! Keeps a copy of the store consistent although erasures rewrite objects in place (PROTOCOLS X R5).
 //!
+//! An *erasure* removes the records of some keys from all stored objects. *Segments* hold the logs of tables and
+//! derived sources, and a *manifest* describes the snapshot of one key range.
+//!
 //! Invariant: the record of erasure progress in a copy is not newer than any other of its objects. A restored cluster
 //! then repeats the rewrites that the copy lacks.
 
@@ -47,6 +50,8 @@ impl RewriteWindow {
         let new_progress = original.filter(|original| Some(original) != copied.as_ref());
 
         let copied: ErasureProgress = copied.and_then(|bytes| codec::decode(&bytes).ok()).unwrap_or_default();
+        // `rewritten` is the last erasure whose rewrites the target has. If the source has made no progress since,
+        // there is nothing new to copy.
         let lacking = plan.erasures.all().iter().find(|erasure| erasure.index > copied.rewritten);
         let erasure_age =
             lacking.filter(|_| new_progress.is_some()).and_then(|erasure| age_of(ObjectKey::Control(erasure.index)));
@@ -55,15 +60,18 @@ impl RewriteWindow {
 
     /// Whether an erasure may have rewritten this object since it was copied.
     pub(super) fn includes(&self, object: &ListedObject) -> bool {
-        // A copy writes segments before the control log, so their age tells nothing in a restored store.
+        // Segments always count. If the source is itself a restored copy, they were written before its control log, and
+        // so look older than any erasure.
         let is_segment = matches!(object.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..));
         let elapsed = Span::from(self.listing_began.elapsed());
         self.erasure_age.is_some_and(|age| is_segment || object.age <= age + elapsed + AGE_MARGIN)
     }
 }
 
-/// Whether the copied segments may lack records that the copied snapshots have yet to apply to other entities. Segments
-/// are rewritten when all snapshots have passed the erasure.
+/// Whether an erasure may have rewritten the segments too early for the `copied` snapshots.
+///
+/// Segments are rewritten when all snapshots have passed the erasure. If the current snapshots have passed an erasure
+/// that the copied ones have not, the copied segments may lack records that a restore needs for other entities.
 pub(super) async fn have_overtaken(
     source: &dyn ObjectStore,
     copied: &[Manifest],
@@ -74,14 +82,17 @@ pub(super) async fn have_overtaken(
     }
 
     let Some(now) = read_control_log(source).await? else { return Ok(false) };
-    // An empty partition has no position, whatever its offset in an erasure is.
-    let read = BTreeSet::from_iter(now.log.current(&now.manifests).flat_map(|manifest| manifest.positions.keys()));
+    // Only partitions in which some snapshot has a position are compared. An empty partition has none, and would never
+    // seem to pass.
+    let partitions =
+        BTreeSet::from_iter(now.log.current(&now.manifests).flat_map(|manifest| manifest.positions.keys()));
     // The index of the last erasure that a snapshot has passed in all partitions.
     let passed = |manifest: &Manifest| {
         let reached = offsets(&manifest.positions);
         let mut erasures = now.log.served().erasures.all().iter();
-        erasures
-            .rposition(|erasure| read.iter().all(|partition| reached.get(**partition) >= erasure.at.get(**partition)))
+        erasures.rposition(|erasure| {
+            partitions.iter().all(|partition| reached.get(**partition) >= erasure.at.get(**partition))
+        })
     };
     Ok(now.log.current(&now.manifests).map(passed).min() > copied.iter().map(passed).min())
 }

@@ -25,8 +25,8 @@ pub(super) struct CopyTarget {
 }
 
 impl CopyTarget {
-    /// Accepts an empty store, or an earlier copy of `source` on which no node has run. Also returns its undated
-    /// objects.
+    /// Accepts an empty store, or an earlier copy of `source` on which no node has run. Also returns its *undated*
+    /// objects: all except history files and sink files, which are under the `DATED` prefixes.
     pub(super) async fn open(
         store: Arc<dyn ObjectStore>,
         source: &dyn ObjectStore,
@@ -52,6 +52,7 @@ impl CopyTarget {
         let target = Self { store, record };
         target.require_unused().await?;
 
+        // The source must have the copy's last control log entry. Otherwise the source is older, or has diverged.
         if let Some(last) = present.iter().map(|listed| &listed.key).rfind(|key| matches!(key, ObjectKey::Control(_))) {
             let copied = get(&*target.store, last, None).await?.map(|object| object.bytes);
             let original = get(source, last, None).await?.map(|object| object.bytes);
@@ -64,8 +65,8 @@ impl CopyTarget {
         Ok((target, present))
     }
 
-    /// Marks the copy as incomplete. Must precede every write except those of snapshot parts, which an earlier copy
-    /// ignores.
+    /// Marks the copy as incomplete, and records the `leases` that are about to be copied. Must precede every write
+    /// except those of snapshot parts, which are harmless until a manifest refers to them.
     pub(super) async fn mark_incomplete(&mut self, leases: impl Iterator<Item = &ObjectKey>) -> anyhow::Result<()> {
         self.require_unused().await?;
         self.record.is_complete = false;

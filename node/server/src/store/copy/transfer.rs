@@ -87,7 +87,7 @@ impl<'p> ObjectTransfer<'p> {
         self.present.lock().keys().cloned().collect()
     }
 
-    /// The size of an undated object in the target.
+    /// The size of an object in the target, or `None` if it is not in `present`.
     pub(super) fn copied_bytes(&self, key: &ObjectKey) -> Option<u64> {
         self.present.lock().get(key).copied()
     }
@@ -110,6 +110,7 @@ impl<'p> ObjectTransfer<'p> {
         let ListedObject { key, bytes, .. } = listed;
         match copied_bytes.filter(|_| key.is_write_once()) {
             None => self.copy(key, *bytes).await,
+            // An erasure may rewrite even a write-once object. `rewrites` tells whether that may have happened.
             Some(copied) if key.is_erasable() && (copied != *bytes || rewrites.includes(listed)) => {
                 self.refresh(key, *bytes).await
             }
@@ -119,6 +120,7 @@ impl<'p> ObjectTransfer<'p> {
 
     /// Like [`Self::copy`], but writes the object only if it differs from that of the target and passes its own checks.
     pub(super) async fn refresh(&self, key: &ObjectKey, bytes: u64) -> anyhow::Result<bool> {
+        // Both the original and its copy are held in memory.
         let _reserved = self.memory.acquire_many((2 * bytes).min(bytes_in_flight() as u64) as u32).await?;
         let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
         if get(&*self.target, key, None).await?.is_none_or(|copied| copied.bytes != object.bytes) {
@@ -155,6 +157,7 @@ impl<'p> ObjectTransfer<'p> {
     }
 }
 
+/// An eighth of the memory limit, up to `BYTES_MAX`.
 fn bytes_in_flight() -> usize {
     memory::share(8, BYTES_MAX)
 }

@@ -64,6 +64,7 @@ impl TraceExporter {
 
 fn resource(instance: Option<&str>) -> Resource {
     let detected = Resource::builder().build().get(&Key::new("service.name"));
+    // `unknown_service` is the library's default if the environment sets no name.
     let name = detected.filter(|name| !name.as_str().starts_with("unknown_service"));
     let instance = instance.map(|name| KeyValue::new("service.instance.id", name.to_owned()));
     Resource::builder()

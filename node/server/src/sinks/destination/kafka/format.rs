@@ -38,6 +38,7 @@ impl MessageFormat {
     pub(super) fn encode(&self, plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Result<SinkMessage, SinkError> {
         let mut payload = Vec::with_capacity(32 * sink.columns);
         if let Self::Avro { id } | Self::Protobuf { id, .. } = self {
+            // Confluent's magic byte.
             payload.push(0);
             payload.extend(id.to_be_bytes());
         }

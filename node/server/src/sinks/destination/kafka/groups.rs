@@ -48,7 +48,8 @@ impl GroupLimit {
             {
                 outcomes.resize(messages.len(), retried);
             } else if is_transaction && sent.iter().any(Result::is_err) {
-                // The transaction is aborted, so these are sent again like those before.
+                // The caller aborts the transaction, and all messages without an error are sent again. So `Ok` only
+                // means that the unsent ones are not at fault.
                 outcomes.resize(messages.len(), Ok(()));
             }
         }

@@ -55,8 +55,8 @@ pub(super) fn field(view: &str, feature: &str) -> [u8; 4] {
 
 /// Refuses a list with a null that Feast cannot represent. Only doubles and timestamps have a substitute (NaN and NaT).
 pub(super) fn check_items(column: &SinkSlot, value: &Value) -> Result<(), SinkError> {
-    let lacks_null = matches!(column.of.item(), ValueType::Text | ValueType::Bool | ValueType::Int);
-    if lacks_null && matches!(value, Value::List(items) if items.contains(&Value::Null)) {
+    let has_no_substitute = matches!(column.of.item(), ValueType::Text | ValueType::Bool | ValueType::Int);
+    if has_no_substitute && matches!(value, Value::List(items) if items.contains(&Value::Null)) {
         let advice = "give the field a value with coalesce(...), or use `layout: plain`";
         return Err(SinkError::refused(format!(
             "`{}` has a null item, which Feast cannot hold; {advice}",
@@ -92,6 +92,7 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
         _ if let Some(float) = to_float(value) => double::encode(DOUBLE, &float, &mut out),
         (Value::List(items), ResultType::List(of)) if !items.is_empty() => {
             let items = items.iter();
+            // Each of Feast's list messages has its items in field 1.
             let element = match of.item {
                 ValueType::Timestamp => {
                     int64::encode_packed(1, &items.map(seconds).collect::<Vec<_>>(), &mut inner);
@@ -119,6 +120,7 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
             bytes::encode(LIST + element, &inner, &mut out);
         }
         (Value::Counts(counts), _) if count_entries(counts).next().is_some() => {
+            // A Protobuf map in field 1, whose entries have the key in field 1 and the value in field 2.
             for (name, count) in count_entries(counts) {
                 let mut entry = Vec::new();
                 string::encode(1, &name, &mut entry);

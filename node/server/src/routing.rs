@@ -53,7 +53,7 @@ use crate::state::recovery::RecoveryTracker;
 use crate::state::replicas::PublishedReplicas;
 use crate::state::visibility::VisibleState;
 
-/// Why a read failed. All of these can be retried.
+/// Why a read failed. All except `TooManySteps` and `TooLarge` can be retried.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum ReadError {
     /// The requested offsets were not reached in time.

@@ -63,7 +63,7 @@ impl From<UnknownName> for FeastError {
 }
 
 impl From<ReadError> for FeastError {
-    /// All read errors are retryable, and Feast's clients retry after a 503.
+    /// Feast's clients retry after a 503. The caller handles the read errors that a retry cannot fix.
     fn from(error: ReadError) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
     }

@@ -83,6 +83,7 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
     let int = |value: &Value| if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
 
     match (value, of) {
+        // A sink's record stores a timestamp as an integer of microseconds.
         (Value::Int(_), ResultType::Scalar(ValueType::Timestamp)) => {
             int64::encode(UNIX_TIMESTAMP, &seconds(value), &mut out)
         }

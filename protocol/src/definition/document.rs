@@ -20,10 +20,11 @@ pub(super) fn parse(text: &str, errors: &mut ErrorCollector) -> Option<YamlNode>
     root
 }
 
-/// Like [`parse`], for one of several files, whose line numbers start after `lines`. The file may be empty.
-pub(super) fn parse_after(text: &str, lines: usize, errors: &mut ErrorCollector) -> Option<YamlNode> {
-    let file = YamlFile::parse_after(text, lines);
+/// Like [`parse`], for one of several files, whose line numbers start after `lines_before`. The file may be empty.
+pub(super) fn parse_after(text: &str, lines_before: usize, errors: &mut ErrorCollector) -> Option<YamlNode> {
+    let file = YamlFile::parse_after(text, lines_before);
     if let Some(at) = file.separating_tab {
+        // Older releases cannot parse this, so it is an error until the cluster has been upgraded to format level 3.
         errors.require_level(FormatLevel::THREE, at, "a tab after a colon");
     }
 
@@ -34,7 +35,7 @@ pub(super) fn parse_after(text: &str, lines: usize, errors: &mut ErrorCollector)
     }
 
     if let Some(problem) = problem {
-        let line = SourceText::new(text).line(problem.at.line - lines);
+        let line = SourceText::new(text).line(problem.at.line - lines_before);
         let advice = if line.contains("${") { VARIABLE_ADVICE } else { "" };
         errors.add(problem.at, message(&problem.value) + advice);
         return None;
@@ -61,7 +62,8 @@ fn message(problem: &YamlProblem) -> String {
     }
 }
 
-/// Keeps the first entry of each key and reports the others, as far as they begin before `end`.
+/// Keeps the first entry of each key and reports the others. Also rejoins split decimal types. `end` is the location of
+/// the first YAML problem, if any; map entries from there on are dropped unchecked.
 fn remove_duplicates(node: &mut YamlNode, end: Option<TextLocation>, errors: &mut ErrorCollector) {
     match &mut node.value {
         YamlValue::Scalar(_) => {}

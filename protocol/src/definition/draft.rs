@@ -1,6 +1,10 @@
 //! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
 //! omitted. `source`, `derived_source`, `row_key`, `table`, `field`, `list`, `view`, `window`, `joined` and `sink`
 //! parse their sections.
+//!
+//! A result is one named output of a view, such as `spend_5m`. A sequence is a feature that keeps several fields of
+//! each event. `require_level` reports syntax that is newer than the cluster's format level, the version that all its
+//! nodes support. Parameters named `what` and `owner` say how error messages refer to the value being parsed.
 
 pub(super) mod derived_source;
 mod field;
@@ -63,17 +67,21 @@ pub(super) struct SourceDraft {
     pub(super) format: Option<LocatedValue<RecordFormat>>,
     /// `None` where the section could not be read.
     pub(super) fields: Option<Vec<FieldDraft>>,
+    /// Selects the default rules for converting values.
     pub(super) reading: LocatedValue<ReadingVersion>,
     pub(super) event_timestamp: Option<LocatedValue<FieldPlan>>,
     pub(super) event_id: Option<LocatedValue<FieldPlan>>,
+    /// The path of a list whose elements each become an event.
     pub(super) explode: Option<LocatedValue<Vec<PathStep>>>,
     /// If omitted: the default, located at the source's name.
     pub(super) allowed_lateness: LocatedValue<Span>,
     pub(super) max_skew: LocatedValue<Span>,
+    /// How far behind the newest event a read may be evaluated.
     pub(super) slack: LocatedValue<Span>,
     pub(super) dedup_window: Option<LocatedValue<Span>>,
     pub(super) lateness_clock: LocatedValue<LatenessClock>,
     pub(super) late_policy: LatePolicy,
+    /// What happens to a record that has no timestamp in the log.
     pub(super) undated: UndatedPolicy,
     pub(super) kind: SourceKindDraft,
 }
@@ -87,6 +95,7 @@ pub(super) enum SourceKindDraft {
         entity: Option<LocatedText>,
         table: table::TableDraft,
     },
+    /// A source with `row_key`: each record replaces or deletes a row, and is loaded like the rows of a table.
     ChangingRows {
         /// The fields that identify a row.
         row_key: Vec<LocatedText>,
@@ -222,7 +231,7 @@ pub(super) struct NamedWindow {
     pub(super) name: LocatedText,
     pub(super) window: Window,
     pub(super) shift: WindowShift,
-    /// Location of the hop, if it is explicit.
+    /// The location of `hop`, the step in which the window's old end moves; `None` for the default hop.
     pub(super) hop_at: Option<TextLocation>,
     /// Whether the window was declared as `lifetime`, even if the view's `ttl` limits it.
     pub(super) is_lifetime: bool,
@@ -301,7 +310,8 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 35] = [
     ("sink_parquet", &sink::PARQUET),
 ];
 
-/// Parses the file and reports all malformed parts. With `is_part`, any section may be missing.
+/// Parses the file and reports all malformed parts. `is_part` means that the text is an excerpt of the definitions, in
+/// which any section may be missing.
 pub(super) fn read(
     root: &YamlNode,
     text: &SourceText<'_>,
@@ -338,8 +348,11 @@ pub(super) fn read(
     let sources =
         require_unless_tables("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }");
     let views = require_unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
+
+    // With tables, an omitted section is empty. Without tables it is `None`, like an invalid section.
     let mut sources = sources.map_or(file.get("tables").map(|_| Vec::new()), |node| {
         section(node, "sources", "a source", errors, |name, node, errors| {
+            // Only a derived source has a parent (`from`) or lookups (`with`).
             match node.member("from").or(node.member("with")) {
                 Some(_) => derived_source::read(name, node, text, errors),
                 None => source::read(name, node, text, errors),
@@ -355,6 +368,7 @@ pub(super) fn read(
     if let Some(node) = file.get("tables") {
         errors.require_level(FormatLevel::THREE, node.at, "`tables`");
         let read = |name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector| {
+            // A table is both a source and a view, so its name must be free in both namespaces.
             let source_names = sources.iter().flatten().map(|source| &source.name);
             let view_names = views.iter().flatten().map(|view| &view.name);
             match source_names.chain(view_names).find(|other| other.value == name.value) {
@@ -422,11 +436,11 @@ fn parse(
 ) -> Option<SyntaxTree> {
     let word = node.word(owner, errors)?;
     let YamlValue::Scalar(scalar) = &node.value else { return None };
-    let marks = text.marks(&word.value, scalar.style, node.at, scalar.end);
-    expression::parse(ExpressionText { text: &word.value, marks: &marks, owner, has_joins }, errors)
+    let character_locations = text.marks(&word.value, scalar.style, node.at, scalar.end);
+    expression::parse(ExpressionText { text: &word.value, marks: &character_locations, owner, has_joins }, errors)
 }
 
-/// Parses each named entry of a top-level section.
+/// Parses each named entry of a top-level section with `part`. The limit on views applies to every section.
 fn section<T>(
     node: &YamlNode,
     key: &str,

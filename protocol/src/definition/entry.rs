@@ -1,5 +1,8 @@
 //! Runs the stages of the compiler for one entry of the control log: from text to YAML tree, to draft, to plan. Also
 //! handles amendments, which are entries that change only metadata.
+//!
+//! The control log is the numbered list of all changes to the definitions. A draft is syntax-checked, and a plan is
+//! fully compiled.
 
 use std::sync::Arc;
 
@@ -15,14 +18,16 @@ use crate::yaml::YamlNode;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryCompiler<'p> {
+    /// The plan before this entry; `None` for the first entry.
     pub(super) previous: Option<&'p Plan>,
     pub(super) index: ControlIndex,
+    /// The cluster's format level. Syntax that needs a higher level is an error.
     pub(super) level: FormatLevel,
     pub(super) backfill: Option<&'p BackfillRequest>,
     /// Whether the change is only proposed, and so must respect `protected`. An entry that is already in the control
     /// log compiles regardless of what it removes.
     pub(super) is_proposal: bool,
-    /// Whether any section may be missing.
+    /// Whether the text is an excerpt of the definitions, in which any section may be missing.
     pub(super) is_part: bool,
 }
 
@@ -70,6 +75,7 @@ impl<'p> EntryCompiler<'p> {
 /// Whether `target`, which follows `served`, differs from it in metadata, and in nothing else.
 #[must_use]
 pub fn is_amendment(served: &Plan, target: &Plan) -> bool {
+    // These three fields are copied into `target` below, which excludes them from the comparison.
     let Plan { index, metadata, backfills, .. } = served.clone();
     served.backfill().is_none()
         && served.metadata.objects != target.metadata.objects
@@ -82,6 +88,8 @@ pub fn amended(served: &Plan, text: &str, index: ControlIndex) -> Plan {
     // Errors are ignored, because the node that proposed the amendment has already compiled the text.
     let errors = &mut ErrorCollector::default();
     let root = objects::tree(text);
-    let metadata = metadata::read(&root, &draft::read(&root, &SourceText::new(text), false, errors), errors);
+    let is_part = false;
+    let draft = draft::read(&root, &SourceText::new(text), is_part, errors);
+    let metadata = metadata::read(&root, &draft, errors);
     Plan { metadata: Arc::new(PlanMetadata { amendment: Some(index), ..metadata }), ..served.clone() }
 }

@@ -1,5 +1,9 @@
 //! Compiles the entries of a control log in order. Most entries repeat the definitions in force, so equal texts are
 //! parsed once, and the equal parts of plans share memory.
+//!
+//! The control log is the numbered list of all changes to the definitions. The plan (compiled definitions) of an entry
+//! depends on its text and on the previous plan. Each column of aggregates and each sink also records the index of the
+//! entry that added it, so a plan can be reused at another index only if its entry added neither.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -37,7 +41,8 @@ struct ParsedText {
     metadata: Arc<PlanMetadata>,
     /// The plan that was last compiled from the text.
     plan: Option<Plan>,
-    /// The predecessor of `plan`, if the compilation started no column or sink, and so did not depend on its index.
+    /// The plan that preceded `plan`; `None` if `plan` cannot be reused, because its entry changed views or sinks or
+    /// had a backfill.
     unchanged_from: Option<Plan>,
 }
 
@@ -68,7 +73,7 @@ impl ControlLogCompiler {
         at: &ActivationPoint,
     ) -> Result<Plan, DefinitionErrors> {
         let mut plan = next_plan_with(previous, entry, level, at, |compiler, text| {
-            // The ordinary path reports errors with their locations.
+            // After an error, compile again without the cache to get the messages and their locations.
             self.compile(compiler, text).map_or_else(|| compiler.compile(text, CLUSTER_FILE), Ok)
         })?;
         if let Some(previous) = previous {
@@ -82,6 +87,7 @@ impl ControlLogCompiler {
         let EntryCompiler { previous, index, backfill, .. } = compiler;
         self.parse(text)?;
         let parsed = self.parsed.front_mut()?;
+        // A backfill request is a further input of the compiler, so such entries are never reused.
         let plain_previous = previous.filter(|_| backfill.is_none());
         if let Some(plan) = plain_previous.and_then(|previous| parsed.repeat_after(previous, index)) {
             return Some(plan);
@@ -119,7 +125,8 @@ impl ParsedText {
     fn new(text: Arc<str>) -> Option<Self> {
         let mut errors = ErrorCollector::at_level(FormatLevel::NEWEST);
         let root = document::parse(&text, &mut errors)?;
-        let draft = Arc::new(draft::read(&root, &SourceText::new(&text), false, &mut errors));
+        let is_part = false;
+        let draft = Arc::new(draft::read(&root, &SourceText::new(&text), is_part, &mut errors));
         let metadata = Arc::new(metadata::read(&root, &draft, &mut errors));
         errors.is_empty().then_some(Self { text, draft, metadata, plan: None, unchanged_from: None })
     }
@@ -127,6 +134,7 @@ impl ParsedText {
     /// The result of compiling the text after `previous`, if the compiler would read the same inputs as last time.
     fn repeat_after(&self, previous: &Plan, index: ControlIndex) -> Option<Plan> {
         let earlier = self.unchanged_from.as_ref()?;
+        // Compare the parts of the previous plan that the compiler reads.
         let has_same_inputs = have_same_state(earlier, previous)
             && earlier.coverage == previous.coverage
             && earlier.erasures.join_keys() == previous.erasures.join_keys()
@@ -135,11 +143,15 @@ impl ParsedText {
             return None;
         }
 
+        // Update the parts that the compiler only carries over from the previous plan.
         let mut plan = self.plan.clone()?;
         plan.index = index;
         plan.sources = with_imports_and_erasures(plan.sources, previous);
-        plan.backfills = previous.backfills.after_end(false);
+        // An ordinary entry cancels a running backfill, instead of switching to its results.
+        let has_switched = false;
+        plan.backfills = previous.backfills.after_end(has_switched);
         plan.erasures = previous.erasures.clone();
+        // Recompute which undeclared fields must still be read to recognize erased records.
         plan.find_former_fields();
         Some(plan)
     }

@@ -1,7 +1,7 @@
 //! The "meaning" of a result: a canonical text of all settings that determine its values.
 //!
-//! Comparing meanings shows whether a change redefines a result. Meanings are also hashed into the stored ids of
-//! lookups, so their format must not change.
+//! A result is one named output of a view. Comparing meanings shows whether a change redefines a result. Meanings are
+//! also hashed into the stored ids of lookups, so their format must not change.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +13,7 @@ use crate::plan::{FieldPlan, FormulaInput, JoinKey, SourcePlan, TableRow, TableV
 #[must_use]
 pub fn result_meaning(source: &SourcePlan, view: &ViewPlan, result: usize) -> String {
     let meanings = own_meanings(source, view);
+    // `formula_inputs` begins with the result itself.
     let inputs = view.formula_inputs(result).into_iter().skip(1).filter_map(|input| match input {
         FormulaInput::Result(used) => Some(format!("\n{} {}", view.results().nth(used)?, meanings[used])),
         FormulaInput::Request(_) => None,
@@ -28,27 +29,30 @@ pub(super) fn own_meanings(source: &SourcePlan, view: &ViewPlan) -> Vec<String> 
 
     // The event id matters, because it determines which events are dropped as duplicates.
     let event_id = source.event_id.as_ref().map(field_meaning).unwrap_or_default();
-    let rows = format!("{} {:?} {:?} {event_id}", view.id, view.max_age, view.missing);
-    signatures(view).into_iter().map(|(_, result)| format!("{rows} {result}")).collect()
+    let view_settings = format!("{} {:?} {:?} {event_id}", view.id, view.max_age, view.missing);
+    // A signature describes the definition of one result, such as its operator and window.
+    signatures(view).into_iter().map(|(_, signature)| format!("{view_settings} {signature}")).collect()
 }
 
+/// The meaning of each field of a table: the origin of the rows, the settings that select a row, and the field's value.
 fn table_meanings(source: &SourcePlan, view: &ViewPlan, row: &TableRow) -> Vec<String> {
     let field = |slot| source.slots().nth(slot).map(field_meaning).unwrap_or_default();
     let keys = view.keys.iter().map(|(name, key)| match key {
         JoinKey::Field(slot) => format!("{name} {}", field(*slot)),
         JoinKey::Computed(expression) => format!("{name} {}", canonical(expression, &field)),
     });
+    // `dated` is set if the rows have a timestamp of their own.
     let dated = source.table().and_then(|table| table.dated);
     let dated =
         dated.map(|times| format!("{:?} {:?} {}", times.delay, times.ttl, field_meaning(&source.event_timestamp)));
-    let rows: Vec<_> =
+    let row_settings: Vec<_> =
         keys.chain(row.delete_if.iter().map(|condition| canonical(condition, &field))).chain(dated).collect();
 
     let values = row.fields.iter().map(|result| match &result.value {
         TableValue::Scalar(value) => canonical(value, &field),
         TableValue::List(slot, _) | TableValue::Vector(slot, _) => field(*slot),
     });
-    values.map(|value| format!("{} {} {value}", source.origin(), rows.join("\n"))).collect()
+    values.map(|value| format!("{} {} {value}", source.origin(), row_settings.join("\n"))).collect()
 }
 
 fn field_meaning(field: &FieldPlan) -> String {

@@ -77,7 +77,8 @@ impl MergedFiles {
         self.starts.push(start);
         let root = document::parse_after(text, self.lines, errors);
 
-        // An error at the end of a file is in the line after its last.
+        // YAML locates an error at the end of a file in the line after the last. The padding keeps that line in this
+        // file.
         let padded = format!("{text}\n\n");
         self.lines += SourceText::new(&padded).line_count();
         self.text += &padded;
@@ -92,6 +93,7 @@ impl MergedFiles {
         let Some(entries) = self.root.entries_mut() else { return };
         for (key, value) in file.entries() {
             let is_section = objects::section(&key.value).is_some();
+            // `open` reports a section that is empty or not a map.
             if is_section && YamlSection::open(value, key.at, quoted(&key.value), errors).is_none() {
                 continue;
             }
@@ -116,10 +118,11 @@ impl MergedFiles {
                         ),
                     );
                 }
-                // The compiler reports an unknown key.
+                // Either `project` is repeated with the same value, or the key is unknown, which the compiler reports.
                 Some(_) => {}
             }
         }
+        // Put `project` first, and the sections in their standard order.
         entries.sort_by_key(|(key, _)| objects::rank(&key.value));
     }
 

@@ -20,12 +20,14 @@ pub(super) fn read(root: &YamlNode, draft: &DefinitionsDraft, errors: &mut Error
     let mut all = PlanMetadata::default();
     for object in objects::all(root) {
         let of_object = declared(object.node, errors);
+        // Remember how a protected object is written, so that a later change to it can be refused.
         let protected_parts = if of_object.is_protected { parts(object) } else { BTreeSet::new() };
         let metadata = ObjectMetadata { own: of_object, results: of_results(object, draft, errors), protected_parts };
         if metadata == ObjectMetadata::default() {
             continue;
         }
 
+        // A table has two kinds, because it is both a source and a view.
         for kind in object.section.kinds {
             all.objects[*kind as usize].insert(object.name.value.clone(), metadata.clone());
         }
@@ -39,16 +41,20 @@ pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
     let entry = |(key, value)| format!("{key}: {}", inline(value));
     let mut settings = BTreeSet::new();
     let mut parts = BTreeSet::new();
+    // A service that is written as a plain list is equivalent to `features: [...]`.
     if !object.node.items().is_empty() {
         settings.insert(entry(("features", object.node)));
     }
 
     for (key, value) in without_metadata(object.node) {
-        if !(MEMBER_SECTIONS.contains(&key) || key == "with") || value.entries().is_empty() {
+        // The members of `with` are the lookups of a derived source.
+        let lists_members = MEMBER_SECTIONS.contains(&key) || key == "with";
+        if !lists_members || value.entries().is_empty() {
             settings.insert(entry((key, value)));
             continue;
         }
         for (name, member) in value.members() {
+            // Expand the short form, so that both forms of a member compare equal.
             let short = member.text().map(|_| (implied_key(object, key), member));
             let entries: BTreeSet<String> = without_metadata(member).chain(short).map(entry).collect();
             parts.insert(format!(
@@ -71,7 +77,8 @@ fn implied_key(object: WrittenObject<'_>, section: &str) -> &'static str {
     }
 }
 
-/// Reads the metadata of an object's features and fields, by result name.
+/// Reads the metadata of an object's features and fields, by result name. A feature has one result for each window,
+/// such as `spend_5m` and `spend_1h`, and each gets the feature's metadata.
 fn of_results(
     object: WrittenObject<'_>,
     draft: &DefinitionsDraft,

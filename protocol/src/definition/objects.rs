@@ -12,6 +12,7 @@ use crate::yaml::{self, YamlNode, YamlValue};
 pub(super) struct ObjectSection {
     pub(super) key: &'static str,
     noun: &'static str,
+    /// The namespaces that the objects' names belong to. A table is both a view and a source.
     pub(super) kinds: &'static [ObjectKind],
 }
 
@@ -133,6 +134,7 @@ impl<'n> WrittenObject<'n> {
         Some(DataPlace::Files([connection].into_iter().chain(path).collect()))
     }
 
+    /// Whether the `scope` of an access right includes this object, by its owner or by its name.
     pub(super) fn is_covered(self, scope: &ObjectScope) -> bool {
         scope.owners.contains(self.owner())
             || self.section.kinds.iter().any(|kind| scope.lists(*kind, &self.name.value))
@@ -152,13 +154,16 @@ impl<'n> WrittenObject<'n> {
     /// such a service, and otherwise to a view.
     pub(super) fn references(self, roots: &[&YamlNode]) -> Vec<ObjectReference<'n>> {
         let node = self.node;
+        // `from` names the parent of a derived source, or the sink that another sink inherits from.
         let parent = if self.is_derived_source() { ObjectKind::Source } else { ObjectKind::Sink };
         let keys = [("entity", ObjectKind::Entity), ("source", ObjectKind::Source), ("from", parent)];
         let single =
             keys.into_iter().filter_map(|(key, kind)| Some(ObjectReference { kind, name: node.member(key)?.text()? }));
 
+        // A join or a lookup (`with`) is written as `NAME: VIEW` or as `NAME: { view: VIEW }`.
         let joins = ["joins", "with"].into_iter().filter_map(|key| node.member(key)).flat_map(YamlNode::members);
         let joined = joins.map(|(_, join)| join.member("view").unwrap_or(join));
+        // Services and sinks list `VIEW` or `VIEW:FEATURE` under `features`. A service may also be the list itself.
         let listed =
             joined.chain(node.member("features").unwrap_or(node).items()).filter_map(YamlNode::text).map(|name| {
                 let service = ObjectReference { kind: ObjectKind::Service, name };

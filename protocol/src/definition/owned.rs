@@ -57,7 +57,8 @@ pub(super) fn replace(files: &MergedFiles, owner: &str, cluster: &str, errors: &
     let mut merged = files.clone();
     let Some(cluster) = merged.parse(CLUSTER_FILE, cluster, errors) else { return merged };
 
-    // The owner must not take the names of others.
+    // The owner must not take the names of others, but may adopt an object without an owner if only its metadata
+    // changes. `parts` describes an object without its metadata.
     for object in objects::all(&files.root) {
         let problem = match object.namesake(&cluster).filter(|other| other.owner() != owner) {
             Some(other) if !other.owner().is_empty() => "belongs to another owner; choose another name",
@@ -69,6 +70,7 @@ pub(super) fn replace(files: &MergedFiles, owner: &str, cluster: &str, errors: &
         errors.add(object.name.at, format!("{} {problem}", object.label()));
     }
 
+    // The owner must not remove a source, unless it is derived from another source.
     let must_stay = |object: &objects::WrittenObject<'_>| {
         object.section.key == "sources" && !object.is_derived_source() && object.owner() == owner
     };
@@ -85,14 +87,16 @@ pub(super) fn replace(files: &MergedFiles, owner: &str, cluster: &str, errors: &
     keep_order(&mut merged.root, &cluster);
 
     // The owner must not remove an object that others still use.
-    for user in objects::all(&others) {
-        let references = user.references(&[&cluster]).into_iter();
+    for dependent in objects::all(&others) {
+        let references = dependent.references(&[&cluster]).into_iter();
         let mut dangling = references.filter(|reference| objects::find(&merged.root, *reference).is_none());
         if let Some(removed) = dangling.find_map(|reference| objects::find(&cluster, reference)) {
-            let [removed, user] = [removed, user].map(|object| object.label());
+            let [removed, dependent] = [removed, dependent].map(|object| object.label());
             errors.add(
                 TextLocation::START,
-                format!("{removed} is missing, but {user} of another owner uses it; keep it until that has changed"),
+                format!(
+                    "{removed} is missing, but {dependent} of another owner uses it; keep it until that has changed"
+                ),
             );
         }
     }

@@ -1,4 +1,7 @@
 //! Finds the features and services that a change removes or redefines, and refuses that for protected ones.
+//!
+//! A result is one named output of a view, such as `spend_5m`. `ServiceResult` identifies any result, in a service or
+//! not, by the index of its view and its index in that view.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +46,7 @@ pub fn redefined_services<'p>(old: &'p Plan, new: &Plan) -> impl Iterator<Item =
 /// The owners whose objects `new` removes entirely, as happens when one team applies its files without `--only`.
 pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = &'p str> {
     let mut remaining = new.metadata.owners();
+    // An owner also remains if one of its former objects still exists, whoever owns that object now.
     for kind in ObjectKind::ALL {
         remaining.extend(new.declared_names(kind).map(|name| old.metadata.owner(kind, name)));
     }
@@ -79,9 +83,11 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
             let results = results_of(old, object);
             if metadata.own.is_protected {
                 let is_changed = match kind {
+                    // A view changes only through its results, which `check` compares.
                     ObjectKind::View => false,
                     ObjectKind::Service => redefined_services(old, new).any(|service| service.name == *name),
                     ObjectKind::Sink if has_other_records(old, new, name) => true,
+                    // `parts` has one text for the settings and one for each field. Adding fields is allowed.
                     _ => objects::find(root, object)
                         .is_some_and(|now| !metadata.protected_parts.is_subset(&metadata::parts(now))),
                 };
@@ -89,6 +95,7 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
                 continue;
             }
 
+            // The object is not protected as a whole, but single features may be.
             let is_protected = |result: &ServiceResult| {
                 metadata.results.get(old.reads().result_name(*result)).is_some_and(|declared| declared.is_protected)
             };
@@ -119,6 +126,7 @@ fn results_of(plan: &Plan, ObjectReference { kind, name }: ObjectReference<'_>) 
         ObjectKind::Service => plan.service(name).map(|service| service.results.clone()).unwrap_or_default(),
         ObjectKind::Sink => plan.sink(name).into_iter().flat_map(|sink| plan.lineage().results_of_sink(sink)).collect(),
         ObjectKind::Source => {
+            // Only a derived source reads results: those that it looks up for its events.
             let derived = plan.sources.id_of(name).and_then(|source| plan.sources.derived(source));
             derived.map(|derived| plan.lineage().looked_up_results(derived, &derived.inputs)).unwrap_or_default()
         }
@@ -138,6 +146,8 @@ fn meanings(plan: &Plan, view: ReadableView<'_>) -> Vec<String> {
     }
 }
 
+/// The canonical text of a formula of a joined view, with names in place of input numbers. The numbers count through
+/// the results of joins (`inputs`), then the view's own results (`derived`), then its request values.
 fn joined_meaning(plan: &Plan, view: &JoinedViewPlan, formula: &Expression) -> String {
     canonical(formula, &|number| {
         let Some(input) = view.inputs.get(number) else {

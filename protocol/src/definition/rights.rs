@@ -1,4 +1,8 @@
 //! Access control for definitions: what a caller whose grants are limited to some objects may change and see.
+//!
+//! A scope covers an object if it lists the object or its owner (a team). "Others" are the owners of objects outside
+//! the scope. `served` is the state before a change, and `target` the state after it. The namesake of an object is the
+//! object with the same name in another version of the definitions.
 
 use super::metadata;
 use super::objects::{self, ObjectReference, WrittenObject};
@@ -14,6 +18,7 @@ use crate::yaml::{self, YamlNode};
 /// may not". A refusal mentions only names that the caller has written, so that it reveals no hidden object.
 #[derive(Clone, Copy, Debug)]
 pub struct ChangeRights<'s> {
+    /// The objects that the caller may change, and therefore also read.
     pub define: &'s ObjectScope,
     /// `None` if the caller may read everything.
     pub read: Option<&'s ObjectScope>,
@@ -27,6 +32,7 @@ impl ChangeRights<'_> {
         if after.members().any(|(_, section)| section.entries().len() > VIEWS_MAX) {
             return Err(format!("define more than {VIEWS_MAX} objects of one kind, the limit"));
         }
+        // A proposal has an owner if it was sent with `--only`, and then replaces only that owner's objects.
         if let Some(owner) = proposed.owner().filter(|owner| !self.define.owners.contains(*owner))
             && !objects::all(&after).any(|object| object.is_covered(self.define))
         {
@@ -46,6 +52,7 @@ impl ChangeRights<'_> {
                     self.define
                 ));
             }
+            // `parts` omits metadata, so a change of metadata alone needs no further rights.
             if earlier.is_none_or(|earlier| metadata::parts(earlier) != metadata::parts(object)) {
                 self.check_names(object, &before, &after)?;
             }
@@ -79,10 +86,14 @@ impl ChangeRights<'_> {
         for sink in target.sinks.iter().filter(|sink| self.define.covers(target, ObjectKind::Sink, &sink.name)) {
             self.check_sink_results(served, target, sink)?;
             let source = &target.sources[sink.source].name;
-            let is_known =
+            // A sink that uses fields of events (`inputs`) needs the right to read its source, unless the sink already
+            // exists with the same record layout (`slots`).
+            let is_unchanged =
                 served.sink(&sink.name).is_some_and(|before| before.continues(sink) && before.slots == sink.slots);
+            let needs_source = !sink.inputs.is_empty() && !is_unchanged;
             let covers = |scope: &ObjectScope| scope.covers(target, ObjectKind::Source, source);
-            if !(sink.inputs.is_empty() || is_known || covers(self.define) || self.read.is_none_or(covers)) {
+            let may_read_source = || covers(self.define) || self.read.is_none_or(covers);
+            if needs_source && !may_read_source() {
                 return Err(format!("read source `{source}`, whose fields sink `{}` uses", sink.name));
             }
         }
@@ -92,6 +103,7 @@ impl ChangeRights<'_> {
     /// Refuses to reuse a name under which another owner's data is stored. The rows of a table, the events of a derived
     /// source and the dead letters of a sink are stored by name, and outlive their object. `history` is oldest first.
     pub fn check_former_names(self, history: &[&Plan], target: &Plan) -> Result<(), String> {
+        // A row view is the hidden table of a source with `row_key`, and is checked under the name of that source.
         let tables = target.tables().map(|table| match table.is_row_view() {
             true => (ObjectKind::Source, &target.source_of(table).name),
             false => (ObjectKind::View, &table.name),
@@ -100,7 +112,8 @@ impl ChangeRights<'_> {
 
         for (kind, name) in tables.chain(derived).chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name)))
         {
-            // The latest plan that declared an object of this name.
+            // The latest plan that declared an object of this name. A removed source stays in `sources`, so a source is
+            // declared only if its table or its derivation is.
             let last = history.iter().rev().find_map(|&plan| match kind {
                 ObjectKind::Sink => plan.sink(name).map(|_| plan),
                 ObjectKind::Source if plan.sources.has_row_key(plan.sources.id_of(name)?) => {
@@ -128,6 +141,7 @@ impl ChangeRights<'_> {
         let services = target.services.iter().filter(|service| may_read(ObjectKind::Service, &service.name));
         let earlier = served.sink(&sink.name).into_iter().flat_map(|before| &before.views).map(|view| &view.name);
         for view in sink.views.iter().filter(|view| earlier.clone().all(|name| *name != view.name)) {
+            // A view is also allowed if a readable service includes one of its results.
             let mut service_results = services.clone().flat_map(|service| &service.results);
             if !may_read(ObjectKind::View, &view.name) && service_results.all(|result| result.view != view.view) {
                 return Err(format!("read all views of sink `{}`; check its `features`", sink.name));
@@ -180,6 +194,8 @@ pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> boo
         return scope.covers(served, ObjectKind::Source, &source.name);
     }
 
+    // The scope must cover the objects that are added or changed, the objects that are removed, the views that are
+    // rebuilt, and the derived sources whose lookups are recomputed (`fill`).
     let fill = &backfill.request.fill;
     let [before, after] = [text, &backfill.request.definitions].map(objects::tree);
     objects::all(&after).all(|object| object.is_covered(scope) || object.is_unchanged_in(&before))

@@ -1,5 +1,8 @@
 //! Detects the changes that a running cluster cannot make without a backfill. The commands `apply` and `plan` share
 //! these checks, so both refuse the same files.
+//!
+//! `served` is the plan in force, and `plan` the proposed one. A view stores its state in columns, which are grouped in
+//! ladders. A column whose `since` equals `plan.index` is created by this change, and so starts empty.
 
 use super::objects;
 use crate::diagnostics::errors::ErrorCollector;
@@ -18,6 +21,7 @@ pub(super) fn check_new_sources(
     root: &YamlNode,
     errors: &mut ErrorCollector,
 ) {
+    // The first column of a table's only ladder represents its rows.
     let is_empty = |table: &ViewPlan| table.ladders[0].columns[0].since == plan.index;
     let advice = match level < FormatLevel::BACKFILLS {
         true => "stop all nodes, then start them with this file; or run `featuregrid upgrade` first",
@@ -53,7 +57,9 @@ fn needs_rows(served: &Plan, plan: &Plan, source: SourceId) -> bool {
     plan.sources.has_row_key(source) && (has_new_column || before != now)
 }
 
+/// Whether a derived source looks up a value (an input) that it does not look up in `served`.
 fn has_new_lookups(served: &Plan, plan: &Plan, source: SourceId) -> bool {
+    // A removed source stays in `sources`, but not in `derived_sources`.
     let before = served.sources.derived(source).filter(|_| served.derivations().derived_sources().contains(&source));
     let mut inputs = plan.sources.derived(source).into_iter().flat_map(|derived| &derived.inputs);
     inputs.any(|input| before.is_none_or(|before| !before.has_input(input.id)))

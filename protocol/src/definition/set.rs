@@ -137,6 +137,7 @@ impl DefinitionSet {
         let merged = owned::replace(files, owner, cluster, &mut errors);
         merged.check(errors, &self.name)?;
         let all = Self { conceals_others: self.conceals_others, ..Self::of_merged(merged, &self.name) };
+        // If no object changes, return the cluster's exact text instead of a reformatted one.
         Ok(if self.is_in(cluster) { Self { text: cluster.to_owned(), ..all } } else { all })
     }
 
@@ -151,7 +152,8 @@ impl DefinitionSet {
         self.plan_at(FormatLevel::NEWEST)
     }
 
-    /// Like [`Self::plan`]. Whatever needs a higher level is an error.
+    /// Like [`Self::plan`], for a cluster at this format level, the version that all its nodes support. Newer syntax is
+    /// an error.
     pub fn plan_at(&self, level: FormatLevel) -> Result<Plan, DefinitionErrors> {
         self.compile(EntryCompiler { level, ..EntryCompiler::new(None, ControlIndex(0)) })
     }
@@ -161,10 +163,12 @@ impl DefinitionSet {
         self.compile(proposal(served, level))
     }
 
-    /// Like [`Self::plan_after`], for a cluster that is running, and reads no past events.
+    /// Like [`Self::plan_after`], for a change to a running cluster without a backfill. Refuses new sources and tables,
+    /// and other changes that need past data.
     pub fn plan_from_now(&self, served: &Plan, level: FormatLevel) -> Result<Plan, ChangeRefusal> {
         let plan = self.plan_after(served, level)?;
 
+        // The check needs a YAML tree, which a single verbatim file does not have yet.
         let single = || {
             let file = DefinitionFile { name: self.name.clone(), text: self.text.clone() };
             Arc::new(MergedFiles::new(&[file], &VariableValues::new(), &mut ErrorCollector::default()))
@@ -211,6 +215,7 @@ impl DefinitionSet {
             }
             errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs; keep it until that object has changed");
         }
+        // Prefer these errors, and fall back to those of the stored text.
         merged.check(errors, &self.name).and(compiled)
     }
 }

@@ -188,6 +188,7 @@ pub(super) fn check_name(word: &LocatedText, what: &str, errors: &mut ErrorColle
 /// Parses a boolean in one of YAML's spellings.
 pub(super) fn truth(word: &LocatedText, errors: &mut ErrorCollector) -> Option<bool> {
     if matches!(word.value.as_str(), "True" | "TRUE" | "False" | "FALSE") {
+        // Older releases accept only lower case.
         errors.require_level(FormatLevel::THREE, word.at, format!("`{}` with a capital letter", word.value));
         return Some(word.value.starts_with('T'));
     }

@@ -15,22 +15,26 @@ pub fn side_effects(old: &Plan, new: &Plan) -> Vec<String> {
 /// An entity is NOT_FOUND if it has no event in the view's longest window. Changing that window therefore changes when
 /// the view's other features are null.
 fn changed_nulls(before: &ViewPlan, now: &ViewPlan) -> Option<String> {
+    // `None` is a lifetime window. With `missing: empty`, an entity is never NOT_FOUND.
     let [old_window, new_window] = [before, now].map(ViewPlan::longest_window);
     if old_window == new_window || [before.missing, now.missing].contains(&MissingPolicy::Empty) {
         return None;
     }
 
+    // Equal signatures mean equal definitions. A result that uses only request values does not depend on events.
     let known = signatures(before);
     let results = signatures(now).into_iter().enumerate();
     let unchanged = results.filter(|(result, signature)| known.contains(signature) && !now.is_request_only(*result));
     let names: Vec<String> = unchanged.map(|(_, (name, _))| format!("`{name}`")).collect();
 
+    // The old end of a window is rounded down to its `hop`, so the window reaches back by up to `span + hop`.
     let grows = old_window.is_some_and(|old| new_window.is_none_or(|new| new.span + new.hop > old.span + old.hop));
     let mut states = ["null (NOT_FOUND)", "the value of an empty window, such as 0"];
     if !grows {
         states.reverse();
     }
     let [from, to] = states;
+    // A tumbling window has a span of 0, and its length is the hop.
     let [was, is] = [old_window, new_window]
         .map(|window| window.map_or_else(|| "lifetime".to_owned(), |level| level.span.max(level.hop).to_string()));
     (!names.is_empty()).then(|| format!(
@@ -60,8 +64,10 @@ fn renamed_columns(old: &Plan, new: &Plan) -> Vec<String> {
         let Some(old_views) = before.get(result) else { continue };
         for view in old_views.intersection(new_views) {
             let full = format!("{view}__{result}");
+            // If another view gains the result, the short name becomes the full one. If it loses the result, the
+            // reverse.
             let added = new_views.difference(old_views).next().map(|other| (other, *result, &*full));
-            // Requests that name a removed view are refused.
+            // Views that are removed entirely rename nothing, because requests that name them are refused.
             let mut lost = old_views.difference(new_views).filter(|other| new.reads().readable_index(other).is_some());
             if let Some((other, from, to)) = added.or(lost.next().map(|other| (other, &*full, *result))) {
                 lines.push(format!(

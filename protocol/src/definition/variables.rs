@@ -112,7 +112,7 @@ impl FileVariables {
         let mut text = String::new();
         while let Some((before, after)) = rest.split_once("${") {
             text.push_str(before);
-            // `$${` is the escape for a literal `${`.
+            // `$${` is the escape for a literal `${`. The first `$` was already appended as the end of `before`.
             if before.ends_with('$') {
                 text.push('{');
                 rest = after;

@@ -1,4 +1,7 @@
 //! Finds definitions that are valid but probably do not mean what was intended.
+//!
+//! A slot is the index of a field in its source. In a source with `row_key`, each record replaces a row, and a hidden
+//! table, the row view, holds the current rows.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +24,10 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             found.extend(counted_snapshot(source, view));
         }
         found.extend(view.features.iter().filter_map(|feature| unused_default(view, feature)));
-        for (slot, of) in expressions(view).flat_map(Expression::inputs) {
+        for (slot, used_as) in expressions(view).flat_map(Expression::inputs) {
             let field = &source.fields[slot];
-            if field.kind.is_none() && of.domain().is_some() {
+            let is_used_as_number = used_as.domain().is_some();
+            if field.kind.is_none() && is_used_as_number {
                 found.insert(format!(
                     "source `{}`: `{}` is used as a number and has no type, so it is decimal(6): 0.0000003 counts as 0 and 9.3e12 is left out; write {} to keep that, or another type",
                     source.import_name(),
@@ -54,6 +58,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         }
     }
 
+    // Only sinks that events trigger can skip an event. A Redis sink is a cache, which gets the newest values instead.
     for sink in plan.sinks.iter().filter(|sink| sink.follows_log()) {
         let source = &plan.sources[sink.source];
         if source.slack < source.allowed_lateness && !matches!(sink.destination, SinkDestination::Redis(_)) {
@@ -88,6 +93,7 @@ fn unused_default(view: &ViewPlan, feature: &FeaturePlan) -> Option<String> {
 
 /// Warns about a table whose key is in the payload. A tombstone has only a record key, so it cannot delete such a row.
 fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
+    // A table of files has no topic, and so no tombstones. `row_key_warnings` covers the row views.
     if source.topic.is_empty() || table.is_row_view() {
         return None;
     }
@@ -134,10 +140,12 @@ fn counted_snapshot(source: &SourcePlan, view: &ViewPlan) -> Option<String> {
 fn truth_for_snapshot(condition: &Expression, op: FieldSlot) -> Option<bool> {
     let ExpressionKind::Call(function, arguments) = &condition.kind else { return None };
     let truths = || arguments.iter().map(|argument| truth_for_snapshot(argument, op));
+    // One `decisive` argument settles the result: false for `&&`, true for `||`. Otherwise all must be known.
     let decided_by = |decisive: bool| match truths().any(|truth| truth == Some(decisive)) {
         true => Some(decisive),
         false => truths().all(|truth| truth.is_some()).then_some(!decisive),
     };
+    // Whether the first argument equals any of the others.
     let is_among = || {
         let texts = arguments.iter().map(|argument| match &argument.kind {
             ExpressionKind::Input(slot) if *slot == op => Some("r"),
@@ -165,7 +173,10 @@ pub(super) fn typed_declaration(field: &FieldPlan, kind: &str) -> String {
 /// One sentence for each use of something deprecated by another object.
 #[must_use]
 pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
+    // `deprecations` also accepts the name of a requested service, which only reads have.
+    const NO_SERVICE: &str = "";
     let mut found = Vec::new();
+    // An object that is itself deprecated gets no warnings.
     let mut add = |kind: ObjectKind, name: &str, deprecations: Vec<String>| {
         if plan.metadata.deprecation(kind, name).is_none() {
             found.extend(deprecations.iter().map(|sentence| format!("{} `{name}`: {sentence}", kind.name())));
@@ -180,7 +191,8 @@ pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
 
     for (source, derived) in plan.derivations().declared_derived() {
         let parent = plan.metadata.deprecation(ObjectKind::Source, &derived.parent_name);
-        let looked_up = plan.reads().deprecations(&plan.lineage().looked_up_results(derived, &derived.inputs), "");
+        let looked_up =
+            plan.reads().deprecations(&plan.lineage().looked_up_results(derived, &derived.inputs), NO_SERVICE);
         add(
             ObjectKind::Source,
             &source.name,
@@ -191,18 +203,19 @@ pub fn deprecated_uses(plan: &Plan) -> Vec<String> {
     for view in &plan.joined_views {
         let inputs =
             view.inputs.iter().map(|input| ServiceResult { view: view.joins[input.join].view, result: input.result });
-        add(ObjectKind::View, &view.name, plan.reads().deprecations(&inputs.collect::<Vec<_>>(), ""));
+        add(ObjectKind::View, &view.name, plan.reads().deprecations(&inputs.collect::<Vec<_>>(), NO_SERVICE));
     }
     for service in &plan.services {
-        add(ObjectKind::Service, &service.name, plan.reads().deprecations(&service.results, ""));
+        add(ObjectKind::Service, &service.name, plan.reads().deprecations(&service.results, NO_SERVICE));
     }
     for sink in &plan.sinks {
-        add(ObjectKind::Sink, &sink.name, plan.reads().deprecations(&sink.results().collect::<Vec<_>>(), ""));
+        add(ObjectKind::Sink, &sink.name, plan.reads().deprecations(&sink.results().collect::<Vec<_>>(), NO_SERVICE));
     }
     found
 }
 
-/// Whether a view of `new` no longer uses a field in a way in which it could reject a row under `old`.
+/// Whether `view`, a view of `new`, may accept events that it rejected under `old`. This happens if the view stops
+/// using a field with `on_error: reject`, or reads that field differently.
 #[must_use]
 pub fn may_accept_more(old: &Plan, new: &Plan, view: &ViewPlan) -> bool {
     let Some(before) = old.view(&view.name) else { return false };

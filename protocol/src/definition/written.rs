@@ -22,9 +22,11 @@ impl WrittenDefinitions {
         let candidates = sections.into_iter().flatten().flat_map(YamlNode::members).filter_map(|(name, node)| {
             let result = without_field(result, node)?;
             let window = if name == result { "" } else { result.strip_prefix(name)?.strip_prefix('_')? };
+            // `is_listed`: the suffix appears literally in `windows`, as `5m` does but `tumbling_5m` does not.
             let windows = node.member("windows").map(|windows| &windows.value);
             let is_listed =
                 matches!(windows, Some(YamlValue::List(all)) if all.iter().any(|entry| inline(entry) == window));
+            // A result has a window suffix exactly if its feature has `windows`.
             (window.is_empty() == windows.is_none()).then_some((is_listed, name, window, node))
         });
 
@@ -61,7 +63,8 @@ impl WrittenDefinitions {
     }
 }
 
-/// Strips the suffix `_FIELD` from a result name if `feature` is a sequence. Returns `None` if no field matches.
+/// Strips the longest suffix `_FIELD` from a result name if the operator of `feature` has a list of fields, as in
+/// `last_n: [item, price]`. Returns `None` if none of those fields matches.
 fn without_field<'r>(result: &'r str, feature: &YamlNode) -> Option<&'r str> {
     let argument = Operator::ALL.into_iter().find_map(|operator| feature.member(operator.name()));
     let Some(YamlValue::List(fields)) = argument.map(|node| &node.value) else { return Some(result) };

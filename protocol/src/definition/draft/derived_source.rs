@@ -1,6 +1,7 @@
 //! Parses a derived source: its parent, its lookups and its fields.
 //!
 //! A derived source has the events of another source, its parent, enriched with values from tables or views.
+//! The enriched events are written to the derived log, a series of files (segments) in the object store.
 
 use std::ops::RangeInclusive;
 
@@ -45,7 +46,8 @@ pub(super) const FIELD: SectionKeys = SectionKeys {
 
 /// The default of `every`, the interval at which a segment is appended to the derived log.
 const EVERY: Span = Span::seconds(1);
-/// The bounds of `every`. Each segment is a billed write, but reads with a token must wait for the next segment.
+/// The bounds of `every`. A short interval costs more writes to the object store. A long one delays the reads that wait
+/// for a particular event.
 const EVERY_RANGE: RangeInclusive<Span> = Span::millis(100)..=Span::seconds(60);
 
 /// The settings of a derived source. An invalid setting is `None`.
@@ -59,6 +61,7 @@ pub(in crate::definition) struct DerivedSourceDraft {
 
 #[derive(Debug)]
 pub(in crate::definition) struct LookupDraft {
+    /// The view and the key to look up, which are written like a join.
     pub(in crate::definition) join: JoinDraft,
     /// How long a lookup that finds nothing is retried; `None` for the default, which depends on the view.
     pub(in crate::definition) wait: Option<Span>,

@@ -1,4 +1,7 @@
 //! Parses a field, `event_timestamp` or `event_id`: its place in a record, its type and its rules.
+//!
+//! `require_level` reports syntax that is newer than the cluster's format level, the version that all its nodes
+//! support.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +29,7 @@ pub(super) const EVENT_ID: SectionKeys =
     SectionKeys { known: &["path", "type", "from", "encoding", "on_error"], unsupported: &[] };
 /// The keys that format level 1 supports. All other keys need level 2.
 const LEVEL_ONE_KEYS: [&str; 2] = ["path", "type"];
+/// The paths that `from: record` accepts. Such a field reads the record's metadata in the log instead of its payload.
 const RECORD_MEMBERS: [&str; 3] = ["timestamp", "partition", "offset"];
 /// A sample time for validating a `pattern`, which must be able to parse its own formatting of this time.
 const PATTERN_PROBE: Timestamp = Timestamp(1_768_487_415_123_456);
@@ -79,11 +83,14 @@ pub(super) fn of_event(
     if matches!(node.value, YamlValue::Map(_)) {
         errors.require_level(FormatLevel::TWO, node.at, format!("`{key}` with settings"));
         let keys = if is_time { &EVENT_TIMESTAMP } else { &EVENT_ID };
-        read_settings(&YamlSection::with_keys(node, node.at, what.clone(), keys, errors)?, &mut field, false, errors);
+        let section = YamlSection::with_keys(node, node.at, what.clone(), keys, errors)?;
+        let allows_table_types = false;
+        read_settings(&section, &mut field, allows_table_types, errors);
     } else {
         field.path = path_of(node, &what, errors)?.value;
     }
 
+    // An explicit `type` may have replaced the timestamp type that was set above.
     if is_time && field.kind != kind {
         return reject(errors, node.at, format!("{what}: the type must be a time; write, for example, timestamp(ms)"));
     }
@@ -148,10 +155,11 @@ pub(super) fn one_of<T: Copy>(
 }
 
 /// Reads the settings of a field that is written as a map into `field`, and returns its declared type.
+/// `allows_table_types` permits floats, vectors and lists.
 fn read_settings(
     section: &YamlSection<'_>,
     field: &mut FieldPlan,
-    is_table: bool,
+    allows_table_types: bool,
     errors: &mut ErrorCollector,
 ) -> DeclaredType {
     for (key, _) in section.entries {
@@ -165,7 +173,9 @@ fn read_settings(
         field.rules.on_error = policy.value;
     }
     if section.get("type").is_some() {
-        let Some(kind) = read_type(section, &mut field.rules, is_table, errors) else { return DeclaredType::Invalid };
+        let Some(kind) = read_type(section, &mut field.rules, allows_table_types, errors) else {
+            return DeclaredType::Invalid;
+        };
         field.kind = Some(kind);
     }
     if field.from == RecordPart::Record {
@@ -173,6 +183,7 @@ fn read_settings(
         field.rules.unit = None;
     }
 
+    // `from: schema` reads the name of an Avro or Protobuf type instead of a value.
     if let (RecordPart::Schema, Some(from)) = (field.from, section.get("from")) {
         errors.require_level(FormatLevel::THREE, from.at, "`from: schema`");
         let kind = *field.kind.get_or_insert(FieldKind::Text);
@@ -209,11 +220,13 @@ fn read_settings(
     field.kind.map_or(DeclaredType::Undeclared, DeclaredType::Kind)
 }
 
+/// Reads `from`, which selects a part of the record, and `path`, which leads to the value within that part.
 fn read_place(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) {
     let from = one_of(section, "from", &RecordPart::ALL, RecordPart::name, errors);
     field.from = from.map(|from| from.value).unwrap_or_default();
     let node = match field.from {
         RecordPart::Payload if section.get("from").is_none() => section.require("path", "path: payload.amount", errors),
+        // With an explicit `from`, omitting the path selects the whole part.
         RecordPart::Payload | RecordPart::Key | RecordPart::Schema | RecordPart::Lookups => section.get("path"),
         RecordPart::Headers => section.require("path", "path: tenant", errors),
         RecordPart::Record => section.require("path", "path: timestamp", errors),
@@ -234,12 +247,12 @@ fn read_place(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut Err
 fn read_type(
     section: &YamlSection<'_>,
     rules: &mut FieldRules,
-    is_table: bool,
+    allows_table_types: bool,
     errors: &mut ErrorCollector,
 ) -> Option<FieldKind> {
     let what = section.label("type");
     if let Some(node @ YamlNode { value: YamlValue::Map(_), .. }) = section.get("type") {
-        return match is_table {
+        return match allows_table_types {
             true => list::list_kind(node, &what, errors),
             false => reject(
                 errors,
@@ -250,10 +263,10 @@ fn read_type(
     }
 
     let word = section.text("type", errors)?;
-    if is_table && word.value == "float" {
+    if allows_table_types && word.value == "float" {
         return Some(FieldKind::Float);
     }
-    if is_table && word.value.starts_with("vector") {
+    if allows_table_types && word.value.starts_with("vector") {
         return list::vector_kind(&word, &what, errors);
     }
 

@@ -31,6 +31,7 @@ pub(super) fn read(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> 
 
     let owner = format!("format {}", quoted(&name.value));
     let mut open = |options, keys: &SectionKeys| YamlSection::with_keys(options, name.at, owner.as_str(), keys, errors);
+    // Without options, each record has the id of its schema.
     let by_id = |kind| {
         RecordFormat::Binary(BinaryFormat { kind, schema: None, message: None, overrides: Vec::new(), prefix_id: None })
     };
@@ -55,6 +56,7 @@ pub(super) fn read(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> 
     };
 
     if !format.is_json() {
+        // Format level 1, the oldest version that a cluster can run at, supports only JSON.
         errors.require_level(FormatLevel::TWO, name.at, &owner);
     }
     Some(LocatedValue { at: name.at, value: format })
@@ -140,6 +142,8 @@ fn delimiter(word: LocatedText, section: &YamlSection<'_>, errors: &mut ErrorCol
     Some(word.value)
 }
 
+/// Parses the options of Avro or Protobuf. `schema` is the one schema of all records. Alternatively, records have
+/// schema ids, and `schemas` overrides the schemas of some ids.
 fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<RecordFormat> {
     let message = section.text("message", errors);
     let text = section.text("schema", errors);
@@ -181,6 +185,7 @@ fn binary(kind: SchemaKind, section: &YamlSection<'_>, errors: &mut ErrorCollect
     Some(RecordFormat::Binary(BinaryFormat { kind, schema, message, overrides, prefix_id }))
 }
 
+/// Parses an entry of `schemas`. The value `none` declares that the id has no schema.
 fn schema_of_id(
     kind: SchemaKind,
     key: &LocatedText,

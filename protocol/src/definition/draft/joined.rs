@@ -1,4 +1,7 @@
 //! Parses a joined view: joins, request values and derived results.
+//!
+//! A joined view reads other views (its joins) and computes its results from them at read time. Request values are
+//! inputs that the caller sends with the read.
 
 use super::{DerivedDraft, RequestValueDraft, joined_expression, view};
 use crate::definition::shape::{SectionKeys, YamlSection, check_name, reject, with_metadata};

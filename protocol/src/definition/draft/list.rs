@@ -1,4 +1,6 @@
 //! Parses the types of lists and vectors, and the request values, which may be lists of records.
+//!
+//! A request value is an input that the caller sends with a read.
 
 use super::RequestValueDraft;
 use super::source::kind;
@@ -31,6 +33,7 @@ impl<'n> DeclaredList<'n> {
 
     fn kind(&self, what: &str, errors: &mut ErrorCollector) -> Option<FieldKind> {
         const ITEMS: &str = "the items of a list are text, bool, int, decimal(s), float or timestamp";
+        // A comma identifies a wide decimal, which is written `decimal(38, s)`.
         let is_vector_or_wide = |kind: &str| kind.starts_with("vector") || kind.contains(',');
         if !matches!(&self.item.value, YamlValue::Scalar(scalar) if !is_vector_or_wide(&scalar.text)) {
             return reject(errors, self.item.at, format!("{what}: {ITEMS}; declare one such list for each field"));
@@ -58,7 +61,8 @@ pub(super) fn vector_kind(word: &LocatedText, what: &str, errors: &mut ErrorColl
     }
 }
 
-/// Parses the declarations of request values. A list of records becomes a list for each field.
+/// Parses the declarations of request values. A list of records becomes a list for each field: `cart` with the field
+/// `price` becomes `cart_price`, whose `records` is `cart`.
 pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<Vec<RequestValueDraft>> {
     let section = YamlSection::open(node, node.at, what, errors)?;
     let mut values: Vec<RequestValueDraft> = Vec::new();

@@ -42,10 +42,16 @@ pub(super) fn read(
         table::refuse_keys(section, &["reading"], "must be 2 with `row_key`; write `reading: 2`", errors);
     }
 
-    table::place_fields(source, false, true, errors);
+    // The rows always come from a topic, and have an event timestamp of their own.
+    let has_files = false;
+    let is_dated = true;
+    table::place_fields(source, has_files, is_dated, errors);
+
     let row_key = words(node, &section.label("row_key"), "[order_id]", JOIN_KEYS_MAX, errors).unwrap_or_default();
     let delete_if =
         section.get("delete_if").and_then(|node| expression(node, &section.label("delete_if"), text, errors));
+    // A source has no keys for these settings. Old rows are retained for its slack, which is how far back a read may
+    // look. The shares of rows that one load may lack or reject are the defaults of a table.
     let plan = TablePlan {
         files: None,
         dated: None,

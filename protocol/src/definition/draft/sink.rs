@@ -38,6 +38,7 @@ pub(in crate::definition) struct SinkDraft {
     pub(in crate::definition) name: LocatedText,
     pub(in crate::definition) origin: SinkOrigin,
     pub(in crate::definition) filter: Option<SyntaxTree>,
+    /// A condition that must be true after the event, and must not have been true before it.
     pub(in crate::definition) becomes: Option<SyntaxTree>,
     pub(in crate::definition) destination: LocatedValue<SinkDestination>,
     pub(in crate::definition) body: Option<BodyDraft>,
@@ -46,6 +47,7 @@ pub(in crate::definition) struct SinkDraft {
 
 #[derive(Debug)]
 pub(in crate::definition) enum SinkOrigin {
+    /// The name of another sink, whose trigger and record contents are inherited.
     From(LocatedText),
     Own(Box<RecordDraft>),
 }
@@ -55,6 +57,7 @@ pub(in crate::definition) enum SinkOrigin {
 pub(in crate::definition) struct RecordDraft {
     pub(in crate::definition) trigger: SinkTrigger,
     pub(in crate::definition) every: Option<LocatedValue<Span>>,
+    /// How long after its end an interval of `every` closes.
     pub(in crate::definition) wait: Option<LocatedValue<Span>>,
     pub(in crate::definition) fields: Vec<LocatedText>,
     pub(in crate::definition) features: Vec<LocatedText>,
@@ -92,6 +95,7 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
     let trigger = if section.get("trigger").is_none() && section.get("every").is_some() {
         SinkTrigger::Interval
     } else {
+        // The message wraps the example in backticks, so the inner backticks make two examples.
         section.require("trigger", "trigger: event` or `every: 1m", errors);
         section.choice("trigger", &triggers, errors)
     };

@@ -1,4 +1,8 @@
 //! Parses a source: topic, format, fields and time settings.
+//!
+//! `slack` is how far behind the newest event a read may be evaluated. `reading` selects a version of the default rules
+//! for converting values. `require_level` reports syntax that is newer than the cluster's format level, the version
+//! that all its nodes support.
 
 use super::field::{self, one_of};
 use super::{FieldDraft, SourceDraft, SourceKindDraft, format};
@@ -47,8 +51,8 @@ const UNSUPPORTED_TYPES: [&str; 4] = ["float", "bytes", "list", "map"];
 const ALLOWED_LATENESS: Span = Span::seconds(60);
 /// Default for how far an event time may be ahead of its record's timestamp.
 const MAX_SKEW: Span = Span::seconds(300);
-/// From this allowed lateness on, `slack` defaults to `max_skew` instead of the lateness, because a view would need too
-/// many of its smallest tiles.
+/// `slack` defaults to the greater of `allowed_lateness` and `max_skew`, but ignores a lateness of this length or more.
+/// Views store the whole slack at their finest time resolution, which would then need too much memory.
 const VERY_LATE: Span = Span::seconds(6 * 3600);
 
 pub(super) fn read(
@@ -66,13 +70,15 @@ pub(super) fn read(
     if let Some(reading) = &reading {
         errors.require_level(FormatLevel::TWO, reading.at, "`reading`");
     }
+    // A source with `row_key` supports only version 2.
     let default_reading = if section.get("row_key").is_some() { ReadingVersion::Two } else { ReadingVersion::One };
     let reading = reading.unwrap_or(LocatedValue { at: name.at, value: default_reading });
 
     let fields = section.require("fields", "fields: { user_id: payload.user_id }", errors);
     let nulls = field::nulls(&section, errors).unwrap_or_default();
     let rules = FieldRules { nulls, ..FieldRules::of(reading.value) };
-    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), &rules, false, text, errors));
+    let is_table = false;
+    let fields = fields.and_then(|node| fields_of(node, &section.label("fields"), &rules, is_table, text, errors));
 
     section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
     let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
@@ -137,6 +143,7 @@ pub(super) fn read(
         undated,
         kind: SourceKindDraft::Events,
     };
+    // Replaces `kind` if the source has a `row_key`.
     super::row_key::read(&section, &mut source, text, errors);
     format::check_paths(&source, errors);
     Some(source)
@@ -171,6 +178,7 @@ pub(super) fn fields_of(
     Some(fields.collect())
 }
 
+/// Parses the path of the list whose elements each become an event. The empty path `[]` means the payload itself.
 fn explode(
     source: &YamlSection<'_>,
     reading: ReadingVersion,

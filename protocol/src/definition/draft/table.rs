@@ -1,4 +1,7 @@
 //! Parses a table: its topic or files, its fields and its times.
+//!
+//! A table holds the current row of each key, and is represented as a kind of source. A loader copies its rows to the
+//! table log, from which the nodes read them. A table is dated if its rows have a `timestamp` of their own.
 
 use super::{FieldOrigin, SourceDraft, SourceKindDraft, expression, field, format, source};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject, with_metadata};
@@ -45,13 +48,13 @@ const LEVEL_FOUR_KEYS: [&str; 5] = ["created_timestamp", "decimal_mark", "date_o
 
 /// The default interval between two listings of a table's files.
 const CHECK: Span = Span::seconds(60);
-/// The default of `keep`. Exceeds the `slack` of every source, so that a sink finds the rows for all events that it can
-/// evaluate.
+/// The default of `keep`, which is how far back a read may look. Sources have a shorter limit (`slack`), so a sink
+/// finds the rows for all events that it can evaluate.
 const KEEP: Span = Span::seconds(6 * 3600);
 /// How far the timestamp of a row may be after its load time, below format level 4.
 const MAX_SKEW: Span = Span::seconds(86_400);
 
-/// The loader settings that tables and changing rows have in common.
+/// The loader settings that tables and sources with `row_key` have in common.
 #[derive(Debug)]
 pub(in crate::definition) struct TableDraft {
     pub(in crate::definition) delete_if: Option<SyntaxTree>,
@@ -77,6 +80,7 @@ pub(super) fn read(
             (source::topic(&section, errors), source::format_of(&section, errors), None)
         }
         (None, Some(node)) => {
+            // For files, `format` is only validated. The source always gets an empty topic and the JSON format.
             field::one_of(&section, "format", &["csv", "json", "parquet"], |name| name, errors);
             let topic = LocatedText { at: node.at, value: String::new() };
             let format = LocatedValue { at: name.at, value: RecordFormat::Json };
@@ -95,7 +99,9 @@ pub(super) fn read(
     let fields = section.require("fields", "fields: { user_id: { from: key }, age: { path: age, type: int } }", errors);
     let nulls = field::nulls(&section, errors).unwrap_or_default();
     let rules = FieldRules { nulls, on_error: ErrorPolicy::Reject, ..FieldRules::of(ReadingVersion::Two) };
-    let fields = fields.and_then(|node| source::fields_of(node, &section.label("fields"), &rules, true, text, errors));
+    let is_table = true;
+    let fields =
+        fields.and_then(|node| source::fields_of(node, &section.label("fields"), &rules, is_table, text, errors));
     let delete_if =
         section.get("delete_if").and_then(|node| expression(node, &section.label("delete_if"), text, errors));
     let keep = span(&section, "keep", errors).unwrap_or(KEEP);
@@ -143,6 +149,7 @@ fn span(section: &YamlSection<'_>, key: &str, errors: &mut ErrorCollector) -> Op
     duration(&section.text(key, errors)?, &section.label(key), errors)
 }
 
+/// Parses the share of rows that one load may lack or reject. The default is one half.
 fn share(section: &YamlSection<'_>, key: &str, errors: &mut ErrorCollector) -> RowShare {
     let Some(LocatedText { at, value }) = section.text(key, errors) else { return RowShare::HALF };
     RowShare::parse(&value).unwrap_or_else(|| {
@@ -175,7 +182,8 @@ fn files(table: &YamlSection<'_>, node: &YamlNode, errors: &mut ErrorCollector) 
 
     let mut created = field::of_event(table, "created_timestamp", ReadingVersion::Two, errors);
     if let Some(LocatedValue { at, value }) = &mut created {
-        place_field(*at, value, true, errors);
+        let has_files = true;
+        place_field(*at, value, has_files, errors);
     }
     let decimal_mark = field::one_of(table, "decimal_mark", &DecimalMark::ALL, DecimalMark::name, errors);
     let date_order = field::one_of(table, "date_order", &DateOrder::ALL, DateOrder::name, errors);
@@ -189,6 +197,7 @@ fn files(table: &YamlSection<'_>, node: &YamlNode, errors: &mut ErrorCollector) 
     })
 }
 
+/// Parses `delay` and `ttl`. Returns `None` unless the table is dated.
 fn dated(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<DatedRows> {
     let Some(timestamp) = section.get("timestamp") else {
         refuse_keys(
@@ -223,7 +232,7 @@ pub(super) fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: b
 
 /// Rejects a `from` that the rows of a table do not have, and normalizes column names as the loader does.
 fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors: &mut ErrorCollector) {
-    if field.from == RecordPart::Record || has_files && field.from != RecordPart::Payload {
+    if field.from == RecordPart::Record || (has_files && field.from != RecordPart::Payload) {
         let rows = if has_files { "the rows of files" } else { "the rows of a table or of a source with `row_key`" };
         let name = quoted(&field.name);
         errors.add(at, format!("{name}: {rows} have no `from: {}`; write a `path`", field.from.name()));

@@ -1,4 +1,8 @@
 //! Parses a feature view: entity, source, filter, features, request values and derived features.
+//!
+//! A feature has one result for each of its windows. A sequence is a feature whose argument is a list of fields, as in
+//! `last_n: [item, price]`. A baseline is the window against which an anomaly operator finds outliers. `require_level`
+//! reports syntax that is newer than the cluster's format level, the version that all its nodes support.
 
 use super::field::one_of;
 use crate::definition::shape::{
@@ -166,6 +170,7 @@ pub(super) fn derived(
     errors: &mut ErrorCollector,
 ) -> Vec<DerivedDraft> {
     let section = YamlSection::open(node, node.at, what, errors);
+    // One entry above the limit is enough for the compiler to report the excess later.
     let entries = section.iter().flat_map(|section| section.entries).take(limits::FEATURES_PER_VIEW_MAX + 1);
     let read = entries.map(|(name, node)| {
         check_name(name, "a derived feature", errors);
@@ -225,6 +230,7 @@ fn feature(
 
     let operator = operator_of(&section, ttl, name, &owner, text, errors);
     let fields = operator.as_ref().and_then(|(operator, _)| sequence_fields(*operator, &section, errors));
+    // An invalid field list invalidates the operator. An operator without a list has `Some` of no fields.
     let operator = operator.filter(|_| fields.is_some());
     let exact_up_to = operator.as_ref().and_then(|(operator, _)| exact_up_to(*operator, &section, errors));
     let rank = rank_of(&section, operator.as_ref().map(|(operator, _)| *operator), text, errors);
@@ -294,7 +300,8 @@ fn feature(
     })
 }
 
-/// Parses the operator's argument as the field list of a sequence. Returns no fields if the argument is not a list.
+/// Parses the operator's argument as the field list of a sequence. Returns an empty list if the argument is not a list,
+/// and `None` after an error.
 fn sequence_fields(
     operator: Operator,
     section: &YamlSection<'_>,
@@ -308,8 +315,9 @@ fn sequence_fields(
         .filter(|fields| !fields.is_empty())
 }
 
-/// Parses `exact_up_to`, and checks that `k` does not exceed it. Returns `None` for the default value, so that writing
-/// the default explicitly does not discard the feature's state.
+/// Parses `exact_up_to`, the number of distinct values that are counted exactly, and checks that `k` does not exceed
+/// it. Returns `None` for the default value, so that writing the default explicitly does not discard the feature's
+/// state.
 fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<u32> {
     const KEY: &str = "exact_up_to";
     let node = section.get(KEY);
@@ -317,10 +325,13 @@ fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut Error
         errors.require_level(FormatLevel::FOUR, node.at, quoted(KEY));
     }
 
+    // The limits depend on what the operator stores: a set of distinct values, or a count per value. The input type
+    // `Texts` is only a stand-in.
     let [default, most] = match operator.accumulators(MeasureType::Texts) {
         AccumulatorSet::DISTINCT => [limits::DISTINCT_EXACT_MAX, limits::DISTINCT_DECLARED_MAX as usize],
         AccumulatorSet::CATEGORIES => [limits::CATEGORIES_MAX, limits::CATEGORIES_DECLARED_MAX.into()],
         _ => {
+            // Other operators have no limit. If the key is absent, `node?` returns without an error.
             return reject(
                 errors,
                 node?.at,
@@ -337,6 +348,7 @@ fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut Error
     (limit != default).then_some(limit as u32)
 }
 
+/// Finds the feature's operator, and parses its argument if that is an expression.
 fn operator_of(
     section: &YamlSection<'_>,
     ttl: Option<Span>,
@@ -367,12 +379,14 @@ fn operator_of(
 
     let operator = with_baseline(parameter(operator, section, errors)?, section, ttl, errors)?;
     if operator.takes_records() && matches!(node.value, YamlValue::List(_)) {
+        // The argument is the field list of a sequence, which `sequence_fields` parses.
         return Some((operator, None));
     }
     if operator.argument() != OperatorArgument::Rows {
         return Some((operator, Some(expression(node, &section.label(key), text, errors)?)));
     }
 
+    // An operator over whole rows has no argument, and is written like `count: true`.
     let word = node.word(&section.label(key), errors)?;
     if truth(&word, errors) != Some(true) {
         let advice = format!("write `{key}: true`, and a condition as `where`");
@@ -423,6 +437,7 @@ fn with_baseline(
 /// Adds the operator's parameter (`n`, `k`, `p` or `sigmas`) and rejects the other parameters.
 fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Operator> {
     let name = operator.name();
+    // With `n`, `min_by` and `max_by` return lists. The 1 is a placeholder until `n` is parsed below.
     let operator = match (operator, section.get("n")) {
         (Operator::MinBy, Some(_)) => Operator::MinByN(1),
         (Operator::MaxBy, Some(_)) => Operator::MaxByN(1),
@@ -444,6 +459,7 @@ fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCo
     let word = section.require(key, &format!("{key}: {example}"), errors)?.word(&section.label(key), errors)?;
     match operator.with_parameter(&word.value) {
         Some(operator) => {
+            // Older releases have neither `n` for `min_by` and `max_by`, nor long lists.
             if operator.is_ranked() || operator.list_length() > Some(limits::SHORT_LIST_ITEMS_MAX) {
                 errors.require_level(FormatLevel::FOUR, word.at, format!("`{name}` with `{key}: {}`", word.value));
             }

@@ -1,4 +1,7 @@
 //! Parses the windows of a feature and names its results. `entry` parses a single window.
+//!
+//! Windows are computed from tiles, each of which aggregates one slice of time. The hop is the step in which the old
+//! end of a rolling window moves. A baseline is a second window, against which an anomaly operator finds outliers.
 
 mod entry;
 
@@ -60,11 +63,11 @@ pub(super) fn hop(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Opt
 pub(super) struct WindowOptions {
     pub(super) hop: HopSetting,
     pub(super) shift: WindowShift,
-    /// Limits lifetime windows.
+    /// The view's `ttl`, which turns a lifetime window into a rolling window of that length.
     pub(super) ttl: Option<Span>,
 }
 
-/// Parses `exclude_current: true` or `offset: 1d`.
+/// Parses `exclude_current: true` as `WindowShift::Current`, or `offset: 1d` as `WindowShift::Back`.
 pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> WindowShift {
     let current = section.text("exclude_current", errors);
     let offset = section.text("offset", errors);
@@ -132,8 +135,8 @@ pub(super) fn several(
     let mut results: Vec<NamedWindow> = Vec::new();
     for node in node.list(what, "[5m, 1h]", errors).unwrap_or_default() {
         let Some(written) = entry::read(node, options, what, errors) else { continue };
-        let typed = written.word.clone();
-        let added = named(&format!("{}_{}", feature.value, typed.value), written, options.shift);
+        let suffix = written.word.clone();
+        let added = named(&format!("{}_{}", feature.value, suffix.value), written, options.shift);
         if results.len() + added.len() > limits::FEATURES_PER_VIEW_MAX {
             errors.add(node.at, format!("{what}: the limit is {} windows; remove some", limits::FEATURES_PER_VIEW_MAX));
             break;
@@ -142,16 +145,16 @@ pub(super) fn several(
         let alike =
             |other: &&NamedWindow| added.iter().any(|new| is_same(new, other) || new.name.value == other.name.value);
         if let Some(other) = results.iter().find(alike) {
-            let typed_text = quoted(&typed.value);
+            let suffix_text = quoted(&suffix.value);
             let other_text = quoted(&other.name.value);
             let message = if added.iter().any(|new| is_same(new, other)) {
                 let advice = "remove one; for another hop define another feature";
-                format!("{what}: {typed_text} is the same window as {other_text}; {advice}")
+                format!("{what}: {suffix_text} is the same window as {other_text}; {advice}")
             } else {
                 let advice = "define another feature for it";
-                format!("{what}: {typed_text} would have the same name as {other_text}, a different window; {advice}")
+                format!("{what}: {suffix_text} would have the same name as {other_text}, a different window; {advice}")
             };
-            errors.add(typed.at, message);
+            errors.add(suffix.at, message);
             continue;
         }
         results.extend(added);
@@ -228,7 +231,8 @@ pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mu
     }
 }
 
-/// A baseline has the offset of its feature's windows and shares their tiles, so none of them may be exact.
+/// Checks the baseline `window`. A baseline has the offset of its feature's windows, and must be able to share their
+/// tiles.
 pub(super) fn check_baseline(
     window: Window,
     results: &[NamedWindow],
@@ -259,7 +263,7 @@ pub(super) fn check_baseline(
     }
 }
 
-/// The results of one entry.
+/// Names the results of one entry of `windows`. A series, such as `series 1h count 24`, has several, numbered from 1.
 fn named(name: &str, written: WindowEntry, shift: WindowShift) -> Vec<NamedWindow> {
     let WindowEntry { word, windows, hop_at, is_lifetime } = written;
     let result = |value: String, window| NamedWindow {

@@ -1,4 +1,7 @@
 //! Parses the destination of a sink.
+//!
+//! `choice` returns its first alternative if the key is omitted. `NO_ADDRESS` refuses keys such as `url`, because
+//! addresses belong in the settings of the nodes.
 
 use super::options::NO_ADDRESS;
 use crate::definition::shape::{SectionKeys, YamlSection, reject};
@@ -48,10 +51,12 @@ fn kafka(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkD
     let formats = [("json", SinkFormat::Json), ("avro", SinkFormat::Avro), ("protobuf", SinkFormat::Protobuf)];
     let format = section.choice("format", &formats, errors);
     let is_exactly_once = section.choice("delivery", &[("at_least_once", false), ("exactly_once", true)], errors);
+    // `connection` reports a missing key, but Kafka needs none: the default is the cluster of the sources.
     let connection = section.get("connection").and_then(|_| section.connection(errors));
 
     section.require("topic", "topic: predictions", errors)?;
     let LocatedText { at, value: topic } = section.text("topic", errors)?;
+    // Kafka's own rules for topic names.
     if topic.len() > 249 || !topic.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
         errors.add(at, format!("{}: write at most 249 letters, digits, `.`, `_` and `-`", section.label("topic")));
     }

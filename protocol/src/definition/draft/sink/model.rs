@@ -1,4 +1,4 @@
-//! Parses the model of a sink.
+//! Parses the `model` of a sink: the inference server that scores each record before it is sent.
 
 use super::options::NO_ADDRESS;
 use crate::definition::draft::words;
@@ -33,7 +33,7 @@ pub(in crate::definition) const MODEL: SectionKeys = SectionKeys {
 #[derive(Debug)]
 pub(in crate::definition) struct ModelDraft {
     pub(in crate::definition) at: TextLocation,
-    /// The model's settings. The slots `inputs` and `prediction` are assigned later.
+    /// The model's settings. `inputs` and `prediction` are placeholders until the columns of the record are numbered.
     pub(in crate::definition) plan: ModelPlan,
     /// The columns to send to the model; `None` selects all features.
     pub(in crate::definition) inputs: Option<Vec<LocatedText>>,

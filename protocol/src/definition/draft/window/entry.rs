@@ -1,4 +1,7 @@
 //! Parses one window, in short form (`5m`, `tumbling 5m last`) or as a map.
+//!
+//! The hop is the step in which the old end of a rolling window moves. `ttl` is the view's setting, which turns a
+//! lifetime window into a rolling window of that length. `what` names the entry in error messages.
 
 use super::{HopSetting, WindowOptions};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
@@ -43,13 +46,13 @@ pub(super) struct WindowEntry {
     pub(super) windows: EntryWindows,
     /// Location of the hop, if it is explicit.
     pub(super) hop_at: Option<TextLocation>,
-    /// Whether it was declared as `lifetime`.
+    /// Whether the window was declared without a time limit, even if `ttl` then limits it.
     pub(super) is_lifetime: bool,
 }
 
 pub(super) enum EntryWindows {
     One(Window),
-    /// Consecutive windows, the latest complete one first. Their results are numbered.
+    /// Consecutive windows with numbered results, the latest complete window first.
     Series(Vec<Window>),
 }
 
@@ -78,6 +81,7 @@ pub(super) fn read(
     let parts: Vec<LocatedText> =
         word.value.split_whitespace().map(|part| LocatedText { at: word.at, value: part.to_owned() }).collect();
     let texts: Vec<&str> = parts.iter().map(|part| part.value.as_str()).collect();
+    // Both slices have the same words: `texts` to match keywords, and `parts` to bind arguments with their location.
     match (texts.as_slice(), parts.as_slice()) {
         (["lifetime"], _) => {
             let written = match ttl {
@@ -122,6 +126,7 @@ fn map(
     let mut named = entries.iter().filter_map(|(key, _)| {
         SHAPES.into_iter().find(|(shape, _)| *shape == key.value).map(|(shape, keys)| (key.at, shape, keys))
     });
+    // A map that names no kind of window is checked as a rolling window.
     let (shape, keys) = named.next().map_or(SHAPES[0], |(_, shape, keys)| (shape, keys));
     if let Some((at, second, _)) = named.next() {
         return reject(
@@ -183,6 +188,7 @@ fn rolling(word: LocatedText, hop: HopSetting, what: &str, errors: &mut ErrorCol
     rolling_by(word, span, hop, what, errors)
 }
 
+/// Like `rolling`, for a length that is already parsed.
 fn rolling_by(
     word: LocatedText,
     span: Span,
@@ -208,7 +214,8 @@ fn rolling_by(
     Some(WindowEntry { word, windows: EntryWindows::One(Window::Rolling { span, hop }), hop_at, is_lifetime: false })
 }
 
-/// An exact window falls back to the default hop where it cannot be cut exactly.
+/// Builds a window with `hop: exact`. The window still needs a hop, to which a read rounds if too many events lie near
+/// the old end.
 fn exact(word: LocatedText, span: Span, what: &str, errors: &mut ErrorCollector) -> Option<WindowEntry> {
     let hop = default_hop(span);
     if span < hop {
@@ -261,7 +268,7 @@ fn is_complete(which: Option<&LocatedText>, what: &str, errors: &mut ErrorCollec
 
 fn calendar(
     word: &LocatedText,
-    place: Option<&LocatedText>,
+    zone_name: Option<&LocatedText>,
     which: Option<&LocatedText>,
     what: &str,
     errors: &mut ErrorCollector,
@@ -271,17 +278,18 @@ fn calendar(
         let message = format!("{what}: {} is not a calendar unit", quoted(&word.value));
         errors.add_unknown(word.at, message, &word.value, CalendarUnit::ALL.map(CalendarUnit::name));
     }
-    if let Some(place) = place.filter(|place| zone::find(&place.value).is_none()) {
-        let name = &place.value;
-        errors.add(place.at, format!("{what}: {} is not a time zone; {}", quoted(name), suggest::zone(name)));
+    if let Some(zone_name) = zone_name.filter(|zone_name| zone::find(&zone_name.value).is_none()) {
+        let name = &zone_name.value;
+        errors.add(zone_name.at, format!("{what}: {} is not a time zone; {}", quoted(name), suggest::zone(name)));
     }
 
     let is_complete = is_complete(which, what, errors)?;
     let unit = unit?;
     if !CalendarUnit::SHORT.contains(&unit) {
+        // Older releases have no quarters and years.
         errors.require_level(FormatLevel::THREE, word.at, format!("`calendar {}`", unit.name()));
     }
-    let calendar = CalendarWindow::new(unit, place.map_or(UTC, |place| place.value.as_str()))?;
+    let calendar = CalendarWindow::new(unit, zone_name.map_or(UTC, |zone_name| zone_name.value.as_str()))?;
     let name = if is_complete { "last_calendar" } else { "calendar" };
     Some(WindowEntry::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
 }
@@ -349,6 +357,7 @@ fn last(
         Some(parsed) => Some(parsed?),
         None => ttl,
     };
+    // The time limit is rounded like a rolling window, so it is stored with a hop.
     let reach = reach.map(|span| LadderLevel { hop: default_hop(span), span });
     if let Some(LadderLevel { hop, span }) = reach.filter(|level| level.span < level.hop) {
         return reject(errors, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));

@@ -114,7 +114,8 @@ pub struct Expression {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExpressionKind {
-    /// A field by slot, or a result or request value as defined by [`crate::plan::ViewPlan::formula_input`].
+    /// In an expression over events, the index of a field of the source. In a derived feature, a result or a request
+    /// value, numbered as in [`crate::plan::ViewPlan::formula_input`].
     Input(usize),
     /// The time of the event or, in a joined view, the evaluation time.
     EventTime,
@@ -127,7 +128,7 @@ pub enum ExpressionLiteral {
     /// Null, of any type.
     Null,
     Bool(bool),
-    /// An unscaled integer or decimal.
+    /// An integer, or a decimal without its point: 12.5 of type `Decimal(1)` is 125.
     Number(i128),
     Text(String),
     Timestamp(Timestamp),

@@ -5,6 +5,12 @@
 //! fine and recent to coarse and old. A feature applies an operator to one column of a ladder over a window. In the
 //! comments below, T is the maximum event time so far, and `ts` is the event time of a row.
 //!
+//! A row is what one event contributes to a view. A hop is the length of a tile, and `floor_hop` rounds a time down to
+//! a multiple of it. The tail of a window is its old end, and the head its new end. A tick is one microsecond.
+//!
+//! The control log is the numbered list of all changes to the definitions. The activation of an entry is the point in
+//! the event log from which the entry applies.
+//!
 //! The child modules define the other parts of a plan, such as tables, joined views, sinks and backfills.
 //!
 //! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
@@ -97,7 +103,7 @@ pub type FieldSlot = usize;
 /// The executable definitions of a project at one control index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The control entry that introduced this plan; 0 is genesis.
+    /// The control entry that introduced this plan; 0 for the first plan of a cluster.
     pub index: ControlIndex,
     /// The name of the project, which is the namespace of its views.
     pub project: String,
@@ -116,8 +122,8 @@ pub struct Plan {
     /// For columns that started at an activation, which earlier events they lack, if known: see [`Plan::activated_at`].
     #[serde(default)]
     pub coverage: Vec<CoverageStart>,
-    /// In order of name. The trigger rows of sink n have the view index [`Plan::first_trigger`] + n. No state
-    /// depends on sinks.
+    /// Sorted by name. An event is passed to sink n as a row with the view index [`Plan::first_trigger`] + n, which
+    /// follows the indexes of all real views. No state depends on sinks.
     #[serde(skip)]
     pub sinks: Vec<Arc<sink::SinkPlan>>,
     #[serde(skip)]
@@ -231,6 +237,7 @@ pub struct SourcePlan {
     pub format: RecordFormat,
     /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
     pub fields: SharedVec<FieldPlan>,
+    /// Selects the default rules for converting values.
     pub reading: ReadingVersion,
     pub event_timestamp: FieldPlan,
     /// Among records of one partition with the same id, only the first is applied.
@@ -245,9 +252,10 @@ pub struct SourcePlan {
     /// How far before T a read may be evaluated; at least `max_skew`.
     pub slack: Span,
     pub late_policy: LatePolicy,
+    /// What happens to a record that has no timestamp in the log.
     pub undated: UndatedPolicy,
-    /// The level in force from the plan's activation on. A correction of how records are decoded belongs to a level, so
-    /// that nodes of different releases agree on every record.
+    /// The format level (the version that all nodes support) from the plan's activation on. A fix to the decoding of
+    /// records applies only from a certain level, so that nodes of different releases agree on every record.
     #[serde(default)]
     pub level: FormatLevel,
     /// How long an event id is known after its arrival, instead of the allowed lateness after its event time.
@@ -282,7 +290,7 @@ impl LatenessClock {
     }
 }
 
-/// How late records are handled. They are always counted.
+/// How late records are handled. Every policy counts them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LatePolicy {
     /// Stored as dead letters that need attention.
@@ -366,7 +374,7 @@ pub struct ServicePlan {
 /// One feature of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceResult {
-    /// The read index of a view: see `ReadCatalog::readable`.
+    /// An index into the plan's `views` followed by its `joined_views`.
     pub view: usize,
     /// The index among the results of that view.
     pub result: usize,
@@ -474,6 +482,7 @@ impl LadderPlan {
     /// The level that reaches furthest back; `None` if the ladder only has lifetime aggregates.
     #[must_use]
     pub fn longest(&self) -> Option<LadderLevel> {
+        // A ladder that serves only lifetime windows still has a level, whose span is 0.
         self.levels.last().copied().filter(|level| level.span > Span(0) || !self.lifetime)
     }
 
@@ -497,12 +506,13 @@ impl LadderPlan {
 
     /// The maximum number of tiles that an entity can have in each level.
     pub fn tiles_max(&self, slack: Span) -> impl Iterator<Item = i64> {
-        // The tiles within the level's span, plus a partial tile at each end.
+        // A level holds the time between the span of the next finer level and its own span, plus a partial tile at each
+        // end. Level 0 also holds the slack, so it starts from a negative span.
         let slack = slack + limits::EVALUATION_TIME_STEP;
-        let mut finer = Span(-slack.0);
+        let mut finer_span = Span(-slack.0);
         self.nominal_levels().map(move |level| {
-            let held = level.span.0.saturating_sub(finer.0);
-            finer = level.span;
+            let held = level.span.0.saturating_sub(finer_span.0);
+            finer_span = level.span;
             (held / level.hop.0).saturating_add(2)
         })
     }
@@ -526,8 +536,8 @@ pub struct LadderLevel {
 }
 
 impl LadderLevel {
-    /// Whether this level and the finer ones can compute a window with this tail. A coarser tail edge lies up to the
-    /// difference of the hops further back.
+    /// Whether this level and the finer ones can compute a window of this length and `hop`. Rounding to a longer hop
+    /// than the level's moves the tail back by up to the difference of the hops, which the span must include.
     #[must_use]
     pub fn covers(self, window: Span, hop: Span) -> bool {
         hop.0 % self.hop.0 == 0 && self.span.0 >= window.0.saturating_add(hop.0 - self.hop.0)

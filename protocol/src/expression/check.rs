@@ -1,6 +1,9 @@
-//! The type checker: resolves names through [`NameResolver`], checks types and inserts conversions. It continues after
-//! an error, so that one run reports all errors. `calls` checks function calls and `lists` all that concerns lists;
-//! `classes` infers types before the check, and `unify` finds common ones.
+//! The type checker: resolves names through [`NameResolver`], checks types and inserts conversions. Checking continues
+//! after an error, so that one run reports all errors. `calls` checks function calls and `lists` all that concerns
+//! lists; `classes` infers types before the check, and `unify` finds common ones.
+//!
+//! `Expression::of` is the type of an expression. In a syntax tree, an operator is a call that is named by its symbol,
+//! where `0-` is negation, `?` the conditional, and `[]` an index.
 
 mod calls;
 mod classes;
@@ -78,6 +81,7 @@ pub(crate) trait NameResolver {
         Vec::new()
     }
 
+    /// The limit on the work of an expression. A step is one list item that an operation visits.
     fn steps_max(&self) -> u64 {
         EXPRESSION_STEPS_MAX
     }
@@ -279,6 +283,7 @@ impl<'c> TypeChecker<'c> {
         }
     }
 
+    /// Checks `&&` or `||`, and flattens nested uses of the same operator into one call.
     fn logic(&mut self, name: &str, parts: &[SyntaxTree]) -> Option<Expression> {
         let function = if name == "&&" { ExpressionFunction::And } else { ExpressionFunction::Or };
         let mut flat = Vec::new();
@@ -355,6 +360,7 @@ impl<'c> TypeChecker<'c> {
             ("-", TypeClass::Timestamp) => {
                 let left = self.check(left, Some(class));
                 let right = self.check(right, Some(class));
+                // The difference of two timestamps is in seconds, with six decimal places.
                 return Some(Expression::call(ExpressionFunction::Between, vec![left?, right?], ValueType::Decimal(6)));
             }
             _ => {}
@@ -366,6 +372,7 @@ impl<'c> TypeChecker<'c> {
         let left = left?;
         let right = right?;
         let is_float = left.of == ValueType::Float || right.of == ValueType::Float;
+        // `widened` converts both sides to a common type. Exact numbers need none to be divided or multiplied.
         match sign {
             "/" if !is_float => Some(Expression::call(ExpressionFunction::Divide, vec![left, right], ValueType::Float)),
             "/" => {

@@ -21,6 +21,7 @@ pub struct FunctionSpec {
     pub description: &'static str,
     /// Describes the result for a null argument.
     pub null: &'static str,
+    /// The lowest format level, the version that all nodes of a cluster support, at which the function is available.
     pub(super) level: FormatLevel,
 }
 
@@ -42,6 +43,7 @@ pub(super) enum ParameterKind {
     Count,
     /// A list of strictly ascending numeric literals.
     Ascending,
+    /// An integer that need not be a literal.
     Whole,
     /// A text literal, in which `$1` is a group.
     Replacement,
@@ -262,6 +264,7 @@ pub(super) fn find(name: &str) -> Option<&'static FunctionSpec> {
     all().find(|entry| entry.name == name || entry.alias == Some(name))
 }
 
+/// A function with a fixed return type. Callers that override `returns` pass `ValueType::Int` as a placeholder.
 const fn plain(
     name: &'static str,
     parameters: &'static [ParameterKind],
@@ -295,6 +298,7 @@ const fn floats(
     plain(name, parameters, ValueType::Float, CallLowering::OfFloats(function), description)
 }
 
+/// A function that returns the type of its arguments.
 const fn same(
     name: &'static str,
     parameters: &'static [ParameterKind],
@@ -304,6 +308,7 @@ const fn same(
     FunctionSpec { returns: ReturnType::Same, ..plain(name, parameters, ValueType::Int, lowering, description) }
 }
 
+/// A function whose last argument may repeat.
 const fn repeats(
     name: &'static str,
     parameters: &'static [ParameterKind],
@@ -314,6 +319,7 @@ const fn repeats(
     FunctionSpec { returns, repeats: true, ..plain(name, parameters, ValueType::Int, lowering, description) }
 }
 
+/// A function of a timestamp and an optional time zone.
 const fn zoned(
     name: &'static str,
     returns: ValueType,

@@ -1,7 +1,9 @@
 //! The operations on lists, and the bounds of their lengths and work.
 //!
-//! An expression that yields a list has the type of its items. A list of records is the list of their indexes, and a
-//! field of one is [`ListFunction::Index`] into the list of that field.
+//! An expression that yields a list has the type of its items. A list of records is stored as one list for each field.
+//! An expression represents each record by its index, and reads a field with [`ListFunction::Index`].
+//!
+//! A *bad* value is the result of an invalid operation, such as an overflow, and behaves like null.
 
 use serde::{Deserialize, Serialize};
 
@@ -111,6 +113,7 @@ impl Expression {
             // Indexing and length are free, except on `Split`, whose parts are charged to the operation that uses them.
             (Some(Index | Length), [list, ..]) if list.list_function() != Some(Split) => 0,
             (Some(Items(_) | Indexes), _) | (_, []) => 0,
+            // Any other call visits each item of its first argument, which costs nothing if that is a single value.
             (_, [list, ..]) => length(list),
         };
         self.arguments().iter().map(Self::steps_max).fold(direct_steps, u64::saturating_add)

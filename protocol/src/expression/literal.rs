@@ -28,6 +28,7 @@ pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
         return Err("has more than 18 digits after the point; write fewer");
     }
 
+    // A negative `digits` is the number of zeros to append.
     let power = u32::try_from(-digits).unwrap_or(0);
     let unscaled =
         significant.parse::<i128>().ok().and_then(|significant| significant.checked_mul(10i128.checked_pow(power)?));
@@ -36,7 +37,8 @@ pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
     Ok(Expression::literal(ExpressionLiteral::Number(if is_negative { -unscaled } else { unscaled }), of))
 }
 
-/// The largest unscaled literal. Rescaled by 18 more digits, it still fits into 38.
+/// The largest value of a literal with its decimal point removed. Rescaled by 18 more digits, it still fits into the 38
+/// digits of exact numbers.
 const DIGITS_MAX: i128 = 10i128.pow(19);
 
 /// Rescales a literal to a type with an equal or larger scale.

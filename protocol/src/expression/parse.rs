@@ -112,6 +112,7 @@ pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) ->
 
 /// Reports only the parser's first error; later ones often follow from it.
 fn report_first_error(text: ExpressionText<'_>, errors: &ParseErrors, collector: &mut ErrorCollector) {
+    // `pos` is a 1-based line and column. Prefer an error that has a position.
     let first = errors.errors.iter().find(|error| error.pos.0 > 0).or(errors.errors.first());
     let (line, column) = first.map_or((1, 1), |error| error.pos);
     let characters: Vec<char> = text.text.chars().collect();
@@ -158,6 +159,7 @@ impl Translation<'_> {
             Expr::List(list) => SyntaxKind::List(self.all(&list.elements, depth)?),
             Expr::Call(call) if call.func_name == "has" => return Err((at, NO_HAS.to_owned())),
             Expr::Call(call) => return self.call(expression, call, depth),
+            // `a.b` is a field of a record, a prefixed name, or else an error.
             Expr::Select(select) if self.may_be_record(&select.operand) => {
                 SyntaxKind::Field(Box::new(self.tree(&select.operand, depth + 1)?), select.field.clone())
             }
@@ -183,6 +185,7 @@ impl Translation<'_> {
         let outer = self.variables.len();
         let mut arguments = Vec::new();
         for argument in call.target.as_deref().into_iter().chain(&call.args) {
+            // The second argument of a loop declares its variable, which is in scope for the remaining arguments.
             if let (Expr::Ident(variable), [_]) = (&argument.expr, &arguments[..])
                 && LOOPS.contains(&name.as_str())
             {
@@ -192,7 +195,7 @@ impl Translation<'_> {
         }
         self.variables.truncate(outer);
 
-        // CEL's `map` with a condition is a `filter` and a `map`.
+        // Rewrite CEL's `list.map(x, condition, value)` to `list.filter(x, condition).map(x, value)`.
         if name == "map" && arguments.len() == 4 {
             let variable = arguments[1].clone();
             let filter =
@@ -202,6 +205,7 @@ impl Translation<'_> {
         Ok(SyntaxTree { at, shape: SyntaxKind::Call(name, arguments) })
     }
 
+    /// Whether the expression is an item of a list: a loop variable, or `list[index]`.
     fn may_be_record(&self, expression: &IdedExpr) -> bool {
         match &expression.expr {
             Expr::Ident(name) => self.variables.contains(name),
@@ -234,6 +238,7 @@ impl Translation<'_> {
     /// The name and location of an operator or function.
     fn name(&self, expression: &IdedExpr, name: &str) -> Result<(String, TextLocation), SyntaxError> {
         let at = self.at(expression);
+        // CEL names an operator with `_` in place of each operand, as in `_+_`.
         let sign = match name {
             "_?_:_" => "?",
             "-_" => "0-",

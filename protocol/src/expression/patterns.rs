@@ -40,11 +40,13 @@ fn over_characters(text: &str) -> String {
         ParserBuilder::new().build().parse(text).ok().and_then(|tree| ast::visit(&tree, FindClasses(Vec::new())).ok());
 
     let mut rewritten = text.to_owned();
+    // Replace from the end, so that the earlier ranges stay valid.
     for span in classes.unwrap_or_default().into_iter().rev() {
         let whole = match &text[span.clone()] {
             "." => "(?u:.)".to_owned(),
             // A class matches either all non-ASCII bytes or none, so testing one such byte is enough.
             class if pattern(class).is_ok_and(|class| class.is_match(&[0xC3])) => {
+                // Either an ASCII member of the class, or any whole non-ASCII character.
                 format!(r"(?:[{class}&&[:ascii:]]|(?u-i:[[:^ascii:]]))")
             }
             _ => continue,
@@ -75,6 +77,7 @@ impl Visitor for FindClasses {
 
 /// Finds a group that `replacement` refers to but `pattern` lacks. Such a reference would silently insert nothing.
 pub(super) fn unknown_group<'r>(pattern: &Regex, replacement: &'r str) -> Option<&'r str> {
+    // `$$` is a literal dollar sign. Any other `$` begins a reference, written `$name` or `${name}`.
     let references = replacement.split("$$").flat_map(|part| part.split('$').skip(1));
     let names = references.filter_map(|rest| match rest.strip_prefix('{') {
         Some(braced) => Some(braced.split_once('}')?.0),

@@ -23,8 +23,9 @@ pub struct ListType {
     pub item: ValueType,
     /// The maximum length.
     pub max: u16,
-    /// False for the results of the list operators that already existed at format level 3. Such lists have no null
-    /// items, and keep their original encodings in Parquet (JSON text), Avro and Protobuf.
+    /// Whether Parquet, Avro and Protobuf output uses the current list encoding. False for the list operators that
+    /// already existed at format level 3 (an earlier version of the stored formats). Such lists have no null items, and
+    /// keep their original encodings, such as JSON text in Parquet.
     pub is_native: bool,
 }
 

@@ -3,10 +3,14 @@
 //! A backfill computes new features from past events. One control entry begins it, and the past is then read into
 //! hidden prepared views. A second entry either switches to these views, so that they are served, or cancels it.
 //!
-//! A range records its progress as an offset in a virtual [backfill partition](PartitionId::backfill), one for each
-//! real partition. Each backfill reserves an interval of offsets there, after the intervals of all earlier backfills,
-//! so these offsets never decrease. Offset o of the real partition maps to the start of the interval plus o. The last
-//! offset of the interval means that the range has nothing more to read.
+//! Keys are divided into ranges, and each range reads the past on its own. A range records its progress as an offset in
+//! a virtual [backfill partition](PartitionId::backfill), one for each real partition. Each backfill reserves an
+//! interval of offsets there, after the intervals of all earlier backfills, so these offsets never decrease. Offset o
+//! of the real partition maps to the start of the interval plus o. The last offset of the interval means that the range
+//! has nothing more to read.
+//!
+//! A row is what one event contributes to a view, and live frames are the batches of rows from ordinary ingestion. A
+//! ladder is a group of a view's aggregates. An import supplies past events from files, as one more virtual partition.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -21,7 +25,8 @@ use crate::mutations::{Mutation, enabled};
 use crate::position::{ActivationPoint, LogCursor, OffsetVector, PartitionPosition, PartitionPositions};
 use crate::shared::{SharedList, SharedVec};
 
-/// The size of each backfill's offset interval at format level 3. This size allows 4,095 backfills.
+/// The size of each backfill's offset interval at format level 3, which allows 4,095 backfills. At every level, this is
+/// also where the first interval starts.
 const FIXED_OFFSETS: Offset = 1 << 51;
 /// From level 4 on, how much longer an interval is than the longest partition. No partition receives this many records
 /// during a backfill. This size allows eight million backfills.
@@ -99,13 +104,13 @@ pub struct BackfillPlan {
     pub index: ControlIndex,
     /// The offset interval reserved in the backfill partitions.
     pub offsets: RangeInclusive<Offset>,
-    /// The activation of that entry. From here on, live frames have rows of the prepared views.
+    /// The offsets at which that entry took effect. From there on, live frames have rows of the prepared views.
     pub at: ActivationPoint,
     pub request: BackfillRequest,
     /// The plan after the switch. The columns of its new ladders have `since` equal to `index`.
     pub target: Plan,
-    /// The prepared views: those of `target` with only their new ladders, and with other ids. For an addition, they
-    /// have all ladders, whose pages are added to the served ones at the switch.
+    /// The prepared views: those of `target` with only their new ladders, and with other ids. If `is_addition`, they
+    /// have all ladders, and their state is added to the served state at the switch.
     pub views: Vec<ViewPlan>,
     /// The view index that the rows of the first prepared view carry.
     pub first_view: usize,
@@ -135,6 +140,7 @@ impl BackfillPlan {
     pub fn first_counted(&self) -> Offset {
         let Some(added) = self.request.import.as_ref().filter(|_| self.is_addition()) else { return 0 };
         let imported = self.target.source(added.source).and_then(|source| source.past.import.as_ref());
+        // The added rows are numbered last among the imported rows.
         imported.map_or(0, |imported| imported.rows() - added.rows)
     }
 
@@ -149,6 +155,7 @@ impl BackfillPlan {
     #[must_use]
     pub fn cursor(&self, partition: PartitionId, positions: &PartitionPositions) -> Option<LogCursor> {
         let start = self.partitions.get(&partition)?.start;
+        // A position before this backfill's interval is left over from an earlier backfill.
         match positions.get(&partition.backfill()).filter(|position| position.next >= *self.offsets.start()) {
             Some(position) if position.next >= *self.offsets.end() => None,
             Some(position) => Some(LogCursor { next: position.next - self.offsets.start(), max: position.max }),
@@ -214,6 +221,7 @@ impl BackfillPlan {
             sinks: Vec::new(),
             joined_views: SharedVec::default(),
             backfills: BackfillLog::default(),
+            // The target's erasures apply. The mutation is a deliberate bug that only the simulator enables.
             erasures: if enabled(Mutation::X4ReadsErased) { in_force } else { &self.target }.erasures.clone(),
             metadata: Arc::default(),
         }
@@ -285,7 +293,8 @@ impl Plan {
         self.backfill().filter(|backfill| !backfill.is_repair())
     }
 
-    /// Whether this plan needs a backfill before it can replace `served`.
+    /// Whether this plan needs a backfill before it can replace `served`: because it adds a source, computes the
+    /// lookups of past events (a fill), or builds ladders from past events.
     #[must_use]
     pub fn needs_backfill(&self, served: &Self) -> bool {
         self.sources.len() > served.sources.len()
@@ -308,7 +317,7 @@ impl Plan {
         backfill.views.get(index - backfill.first_view).map(|view| (view, backfill.target.source_of(view)))
     }
 
-    /// The view index of the trigger rows of the first sink.
+    /// The first view index after those of `all_views`. Rows with this index or a higher one trigger sinks.
     #[must_use]
     pub fn first_trigger(&self) -> usize {
         self.views.len() + self.row_views.len() + self.backfill().map_or(0, |backfill| backfill.views.len())

@@ -17,7 +17,8 @@ const SET_BACK: Span = Span::seconds(3 * 3600);
 pub struct CalendarWindow {
     pub unit: CalendarUnit,
     pub zone: ZoneName,
-    /// Units start at multiples of the hop. A start that is not aligned is rounded down.
+    /// The length of the time slices (tiles) from which the window is aggregated. Units start at multiples of the hop.
+    /// A start that is not aligned is rounded down.
     pub hop: Span,
 }
 
@@ -47,8 +48,8 @@ impl CalendarWindow {
         if self.hop == DAY { usual } else { usual + SET_BACK }
     }
 
-    /// The unit that contains `t` starts at or after `floor_hop(t - reach)`, since its start is aligned to the hop and
-    /// less than the maximum length ago.
+    /// How far back the window reaches: the unit that contains `t` starts no earlier than `t - reach`, rounded down to
+    /// the hop. The rounding accounts for the hop that is subtracted here.
     #[must_use]
     pub fn reach(self) -> Span {
         Span(self.longest().0 - self.hop.0)
@@ -93,6 +94,7 @@ impl CalendarUnit {
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ZoneName {
+    /// Padded with zeros. An array keeps the type `Copy`.
     bytes: [u8; Self::BYTES_MAX],
 }
 

@@ -1,8 +1,13 @@
 //! Coverage: the time from which a feature that was added to a running cluster has all events of its windows.
 //!
-//! The column of a new feature lacks the events before the activation offsets. Reads are flagged as partial until the
-//! window has moved past the newest missing event; from then on the feature is "whole". The control log stores the time
-//! of that event with the activation, so the answer is the same on every replica and in every replay.
+//! A feature is computed from a column of aggregates. A new column lacks the events before its activation, the offsets
+//! at which the change took effect. Reads are flagged as partial until the window has moved past the newest missing
+//! event; from then on the feature is "whole". The control log, which numbers all changes of the definitions, stores
+//! the time of that event, so the answer is the same on every replica and in every replay.
+//!
+//! As the time of a missing event, `Timestamp::MIN` means that none is missing, and `Timestamp::MAX` that the time is
+//! unknown. So `SourcePlan::newest_missing(Timestamp::MIN)` asks what is missing even if all records are read: the
+//! events that neither the topic nor an import from files has.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +30,8 @@ pub struct CoverageStart {
 }
 
 impl Plan {
-    /// Records where and at which level the plan was activated. Level 1 has no coverage, because nodes of its release
-    /// must return the same flags.
+    /// Records where and at which format level the plan was activated. Level 1 records no coverage, because the cluster
+    /// may include nodes of an older release, and all nodes must return the same flags.
     #[must_use]
     pub fn activated_at(mut self, level: FormatLevel, at: &ActivationPoint) -> Self {
         for source in &mut self.sources {
@@ -34,7 +39,8 @@ impl Plan {
         }
 
         if level >= FormatLevel::IMPORT_INTERVALS {
-            // Imports made at level 3 have no cutover offsets, so they get the offsets of the upgrade.
+            // An import replaces only the records before its cutover offsets. Imports made at level 3 have none, so
+            // they get the offsets of the upgrade.
             for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut self.sources) {
                 let cutover = || LogCutover::new(id, at, &OffsetVector::default());
                 past.import = past.import.as_ref().map(|import| import.cut_over(&cutover()));
@@ -44,8 +50,10 @@ impl Plan {
         if level >= FormatLevel::COVERAGE_STARTS && self.index > ControlIndex(0) {
             let since = self.index;
             let start = |(source, plan): (SourceId, &SourcePlan)| {
+                // A new column lacks all earlier events: those in the log, the deleted ones, and the imported ones,
+                // whose newest time is `clock_floor`.
                 let newest = at.max_event_time(source)?.max(plan.past.newest_deleted).max(plan.past.clock_floor);
-                // The gap of an import can end after the newest event. Nodes of level 3 do not flag that.
+                // The period that an import lacks can end after the newest event. Nodes of level 3 do not flag that.
                 let gap =
                     if level >= FormatLevel::IMPORT_INTERVALS { plan.newest_missing(Timestamp::MIN) } else { newest };
                 Some(CoverageStart { since, source, newest_missing: newest.max(gap) })
@@ -53,6 +61,7 @@ impl Plan {
             self.coverage.extend(self.sources.with_ids().filter_map(start));
         }
 
+        // New sinks also start at the activation.
         for sink in self.sinks.iter_mut().filter(|sink| sink.since == self.index) {
             std::sync::Arc::make_mut(sink).start.clone_from(at);
         }
@@ -101,9 +110,11 @@ pub(crate) fn first_whole_time(
 
 /// The first evaluation time from which the window cannot reach back to `event`.
 fn first_time_after(event: Timestamp, window: Window, shift: WindowShift) -> Timestamp {
+    // A window without a tail (an old end) is unbounded. A tail moves in steps of `hop`, so it must pass the whole hop
+    // that contains the event.
     let Some(LadderLevel { hop, span }) = window.tail() else { return Timestamp::MAX };
     let passed = event.floor(hop) + hop + shift.reach(span);
-    // The tick before the evaluation time may be rounded down.
+    // With `exclude_current`, the window is evaluated a microsecond earlier, and that time may be rounded down.
     if shift == WindowShift::Current { passed + EVALUATION_TIME_STEP } else { passed }
 }
 
@@ -120,6 +131,7 @@ impl<'p> FeatureCoverage<'p> {
     pub fn whole_from(self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
         let since = view.ladders[feature.ladder].columns[feature.column].since;
         let missing = self.newest_missing(view.source, since).max(self.partial_lookups_until(view, feature));
+        // In a training set over changing rows, nothing is known before their first load (`versions_from`).
         feature.whole_after(missing).max(self.plan.source_of(view).past.versions_from)
     }
 
@@ -158,6 +170,7 @@ impl<'p> FeatureCoverage<'p> {
     /// source never received some of its events.
     #[must_use]
     pub fn input_whole_from(self, derived: &DerivedPlan, input: &LookupInput) -> Timestamp {
+        // Both must be whole: the earlier lookups that this lookup depends on, and the features that it reads.
         let of_key =
             derived.needs(input.lookup).into_iter().map(|at| self.input_whole_from(derived, &derived.inputs[at]));
         let of_features =

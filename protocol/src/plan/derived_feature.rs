@@ -14,7 +14,8 @@ pub struct DerivedFeature {
     pub name: String,
     /// An expression over earlier results and request values. See [`ViewPlan::formula_input`].
     pub formula: Expression,
-    /// The value that replaces null, in the formula's type. The default of a float keeps its written scale.
+    /// The value that replaces null, in the formula's type. The default of a float is stored as the decimal that was
+    /// written.
     pub default: Option<ConstantValue>,
 }
 
@@ -50,6 +51,7 @@ impl ViewPlan {
     /// Whether a result depends, directly or indirectly, only on request values and not on the entity's state.
     #[must_use]
     pub fn is_request_only(&self, result: usize) -> bool {
+        // Results list the aggregated features first, and those always depend on state.
         let derived = result.checked_sub(self.features.len()).and_then(|derived| self.derived.get(derived));
         derived.is_some_and(|derived| {
             derived.formula.inputs().into_iter().all(|(input, _)| match self.formula_input(input) {
@@ -60,6 +62,7 @@ impl ViewPlan {
     }
 }
 
+/// For a vector or a list, the type of its items.
 impl From<FieldKind> for ValueType {
     fn from(kind: FieldKind) -> Self {
         match kind {

@@ -5,6 +5,10 @@
 //!
 //! A derived source has the settings and the fields of its parent, followed by two fields for each looked-up result (an
 //! "input"): the value, and a mark that is set if the value is approximate or was found late.
+//! A slot is the index of a field.
+//!
+//! A source is pending if the plan lists it but the definitions in force do not. `enabled(Mutation::..)` guards a
+//! deliberate bug, and is false outside the simulator.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +29,7 @@ pub struct DerivedPlan {
     pub parent_name: String,
     /// The number of leading fields that are inherited from the parent.
     pub inherited: usize,
-    /// The pause between two segments of a partition.
+    /// The interval at which the loader appends a file (a segment) to each partition of the derived log.
     pub every: Span,
     /// The lookups in dependency order: each follows the lookups whose results it needs.
     pub lookups: Vec<LookupPlan>,
@@ -42,6 +46,7 @@ pub struct LookupPlan {
     pub key: Vec<JoinKey>,
     /// The request values that its results need, by name.
     pub request: BTreeMap<String, Expression>,
+    /// After how long a lookup that finds nothing is repeated.
     pub wait: Span,
 }
 
@@ -52,7 +57,7 @@ pub struct LookupInput {
     /// Index into [`DerivedPlan::lookups`].
     pub lookup: usize,
     pub result: String,
-    /// The slot of the value. The next slot holds the name of the value's mark, if the mark causes a flag.
+    /// The slot of the value. The next slot holds the name of the value's mark, if the value is approximate.
     pub slot: FieldSlot,
 }
 
@@ -65,12 +70,14 @@ pub struct DerivedPast {
     pub fill: Option<ControlIndex>,
     /// Whether a training set uses the lookups that the cluster recorded, instead of computing them.
     pub is_recorded: bool,
-    /// For a training set, the [`ViewPlan::doubt_counters`] that its records have raised.
+    /// For a training set, the [`ViewPlan::doubt_counters`] that its records have raised. These count the events that
+    /// an approximate lookup may have assigned to the wrong entity.
     pub doubts: BTreeSet<ViewId>,
 }
 
 impl DerivedPast {
-    /// The id under which a training set counts the events with a recorded value that needs a repair.
+    /// A counter id that belongs to no view. A training set uses it to count the events whose recorded lookups are
+    /// approximate and await recomputation.
     pub const MARKED_EVENTS: ViewId = ViewId(0);
 
     #[must_use]
@@ -117,9 +124,11 @@ impl DerivedPlan {
         self.inputs.iter().any(|input| input.id == id)
     }
 
-    /// The inputs that the rows of a measure depend on. Those of measure 0 decide the entity of an event.
+    /// The inputs that a measure (an aggregated value with its filter) depends on. Measure 0 counts all rows of the
+    /// view, so its inputs are those of the view's key and filter.
     #[must_use]
     pub fn inputs_of_measure(&self, view: &ViewPlan, measure: usize) -> Vec<&LookupInput> {
+        // `marks` is the index of a companion measure, whose filter tests the marks of exactly these inputs.
         let marks = view.measures[measure].marks.and_then(|marks| view.measures[marks].filter.as_ref());
         let slots = marks.into_iter().flat_map(Expression::inputs);
         slots.filter_map(|(slot, _)| Some(&self.inputs[self.input_at(slot)?])).collect()
@@ -173,6 +182,7 @@ impl ViewPlan {
         let mut found = vec![result];
         let mut next = 0;
         while let Some(input) = found.get(next) {
+            // Inputs are numbered: features, derived features, request values. Only derived features have inputs.
             let derived = input.checked_sub(self.features.len()).and_then(|at| self.derived.get(at));
             let mut used: Vec<usize> =
                 derived.iter().flat_map(|feature| feature.formula.inputs()).map(|(at, _)| at).collect();
@@ -181,6 +191,7 @@ impl ViewPlan {
             next += 1;
         }
 
+        // The results of a table are its fields, which `formula_input` would take for request values.
         let resolve = |at| if self.table.is_some() { FormulaInput::Result(at) } else { self.formula_input(at) };
         found.into_iter().map(resolve).collect()
     }
@@ -271,7 +282,8 @@ impl<'p> DerivationGraph<'p> {
         Some((view, view.result_index(&input.result)?))
     }
 
-    /// Whether a source has an event history even if that is off, because loaders or fills need it.
+    /// Whether the events of a source are archived even if the event history is disabled. This applies to sources that
+    /// a loader writes, to the parents of derived sources, and to the sources of looked-up views.
     #[must_use]
     pub fn needs_history(self, source: SourceId) -> bool {
         let feeds = |derived| {
@@ -297,6 +309,7 @@ impl<'p> DerivationGraph<'p> {
     pub fn aligned(self, at: &ActivationPoint) -> ActivationPoint {
         let mut at = at.clone();
         if !enabled(Mutation::L5OwnActivation) {
+            // First raise each parent to all its derived sources, then each derived source to its parent.
             for source in self.loaded_derived() {
                 at.raise_source(self.plan.sources.root_source(source), source);
             }
@@ -318,8 +331,9 @@ impl SourceList {
         offsets.raise(&of_derived);
     }
 
-    /// Adds the offsets of a derived source to a token that lacks them, such as the token of a push. The parent's
-    /// offsets are used.
+    /// Adds the offsets of a derived source to a token (the offsets that a read must include) that lacks them, such as
+    /// the token of a push. The parent's offsets are used. The virtual partition of imported events is ignored in the
+    /// check.
     #[must_use]
     pub fn token_of<'t>(&self, source: SourceId, token: &'t OffsetVector) -> Cow<'t, OffsetVector> {
         let mut token = Cow::Borrowed(token);

@@ -4,8 +4,8 @@
 //! may be added to the wrong entity, or to none. Such an event is a "doubt". The right entity is unknown, so reads of
 //! every entity must be flagged as inexact while their windows could contain the event.
 //!
-//! Doubts are therefore counted per partition, in the map of per-view counters that every range stores with its
-//! position. That map is keyed by `ViewId`, so this file builds synthetic view ids:
+//! Doubts are therefore counted per partition, in the map of per-view counters that is stored with the partition's
+//! offset. That map is keyed by `ViewId`, so this file builds synthetic view ids:
 //!
 //! ```text
 //! high 42 bits: hash of the view's name and of the control index at which the ladder began
@@ -117,7 +117,8 @@ impl ViewPlan {
     /// The counter ids for a ladder of this view. Returns `None` unless the view's key or filter uses a lookup.
     #[must_use]
     pub fn doubt_counters(&self, ladder: &LadderPlan) -> Option<DoubtCounters> {
-        // Measure 0 counts all rows of the view, so it has marks only if the key or the filter uses a lookup.
+        // A measure has `marks` if it depends on a lookup. Measure 0 counts all rows of the view, so it depends only on
+        // the key and the filter.
         self.measures.first()?.marks?;
 
         let name = format!("doubts {} {}", self.name, ladder.columns.first()?.since.0);

@@ -1,6 +1,9 @@
 //! The worst-case memory size of an entity, computed from the plan.
 //!
-//! An entity has one page per ladder. A page holds recent raw rows, and tiles with the aggregates of older time slices.
+//! An entity's state has one page for each ladder of its view. A page holds recent events as raw rows, and tiles with
+//! the aggregates of older time slices. A ladder arranges the tiles in levels, from fine to coarse. A tile has one cell
+//! for each aggregated value (a measure, stored in a column), and collections such as lists and sets.
+//!
 //! The estimate assumes that every tile exists, every cell has its maximum width and the raw rows are full. The
 //! constants mirror the page layout in `actors`, where a test checks them.
 
@@ -107,38 +110,41 @@ impl LargestEntity {
 impl LargestPage {
     fn new(ladder: &LadderPlan, measures: &[Measure], slack: Span) -> Self {
         let has_value = |measure: usize| measures.get(measure).is_some_and(|measure| measure.value.is_some());
-        let mut cells = 0;
-        let mut values = 0;
+        let mut cell_words = 0;
+        let mut value_words = 0;
         let mut texts = 0;
-        let mut collected = 0;
+        let mut collection_bytes = 0;
         for column in &ladder.columns {
-            let value = has_value(column.measure);
-            let accumulators = if value { column.accumulators } else { column.accumulators.of_rows() };
+            let is_valued = has_value(column.measure);
+            // A measure without a value only counts rows, so only the accumulators that need no value apply.
+            let accumulators = if is_valued { column.accumulators } else { column.accumulators.of_rows() };
             // The row count and the count of bad values.
-            cells += 1 + usize::from(value);
-            cells += WORDS.iter().filter(|(what, _)| accumulators.has(*what)).map(|(_, words)| words).sum::<usize>();
-            values += usize::from(value);
+            cell_words += 1 + usize::from(is_valued);
+            cell_words +=
+                WORDS.iter().filter(|(what, _)| accumulators.has(*what)).map(|(_, words)| words).sum::<usize>();
+            value_words += usize::from(is_valued);
             let Some(measure) = measures.get(column.measure) else { continue };
             texts += if measure.has_text() { BOX_BYTES + measure.text_bytes_max() as u64 } else { 0 };
-            collected += accumulators.collected_bytes_max(measure.text_bytes_max(), measure.exact_limits());
+            collection_bytes += accumulators.collected_bytes_max(measure.text_bytes_max(), measure.exact_limits());
         }
 
         // Texts and collections are stored in lists parallel to rows and tiles.
         let text_bytes = if texts > 0 { BOX_BYTES + texts } else { 0 };
-        let collected = if collected > 0 { LIST_BYTES + collected } else { 0 };
+        let collection_bytes = if collection_bytes > 0 { LIST_BYTES + collection_bytes } else { 0 };
         let bytes = |words: usize| words as u64 * WORD_BYTES;
         let row_head = if ladder.columns.len() > PACKED_COLUMNS_MAX { ROW_WORDS.1 } else { ROW_WORDS.0 };
-        let row_bytes = bytes(row_head + values) + text_bytes;
+        let row_bytes = bytes(row_head + value_words) + text_bytes;
+        // For exact windows, a tile also stores its rows, so that a window can begin within the tile.
         let tile_rows = if ladder.exact { EXACT_ROWS_MAX as u64 } else { 0 };
-        let rows = if ladder.exact { TILE_ROWS_BYTES + tile_rows * row_bytes } else { 0 };
+        let stored_rows_bytes = if ladder.exact { TILE_ROWS_BYTES + tile_rows * row_bytes } else { 0 };
         let tiles = ladder.tiles_max(slack).map(|tiles| u64::try_from(tiles).unwrap_or(0));
 
         Self {
             levels: ladder.nominal_levels().zip(tiles).collect(),
             // The tile's start time and its cells.
-            tile_bytes: bytes(1 + cells) + collected + rows,
+            tile_bytes: bytes(1 + cell_words) + collection_bytes + stored_rows_bytes,
             tile_rows,
-            lifetime_bytes: if ladder.lifetime { bytes(cells) + collected } else { 0 },
+            lifetime_bytes: if ladder.lifetime { bytes(cell_words) + collection_bytes } else { 0 },
             rows: RAW_ROWS_MAX as u64,
             row_bytes,
             head_bytes: bytes(HEAD_WORDS + ladder.levels.len().div_ceil(LEVELS_PER_WORD)) + KEY_BYTES,

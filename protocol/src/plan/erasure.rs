@@ -3,6 +3,9 @@
 //! An erasure names values of join keys, such as one `user_id`. A record is erased if it precedes the erasure and one
 //! of its keys has such a value. Definitions can change how a key is read from a record, so each source also remembers
 //! earlier definitions of its keys. Otherwise a changed path would make erased records reappear.
+//!
+//! Each erasure is an entry of the control log, and is identified by its `ControlIndex`. A source's `past` is what it
+//! carries over from earlier entries, and its slots are the fields that are read from each record.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -78,6 +81,7 @@ impl RecordKeys {
     /// The time of a record for [`Self::precedes`]: its log timestamp, or its event time if it is imported or has none.
     #[must_use]
     pub fn deciding_time(partition: PartitionId, log_timestamp: Timestamp, event_time: Option<Timestamp>) -> Timestamp {
+        // A record without a log timestamp has `Timestamp::MAX`. With no time at all, it precedes every erasure.
         let logged = Some(log_timestamp).filter(|time| *time < Timestamp::MAX && !partition.is_import());
         logged.or(event_time).unwrap_or(Timestamp::MIN)
     }
@@ -85,6 +89,7 @@ impl RecordKeys {
     /// Whether a record is from before an erasure. `time` decides if the erasure has no offset for it.
     #[must_use]
     pub fn precedes(&self, erasure: &Erasure, partition: PartitionId, offset: Offset, time: Timestamp) -> bool {
+        // `erasure.sources` is the number of sources at the time of the erasure. Only their logs have offsets in it.
         match self.log.filter(|log| usize::from(log.0) < erasure.sources && !partition.is_import()) {
             Some(log) => offset < erasure.at.get(partition.in_source(log)),
             None => time < erasure.request.time,
@@ -119,8 +124,8 @@ impl SourcePlan {
 
     /// Records that the current key definitions apply to the erasure at `index`.
     fn note_erasure(&mut self, index: ControlIndex) {
-        // The definitions also apply to all earlier erasures, except with `row_key`: a row that an earlier erasure
-        // missed was not deleted, and may be retracted later (trace X8).
+        // The definitions also apply to all earlier erasures, except if records replace rows (`row_key`). There, a row
+        // that an earlier erasure missed is still aggregated, and must stay readable to be subtracted later (trace X8).
         let first = if self.row_key().is_some() { index } else { ControlIndex(0) };
         let source = self.without_past();
         let RecordKeys { declared, fallbacks, former, .. } = &mut self.past.keys;
@@ -163,7 +168,8 @@ impl Plan {
         self.erasures = cluster.erasures.clone();
         for source in &mut self.sources {
             let mut served = cluster.sources.id_of(&source.name).and_then(|id| cluster.source(id)).cloned();
-            // The cluster also rewrites files by its present keys, which these definitions may lack.
+            // The cluster also erases from its files by its current key definitions, which this plan may lack. Add them
+            // to `former`, which is copied below.
             if let Some(served) = &mut served
                 && !served.has_row_key()
                 && !cluster.erasures.is_empty()
@@ -171,6 +177,7 @@ impl Plan {
                 served.note_erasure(cluster.erasures.last_index());
             }
             source.past.keys.former = served.map(|served| served.past.keys.former).unwrap_or_default();
+            // `import_name` is the source's own name, or its parent's name if the source is derived.
             source.past.keys.log = cluster.sources.id_of(source.import_name());
         }
         self.find_former_fields();
@@ -205,6 +212,7 @@ impl Plan {
         self.find_former_fields();
     }
 
+    /// Recomputes `former_fields` of every source.
     pub(crate) fn find_former_fields(&mut self) {
         for at in 0..self.sources.len() {
             let former = Vec::from_iter(self.sources.former_keys(SourceId(at as u16)).cloned());
@@ -248,6 +256,7 @@ impl<'p> ErasureRules<'p> {
     /// values may reappear.
     #[must_use]
     pub fn lost_join_keys(self) -> BTreeSet<&'p str> {
+        // A pending source is listed in the plan, but not in the definitions in force.
         let in_force =
             self.plan.sources.iter().filter(|source| !source.past.is_pending).map(|source| &source.past.keys);
         let has = |keys: &RecordKeys, name: &str| {
@@ -291,6 +300,8 @@ impl<'p> ErasureRules<'p> {
         })
     }
 
+    /// Replaces all erasures with `request`. The former key definitions for which `still_counts` is true apply to it
+    /// too.
     fn with_only_erasure(self, request: &ErasureRequest, still_counts: impl Fn(&FormerKeys) -> bool) -> Plan {
         let index = ControlIndex(self.plan.index.0 + 1);
         let mut plan = Plan { erasures: ErasureList::default(), ..self.plan.clone() };
@@ -301,6 +312,7 @@ impl<'p> ErasureRules<'p> {
             }
         }
 
+        // With `sources: 0`, `precedes` compares times instead of offsets, so the maximum time covers all records.
         let request = ErasureRequest { time: Timestamp::MAX, ..request.clone() };
         plan.add_erasure(Erasure { index, request, at: OffsetVector::default(), sources: 0 });
         plan

@@ -97,6 +97,7 @@ pub enum RecordPart {
 }
 
 impl RecordPart {
+    /// The parts that definitions can name, which excludes `Lookups`.
     pub const ALL: [Self; 5] = [Self::Payload, Self::Key, Self::Headers, Self::Record, Self::Schema];
 
     /// The name in definitions.
@@ -147,7 +148,7 @@ impl FieldRules {
     pub fn lists_as_null(&self, text: &str, is_number: bool) -> bool {
         let is_same_number =
             |null: &str| number::shortest(null).is_some_and(|null| number::shortest(text) == Some(null));
-        self.nulls.iter().any(|null| null == text || is_number && is_same_number(null))
+        self.nulls.iter().any(|null| null == text || (is_number && is_same_number(null)))
     }
 
     /// The settings that differ from [`Self::of`], each after a comma. The text is hashed into stored column ids.

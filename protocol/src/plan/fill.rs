@@ -1,5 +1,8 @@
 //! Plans fills: which lookups of past events a backfill computes before it reads a derived source (PROTOCOLS L R11).
 //!
+//! A derived source adds looked-up values, its inputs, to the events of a parent source. A value that could not be
+//! looked up exactly is marked, and a repair is an automatic backfill that recomputes the marked values.
+//!
 //! A looked-up value must be computed if it is new in the definitions, or if it is outdated because the backfill
 //! changes the view that it was read from. Changes propagate to lookups whose keys use an outdated value, and to
 //! derived sources that look up the views of a changed source.
@@ -68,12 +71,15 @@ struct PastChange<'a> {
 
 impl PastChange<'_> {
     fn fill(&self, source: SourceId, derived: &DerivedPlan) -> FillPlan {
+        // No earlier value is reused if the request asks to recompute all (`refill`), or if the source is not served
+        // (`is_pending`).
         let is_refilled = self.request.fill.refill.contains(&self.target.sources[source].name);
         let before = self.served.source(source).filter(|served| !served.past.is_pending && !is_refilled);
         let before = before.and_then(|source| source.derived());
 
         let mut fill = FillPlan { imported: self.times.get(&derived.parent).cloned(), ..FillPlan::default() };
         for input in &derived.inputs {
+            // `needs` lists the earlier inputs that this lookup depends on.
             let of_key =
                 derived.needs(input.lookup).into_iter().filter_map(|at| fill.outdated.get(&derived.inputs[at].id));
             let outdated = hull(of_key.cloned().chain(self.outdated(derived, input)));
@@ -95,11 +101,14 @@ impl PastChange<'_> {
         let (view, result) = self.target.derivations().result_of_input(derived, input)?;
         let mut features = view.features_behind(result);
         if self.request.import.is_some() {
+            // A changed event affects lookups until it has left all windows (`whole_after`). Lookups up to `wait`
+            // before it are affected too, because a miss is repeated that much later.
             let changed = self.times.get(&view.source)?;
             let end = features.map(|feature| feature.whole_after(changed.end)).max()?;
             return Some(changed.start - derived.lookups[input.lookup].wait..end);
         }
 
+        // A feature is rebuilt if its column of aggregates begins with this backfill.
         let is_rebuilt =
             features.any(|feature| view.ladders[feature.ladder].columns[feature.column].since == self.target.index);
         // A repair changes only values that were flagged. Lookups of such values are marked, and so recomputed anyway.
@@ -111,8 +120,10 @@ impl PastChange<'_> {
 fn imported_times(served: &Plan, request: &BackfillRequest) -> BTreeMap<SourceId, Range<Timestamp>> {
     let times = request.import.iter().map(|import| {
         let earlier = served.source(import.source).and_then(|source| source.past.import.as_ref());
-        let dropped = earlier.filter(|_| import.scope == ImportScope::All).map_or(Timestamp::MIN, ImportedPast::until);
-        (import.source, import.from(earlier)..import.until.max(dropped))
+        // With the scope `All`, the earlier imports are dropped, so events change up to their end too.
+        let dropped_until =
+            earlier.filter(|_| import.scope == ImportScope::All).map_or(Timestamp::MIN, ImportedPast::until);
+        (import.source, import.from(earlier)..import.until.max(dropped_until))
     });
     times.collect()
 }

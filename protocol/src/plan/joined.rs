@@ -1,7 +1,9 @@
 //! Joined views, which have no state and compute their results from other views at read time.
 //!
-//! Whatever a reply or a training set has a column for is numbered by its *read index*: first [`Plan::views`], then
-//! [`Plan::joined_views`], then the joins that have a `key`. A join without `key` shares the read of its view.
+//! A join reads one view, either for the keys of the request or for a `key` that a formula computes.
+//!
+//! Replies and training sets identify what was read by a *read index*, which counts first [`Plan::views`], then
+//! [`Plan::joined_views`], then the joins that have a `key`. A join without `key` has the read index of its view.
 
 use super::{DerivedFeature, FormulaInput, RequestValue, ResultType, ViewPlan};
 
@@ -9,7 +11,7 @@ use super::{DerivedFeature, FormulaInput, RequestValue, ResultType, ViewPlan};
 pub struct JoinedViewPlan {
     pub name: String,
     pub joins: Vec<JoinPlan>,
-    /// The join keys of the joins without `key`, in order of first use.
+    /// The join keys that a request must supply for the joins without `key`, in order of first use.
     pub keys: Vec<String>,
     /// The request values that the joined view declares, followed by those that only the views of its joins declare.
     pub request: Vec<RequestValue>,

@@ -1,5 +1,5 @@
-//! Normalizes numeric join keys under `reading: 2`, so that `7` and `7.0` identify the same entity in events, reads and
-//! the spines of training sets.
+//! Normalizes numeric join keys, so that `7` and `7.0` identify the same entity in events, reads and training sets.
+//! This applies to sources with `reading: 2`, the second version of the conversion rules. Version 1 uses keys verbatim.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -23,8 +23,9 @@ impl FieldPlan {
     /// plausible ids, and merging two entities is worse than keeping two spellings apart.
     #[must_use]
     pub fn text_key<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        let is_declared_number = self.scale().is_some();
         let is_number = self.rules.reading == ReadingVersion::Two
-            && (self.scale().is_some() || self.kind.is_none() && is_whole_float(text));
+            && (is_declared_number || (self.kind.is_none() && is_whole_float(text)));
         if is_number { self.rules.reading.number_key(text) } else { text.into() }
     }
 }
@@ -38,13 +39,14 @@ fn is_whole_float(text: &str) -> bool {
 }
 
 impl SourcePlan {
-    /// See `ReadKeyEncoder::read_key`.
+    /// Normalizes `text` to the stored spelling of `key`. Returns `None` if the field lists the text as a null.
     pub(super) fn spell<'t>(&self, key: &JoinKey, text: &'t str) -> Option<Cow<'t, str>> {
         match key {
             JoinKey::Field(slot) => {
                 let field = &self.fields[*slot];
                 Some(field.text_key(text)).filter(|_| !field.rules.lists_as_null(text, field.scale().is_some()))
             }
+            // Only numeric types have a domain.
             JoinKey::Computed(key) if key.of.domain().is_some() => Some(self.reading.number_key(text)),
             JoinKey::Computed(_) => Some(text.into()),
         }
@@ -69,6 +71,7 @@ impl ReadKeyEncoder<'_> {
     pub fn write_read_key<'t>(self, view: &ViewPlan, parts: impl Iterator<Item = &'t str>, bytes: &mut Vec<u8>) {
         bytes.clear();
         if view.keys.is_empty() {
+            // A view without join keys has a single entity, with a fixed key.
             return bytes.extend_from_slice(key::KEYLESS);
         }
         for (at, part) in parts.enumerate() {
@@ -107,7 +110,7 @@ impl ReadKeyEncoder<'_> {
                 |key: &JoinKey| matches!(key, JoinKey::Field(slot) if !source.fields[*slot].rules.nulls.is_empty());
             source.reading == ReadingVersion::One && !view.keys.iter().any(|(_, key)| has_nulls(key))
         };
-        one.source == other.source || is_verbatim(one) && is_verbatim(other)
+        one.source == other.source || (is_verbatim(one) && is_verbatim(other))
     }
 
     /// Normalizes `text`, the part with index `part` of a requested key, to the spelling that the view stores. Returns

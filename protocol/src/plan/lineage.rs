@@ -1,4 +1,7 @@
 //! Lineage: finds the results that a result depends on, through formulas, joins and the lookups of derived sources.
+//!
+//! A result is one named output of a view, which `ServiceResult` identifies by two indexes. A derived source adds
+//! looked-up results (`LookupInput`) to each event. A derived feature is unrelated: a formula over other results.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +12,7 @@ use crate::expression::Expression;
 /// The results that a formula of a joined view uses, including those that the keys of its joins are computed from.
 fn joined_inputs(joined: &JoinedViewPlan, view: usize, formula: &Expression) -> Vec<ServiceResult> {
     let mut found = Vec::new();
+    // Input numbers count through the results of joins (`inputs`), the view's own results, and its request values.
     for (number, _) in formula.inputs() {
         if let Some(input) = joined.inputs.get(number) {
             let join = &joined.joins[input.join];
@@ -25,6 +29,7 @@ impl SinkPlan {
     /// The results that the sink reads for its records and its conditions.
     pub fn results(&self) -> impl Iterator<Item = ServiceResult> {
         self.views.iter().flat_map(|read| {
+            // `previous` has the results that are evaluated just before the triggering event.
             let results = read.current.results.iter().chain(&read.previous.results);
             results.map(|&result| ServiceResult { view: read.view, result })
         })
@@ -75,6 +80,7 @@ impl<'p> FeatureLineage<'p> {
     #[must_use]
     pub fn results_of_sink(self, sink: &SinkPlan) -> Vec<ServiceResult> {
         let Some(derived) = self.plan.sources.derived(sink.source) else { return sink.results().collect() };
+        // A slot is the index of a field of the source. `input_at` is `None` for a field that is not looked up.
         let slots = sink.inputs.iter().flat_map(|(_, input)| match input {
             EventInput::Key(key) => key.slots(),
             EventInput::Value(value) => value.inputs().into_iter().map(|(slot, _)| slot).collect(),
@@ -87,6 +93,7 @@ impl<'p> FeatureLineage<'p> {
         match self.plan.reads().readable(view) {
             ReadableView::Joined(joined) => joined_inputs(joined, view, &joined.derived[result].formula),
             ReadableView::Stored(stored) => {
+                // An aggregate over a derived source depends on the lookups in its filter, key and value (its measure).
                 if let Some((feature, source)) =
                     stored.features.get(result).zip(self.plan.sources.derived(stored.source))
                 {
@@ -94,6 +101,7 @@ impl<'p> FeatureLineage<'p> {
                     return self.looked_up_results(source, source.inputs_of_measure(stored, measure));
                 }
 
+                // Derived features are numbered after the aggregates. Any other result has no inputs.
                 let derived = result.checked_sub(stored.features.len()).and_then(|at| stored.derived.get(at));
                 let input = |(input, _)| match stored.formula_input(input) {
                     FormulaInput::Result(result) => Some(ServiceResult { view, result }),

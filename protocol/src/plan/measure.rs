@@ -1,4 +1,7 @@
 //! Measures: the values that the features of a view take from each event, and share.
+//!
+//! A row is what one event contributes to a view. For each measure, a row stores one 64-bit number (its word) and
+//! possibly a text.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,8 +21,8 @@ pub struct Measure {
     pub filter: Option<Expression>,
     /// The aggregated expression; `None` if rows are only counted.
     pub value: Option<(Expression, MeasureType)>,
-    /// The number that ranks rows. If set, the rank is stored as the row's word, and the value is stored as a text (a
-    /// value of another type as digits).
+    /// The `by` expression of `min_by` or `max_by`. If set, the rank occupies the row's word, so the value is stored as
+    /// the row's text, in digits if necessary.
     pub rank: Option<Expression>,
     /// Overrides the default number of distinct values that are counted exactly.
     pub exact_up_to: Option<u32>,
@@ -60,6 +63,7 @@ impl Measure {
         match (operator.result_type(self.items()), field) {
             (ResultType::List(list), Some(field)) => ResultType::List(ListType::native(field.of, list.max)),
             (_, Some(field)) => ResultType::Scalar(field.of),
+            // A histogram has at most as many entries as values are counted exactly.
             (ResultType::Counts(counts), None) => {
                 ResultType::Counts(ListType { max: self.exact_limits().categories, ..counts })
             }
@@ -82,10 +86,10 @@ pub enum MeasureType {
     Bools,
     /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
     Texts,
-    /// Numbers of `decimal(38, s)`, with this scale. They do not fit a word, so rows carry their unscaled digits as a
-    /// text, and rows and cells of all other numbers stay as narrow as they are.
+    /// Numbers of `decimal(38, s)`, with this scale. Such a number does not fit a word, so its unscaled digits are
+    /// stored as the row's text. This avoids widening the word for all other numbers.
     WideDecimals(u8),
-    /// The fields of a sequence, packed into a text: see [`record`].
+    /// Several fields of an event, as in `last_n: [item, price]`, packed into a text: see [`record`].
     Records,
 }
 

@@ -112,7 +112,8 @@ impl Plan {
         }
     }
 
-    /// [`Self::object_names`] without pending sources, which include removed tables and derived sources.
+    /// [`Self::object_names`] without pending sources, which the plan lists although the definitions in force do not.
+    /// Examples are removed tables and removed derived sources.
     pub(crate) fn declared_names(&self, kind: ObjectKind) -> impl Iterator<Item = &str> {
         let is_pending = |name: &str| self.sources.iter().any(|source| source.name == name && source.past.is_pending);
         self.object_names(kind).into_iter().filter(move |name| kind != ObjectKind::Source || !is_pending(name))
@@ -130,11 +131,13 @@ impl ReadCatalog<'_> {
     pub fn deprecations(self, results: &[ServiceResult], service: &str) -> Vec<String> {
         let metadata = &self.plan.metadata;
         let mut found = BTreeSet::from_iter(metadata.deprecation(ObjectKind::Service, service));
-        for run in results.chunk_by(|one, next| one.view == next.view) {
-            let view = self.readable(run[0].view).name();
+        for of_view in results.chunk_by(|one, next| one.view == next.view) {
+            let view = self.readable(of_view[0].view).name();
             found.extend(metadata.deprecation(ObjectKind::View, view));
-            if let Some(stored) = self.plan.views.get(run[0].view) {
+            // Joined views are numbered after `views`, and have neither a source nor an entity.
+            if let Some(stored) = self.plan.views.get(of_view[0].view) {
                 let source = metadata.deprecation(ObjectKind::Source, &self.plan.source_of(stored).name);
+                // A table is its own source, and was already reported as a view.
                 if stored.table.is_none() {
                     found.extend(source);
                 }
@@ -143,7 +146,7 @@ impl ReadCatalog<'_> {
 
             let declared = metadata.of_kind(ObjectKind::View).get(view).into_iter().flat_map(|object| &object.results);
             for (name, DeclaredMetadata { deprecated, .. }) in declared {
-                if !deprecated.is_empty() && run.iter().any(|result| self.result_name(*result) == name) {
+                if !deprecated.is_empty() && of_view.iter().any(|result| self.result_name(*result) == name) {
                     found.insert(format!("feature `{view}:{name}` is deprecated: {deprecated}"));
                 }
             }

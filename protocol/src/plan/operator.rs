@@ -272,6 +272,7 @@ impl Operator {
     /// The maximum length of the result, if the result is a list.
     #[must_use]
     pub fn list_length(self) -> Option<u16> {
+        // The length does not depend on the input type, so any type will do.
         if let ResultType::List(list) = self.result_type(MeasureType::Bools) { Some(list.max) } else { None }
     }
 
@@ -279,6 +280,7 @@ impl Operator {
     #[must_use]
     pub fn result_type(self, items: MeasureType) -> ResultType {
         let of = ValueType::from(items);
+        // Unlike native lists, these lists are written as JSON text by default.
         let list = |item, max| ListType { item, max, is_native: false };
         match self {
             Self::Count | Self::DistinctCount | Self::AnomalyCount(_) => ResultType::Scalar(ValueType::Int),
@@ -320,12 +322,14 @@ impl Operator {
     /// The accumulators needed for this input type, in addition to the row count. The window supplies the decay.
     #[must_use]
     pub fn accumulators(self, items: MeasureType) -> AccumulatorSet {
-        // A text does not fit in one word.
+        // `FIRST_ROW` and `LAST_ROW` hold one 64-bit word. A text does not fit, so it needs a list of one row.
         let is_word = items != MeasureType::Texts;
         match self {
+            // One accumulator has the sum, minimum and maximum of wide decimals, which is all that they support.
             _ if matches!(items, MeasureType::WideDecimals(_)) => AccumulatorSet::WIDE_TOTALS,
             Self::Count | Self::Rate => AccumulatorSet::NOTHING,
             Self::Sum | Self::Mean => AccumulatorSet::SUM,
+            // Booleans are stored as 0 and 1, so `all` is their minimum and `any` their maximum.
             Self::Min | Self::All => AccumulatorSet::MIN,
             Self::Max | Self::Any => AccumulatorSet::MAX,
             Self::First if is_word => AccumulatorSet::FIRST_ROW,
@@ -344,6 +348,7 @@ impl Operator {
             Self::DistinctCount => AccumulatorSet::DISTINCT,
             Self::Mode | Self::ModeShare | Self::TopK(_) | Self::TopKShare(_) => AccumulatorSet::CATEGORIES,
             Self::Histogram | Self::Entropy => AccumulatorSet::CATEGORIES,
+            // `FIRST` and `LAST` hold only the time of a row.
             Self::TimeSinceFirst => AccumulatorSet::FIRST,
             Self::TimeSinceLast => AccumulatorSet::LAST,
             Self::MeanGap => AccumulatorSet::TIMES,

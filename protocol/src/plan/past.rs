@@ -3,6 +3,10 @@
 //!
 //! An import supplies the events of a time interval from files. Within that interval, the imported events are used
 //! instead of the topic's events.
+//! The exception is a replayed event: one that was appended to the topic after the import had begun.
+//!
+//! A control entry is one change of the definitions, and its activation is the point in the log from which it applies.
+//! A time of `Timestamp::MIN` means that there is no such event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,9 +33,9 @@ pub struct SourcePast {
     /// Whether the definitions in force lack the source, because only a backfill has added it or because it was
     /// removed.
     pub is_pending: bool,
-    /// Whether earlier definitions have declared a pending source.
+    /// Whether a pending source is pending because it was removed.
     pub was_removed: bool,
-    /// The backfills of a table that have not switched. Records that were loaded for them are not served.
+    /// The backfills of a table whose results have not gone into service. Records loaded for them are not served.
     pub unserved_stages: BTreeSet<ControlIndex>,
     /// Training sets only: the offset after the first load of a table. Earlier rows are treated as known from their own
     /// time.
@@ -87,7 +91,7 @@ pub struct EarlierTimeRules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdAnchor {
     EventTime,
-    /// The event time, or the arrival for an admitted event whose id would have expired by then.
+    /// Like `EventTime`, but like `Arrival` for an event that is accepted so late that its id would expire immediately.
     ArrivalIfExpired,
     /// The partition's maximum event time after the event.
     Arrival,
@@ -109,10 +113,12 @@ impl From<Span> for IdRules<'_> {
 }
 
 impl IdRules<'_> {
-    /// The oldest anchor of a known id while the partition's maximum event time is `max`.
+    /// Ids whose anchor is before the returned time have expired. `max` is the partition's maximum event time.
     #[must_use]
     pub fn horizon(&self, max: Timestamp) -> Timestamp {
+        // The mutation is a deliberate bug that only the simulator enables.
         let earlier = self.earlier.iter().filter(|_| !enabled(Mutation::G15ExpiredIdsReturn));
+        // Each earlier rule expired ids until it was replaced. A longer retention must not bring them back.
         let expired =
             earlier.filter_map(|rules| Some(max.min(*rules.maxima.get(&self.partition)?) - rules.id_retention));
         expired.fold(max - self.retention, Timestamp::max)
@@ -181,20 +187,21 @@ impl SourcePlan {
         self.past.import.as_ref().map_or(from, |import| import.log_needed_from(from))
     }
 
-    /// The time of the newest event that is still missing after imports are considered, if the records that are read
-    /// lack events up to `newest_missing`.
+    /// The time of the newest event that neither the log nor an import supplies. The parameter is the time up to which
+    /// the records that are read from the log lack events.
     #[must_use]
     pub fn newest_missing(&self, newest_missing: Timestamp) -> Timestamp {
         let missing = newest_missing.max(self.past.newest_deleted);
         match &self.past.import {
+            // The import replaces all that the log lacks, so only its own gaps remain.
             Some(import) if missing < import.until() => import.newest_missing(),
             _ => missing,
         }
     }
 
-    /// Like [`Self::newest_missing`], if the records of a partition before offset `end` are missing, with events up to
-    /// `newest`. An import does not supply events that were replayed into the log after it. This applies to the `known`
-    /// replays, and to any missing record that follows the import of its event time and so could be a replay.
+    /// Like [`Self::newest_missing`], for a partition that has lost its records before offset `end`. `newest` is the
+    /// newest event time of the lost records. An import does not supply replayed events, so lost replays stay missing.
+    /// `known` describes the replays that were observed.
     #[must_use]
     pub fn newest_missing_in(
         &self,
@@ -203,10 +210,13 @@ impl SourcePlan {
         newest: Timestamp,
         known: Option<ReplayedEvents>,
     ) -> Timestamp {
+        // Assume the worst: the last lost record may have been a replay with the newest time.
         let possible = end.checked_sub(1).map(|last| ReplayedEvents::one(last, newest));
         let replayed = known.filter(|known| known.last < end).into_iter().chain(possible);
-        let counting = replayed.filter_map(|replayed| self.past.import.as_ref()?.newest_beside(partition, replayed));
-        counting.fold(self.newest_missing(newest), Timestamp::max)
+        // `newest_beside` returns the newest replayed time that no import replaces.
+        let not_imported =
+            replayed.filter_map(|replayed| self.past.import.as_ref()?.newest_beside(partition, replayed));
+        not_imported.fold(self.newest_missing(newest), Timestamp::max)
     }
 }
 

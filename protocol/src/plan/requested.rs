@@ -1,4 +1,13 @@
 //! Resolves the names of views, features and services, for reads and for training sets.
+//!
+//! A result is one named output of a view. A joined view computes its results from other views, which it reads through
+//! joins. A keyed join reads its view for a computed key instead of the key of the request.
+//!
+//! A *read index* (`read`) numbers everything that can be read, in this order:
+//!
+//! ```text
+//! plan.views (feature views and tables) | plan.joined_views | the keyed joins of all joined views
+//! ```
 
 use std::collections::BTreeMap;
 
@@ -102,7 +111,7 @@ impl<'p> ReadCatalog<'p> {
         self.plan.joined_views.get(read.checked_sub(self.plan.views.len())?)
     }
 
-    /// The name of a read in replies and in the spine column `tokens`: that of its view, or `JOINED_VIEW.JOIN`.
+    /// The name of a read index in replies and in the `tokens` column for training sets: `VIEW`, or `JOINED_VIEW.JOIN`.
     #[must_use]
     pub fn read_name(self, read: usize) -> String {
         match self.keyed_join(read) {
@@ -150,7 +159,8 @@ impl<'p> ReadCatalog<'p> {
         (0..self.readable(view).results().count()).map(move |result| ServiceResult { view, result })
     }
 
-    /// Resolves a feature name to its result, or the name of a sequence to the results of all its fields.
+    /// Resolves a feature name to its result. A sequence, which is a feature over several fields, has one result for
+    /// each.
     pub fn results_of_feature(self, view: &str, name: &str) -> Result<Vec<ServiceResult>, UnknownName> {
         let read = self.find_readable(view)?;
         let readable = self.readable(read);

@@ -1,8 +1,8 @@
 //! Parameters of session windows.
 //!
 //! State must not depend on arrival order, and an event from a lagging partition may join two sessions of any age.
-//! Sessions are therefore not stored. Each read finds them in the ladder's tiles, which are so short that none spans
-//! two sessions.
+//! Sessions are therefore not stored. Each read finds them in the entity's tiles (aggregates of one slice of time),
+//! which are so short that none spans two sessions. The length of a tile is called the hop.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,9 +18,9 @@ const GAPS: i64 = 48;
 pub struct SessionWindow {
     /// The maximum distance between consecutive events of one session.
     pub gap: Span,
-    /// The lookback: only events with `floor_hop(t - within) <= ts < t` count.
+    /// The lookback: how far before the evaluation time events are included. The start is rounded down to the hop.
     pub within: Span,
-    /// The tile length. It is at most the gap, so a tile belongs to one session.
+    /// The tile length, which is at most the gap, so that a tile belongs to one session.
     pub hop: Span,
 }
 

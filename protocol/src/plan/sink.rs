@@ -25,9 +25,9 @@ pub type SlotIndex = usize;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkPlan {
     pub name: String,
-    /// The control entry that added the sink. A sink that is removed and added again is a new sink.
+    /// The number of the definitions change that added the sink. A sink that is removed and added again is a new sink.
     pub since: ControlIndex,
-    /// Where that entry was activated. Earlier events trigger nothing.
+    /// The offsets at which that change took effect. Earlier events trigger nothing.
     pub start: ActivationPoint,
     /// The source of the first view. The events of this source trigger the sink.
     pub source: SourceId,
@@ -40,14 +40,14 @@ pub struct SinkPlan {
     pub slots: Vec<SinkSlot>,
     /// The number of slots that are sent. The last of them is [`Self::EVENT_TIMESTAMP`].
     pub columns: usize,
-    /// The values of the event that a trigger row carries.
+    /// The values that are taken from the triggering event, each with the slot that receives it.
     pub inputs: Vec<(SlotIndex, EventInput)>,
     /// Never empty.
     pub views: Vec<SinkView>,
     pub conditions: Vec<SinkCondition>,
     pub model: Option<ModelPlan>,
     pub destination: SinkDestination,
-    /// The slot with the value for the spine column `tokens`, which lets a training set reproduce the record. Set if
+    /// The slot with the offsets at which the views were read, which let a training set reproduce the record. Set if
     /// the sink lists a table or a joined view.
     pub tokens: Option<SlotIndex>,
     /// The slot of the column [`Self::INEXACT_INPUT`]. Set if the sink reads a view with lookups.
@@ -89,7 +89,7 @@ pub enum EventInput {
 /// What a sink reads from one view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SinkView {
-    /// A read index: see `ReadCatalog::readable`.
+    /// An index into the plan's `views` followed by its `joined_views`.
     pub view: usize,
     pub name: String,
     /// Whether the view's entity or source differs from the sink's, so that another node may hold its state. Always
@@ -114,7 +114,8 @@ pub struct ResultSlots {
 pub struct SinkCondition {
     /// The condition, whose inputs are slot indexes.
     pub expression: Expression,
-    /// False for the half of `becomes` that looks at the previous values.
+    /// Whether the expression must be true, or must not be. `becomes: X` compiles to two conditions: X must hold for
+    /// the current values, and must not hold for the previous ones.
     pub must_hold: bool,
     pub stage: ConditionStage,
 }
@@ -131,7 +132,7 @@ impl SinkPlan {
     pub const EVENT_TIMESTAMP: &str = "event_timestamp";
     /// An additional column of Parquet files.
     pub const CREATED_TIMESTAMP: &str = "created_timestamp";
-    /// The evaluation time in Parquet files, under the name that a spine has for it.
+    /// The column of Parquet files with the evaluation time. The input of a training set uses the same name.
     pub const AS_OF: &str = "as_of";
     /// The name of a header, and of its slot.
     pub const TOKENS: &str = "featuregrid-tokens";
@@ -174,7 +175,7 @@ impl SinkPlan {
         matches!(self.destination, SinkDestination::Kafka(KafkaDestination { is_exactly_once: true, .. }))
     }
 
-    /// Whether the positions of `earlier` are valid for this sink.
+    /// Whether this sink can resume from the log positions that `earlier` has reached.
     #[must_use]
     pub fn continues(&self, earlier: &Self) -> bool {
         (&self.name, self.source, &self.entity) == (&earlier.name, earlier.source, &earlier.entity)
@@ -188,7 +189,7 @@ impl Plan {
         self.sinks.iter().any(|sink| !sink.follows_log())
     }
 
-    /// Whether the events of a source have trigger rows.
+    /// Whether the events of a source trigger any sink.
     #[must_use]
     pub fn triggers_sinks(&self, source: SourceId) -> bool {
         self.sinks.iter().any(|sink| sink.source == source && sink.follows_log())

@@ -1,5 +1,8 @@
 //! The four kinds of sources, and the properties that follow from the kind.
 //!
+//! Nodes read only plain events directly from a topic. For the other kinds, a task called the loader writes a log to
+//! the object store, as a series of files (segments). A table is undated if its rows have no timestamp of their own.
+//!
 //! Every `match` on [`SourceKind`] lists all variants, so that the compiler names each decision for a new kind.
 
 use super::{DerivedPlan, RowKeyPlan, SourcePlan, TablePlan};

@@ -52,7 +52,7 @@ impl SourceList {
         self.iter().map(|source| source.name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    /// `None` unless the source is a derived one.
+    /// `None` unless the source is derived, which means that it adds looked-up values to the events of a parent source.
     #[must_use]
     pub fn derived(&self, source: SourceId) -> Option<&DerivedPlan> {
         self.by_id(source)?.derived()
@@ -70,6 +70,7 @@ impl SourceList {
         partition.in_source(self.root_source(partition.source()))
     }
 
+    /// Whether the source is derived and in the definitions in force. A pending source is removed or not yet served.
     pub(super) fn declares_derived(&self, source: SourceId) -> bool {
         self.by_id(source).is_some_and(|plan| plan.is_derived() && !plan.past.is_pending)
     }
@@ -84,7 +85,7 @@ impl SourceList {
         self.by_id(source).is_some_and(|source| source.has_table_log())
     }
 
-    /// See [`SourcePlan::has_segments`].
+    /// Whether the source is read from files (segments) in the object store, and not directly from a topic.
     #[must_use]
     pub fn has_segments(&self, source: SourceId) -> bool {
         self.by_id(source).is_some_and(SourcePlan::has_segments)

@@ -1,8 +1,9 @@
 //! Tables, which hold the current row of each key (PROTOCOLS T).
 //!
 //! A loader copies the rows from a topic or from files into the table log in the object store. In the plan, a table is
-//! a source whose only partition is that log, plus a view of the same name. The view has one ladder without windows,
-//! and the id of its only measure is a hash of everything that the stored rows depend on.
+//! a source whose only partition is that log, plus a view of the same name. The view has no windows, and the id of its
+//! only `Measure` is a hash of everything that the stored rows depend on. For each key, the view stores several
+//! versions of the row, each with the time from which it applies.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use crate::limits::{
 };
 use crate::time::Span;
 
-/// An upper bound on the bytes that a page stores with each row version, in addition to the values.
+/// An upper bound on the bytes that are stored with each row version, in addition to the values.
 const VERSION_HEAD_BYTES: usize = 64;
 
 /// The settings that only the source of a table has.
@@ -128,6 +129,7 @@ impl TableRow {
         let item = |of| if of == ValueType::Text { TABLE_TEXT_BYTES_MAX } else { size_of::<i128>() };
         let bytes = |field: &TableField| match field.value.result_type() {
             ResultType::List(list) => usize::from(list.max) * item(list.item),
+            // `vector_bytes` is 0 for a scalar.
             of => of.vector_bytes().max(item(of.item())),
         };
         self.fields.iter().map(bytes).sum::<usize>().min(TABLE_ROW_BYTES_MAX)
@@ -138,6 +140,7 @@ impl TableRow {
     #[must_use]
     pub fn versions_ahead_max(&self) -> usize {
         let fitting = ENTITY_BYTES_MAX as usize / (self.bytes_max() + VERSION_HEAD_BYTES);
+        // `ROW_VERSIONS_MAX` of the versions that fit are reserved for the past.
         (fitting - ROW_VERSIONS_MAX).min(ROW_VERSIONS_AHEAD_MAX)
     }
 }
@@ -183,7 +186,7 @@ impl SourcePlan {
 }
 
 impl Plan {
-    /// The views of the tables that the definitions declare, with the row views.
+    /// The views of the declared tables, and the hidden views that hold the current rows of sources with `row_key`.
     pub fn tables(&self) -> impl Iterator<Item = &ViewPlan> {
         self.served_views().filter(|view| view.table.is_some())
     }
@@ -198,6 +201,7 @@ impl Plan {
     /// definitions.
     pub fn loaded_tables(&self) -> impl Iterator<Item = (&Self, &ViewPlan)> {
         let added = self.backfill().into_iter().flat_map(|backfill| {
+            // A backfill works on hidden (prepared) copies of views. Return the real view from its target plan.
             let new = backfill.views.iter().filter(|view| view.table.is_some() && self.view(&view.name).is_none());
             new.filter_map(|prepared| Some((&backfill.target, backfill.target.view(&prepared.name)?)))
         });
@@ -209,6 +213,7 @@ impl PartitionId {
     /// The only partition of a table log.
     #[must_use]
     pub const fn of_table(source: SourceId) -> Self {
+        // Each source has `NUMBERS` consecutive partition ids, and this is the first.
         Self(source.0 as u32 * Self::NUMBERS)
     }
 }

@@ -1,4 +1,8 @@
 //! Checks the number and types of the arguments of function calls, and lowers the calls to operations.
+//!
+//! `entry` describes the called function, and `trees` are its unchecked arguments. `Expression::of` is the type of an
+//! expression. Only exact numbers have a `scale` (digits after the point), and `widened` converts numbers to a common
+//! type.
 
 use super::{TypeChecker, TypeClass};
 use crate::diagnostics::errors::quoted;
@@ -29,6 +33,7 @@ impl TypeChecker<'_> {
         if let CallLowering::OfList(function) = entry.lowering {
             return Some(self.list_call(function, trees)?.expression);
         }
+        // `size` and `is_null` also accept a list. A list is null exactly if its length is null.
         if let (CallLowering::Plain(function @ (ExpressionFunction::Size | ExpressionFunction::IsNull)), [list]) =
             (entry.lowering, trees)
             && self.is_list(list)
@@ -81,6 +86,8 @@ impl TypeChecker<'_> {
         let parameter_at =
             |at: usize| entry.parameters.get(at).or(entry.parameters.last()).copied().unwrap_or(ParameterKind::Any);
         let all: Vec<&SyntaxTree> = trees.iter().collect();
+        // Some functions need all arguments in one type. `coalesce`, whose arguments repeat, also returns that type, so
+        // `wanted` applies to its arguments. `one_hot` returns another type.
         match (parameter_at(0), entry.repeats) {
             (ParameterKind::Same, repeats) => return self.unify(&all, wanted.filter(|_| repeats)),
             (ParameterKind::Number, true) => {
@@ -105,6 +112,7 @@ impl TypeChecker<'_> {
                 ParameterKind::Whole => self.whole_number(tree),
                 ParameterKind::Text | ParameterKind::TextOrList => self.check(tree, Some(TypeClass::Text)),
                 ParameterKind::Timestamp => self.check(tree, Some(TypeClass::Timestamp)),
+                // Skips a literal argument. An invalid argument is `Some(None)` instead.
                 _ => return None,
             })
         });
@@ -132,6 +140,7 @@ impl TypeChecker<'_> {
             CallLowering::Plain(function) => function.clone(),
             CallLowering::OfFloats(function) => return floats(function.clone(), arguments),
             CallLowering::Calendar(part) => ExpressionFunction::Calendar(part, self.zone(trees)?),
+            // No context allows both functions, so they share one operation.
             CallLowering::EventTime | CallLowering::AsOf => {
                 return Some(Expression { kind: ExpressionKind::EventTime, of: ValueType::Timestamp });
             }
@@ -163,16 +172,19 @@ impl TypeChecker<'_> {
                 return Some(Expression::call(below, vec![value], ValueType::Int));
             }
             CallLowering::Capture => {
-                arguments.push(self.pattern(last?, true)?);
+                let needs_group = true;
+                arguments.push(self.pattern(last?, needs_group)?);
                 ExpressionFunction::Capture
             }
             CallLowering::ReplaceMatches => {
-                arguments.extend([self.pattern(&trees[1], false)?, self.replacement(&trees[1], last?)?]);
+                let needs_group = false;
+                arguments.extend([self.pattern(&trees[1], needs_group)?, self.replacement(&trees[1], last?)?]);
                 ExpressionFunction::ReplaceMatches
             }
             CallLowering::OfList(function) => ExpressionFunction::List(function),
             CallLowering::Matches => {
-                arguments.push(self.pattern(last?, false)?);
+                let needs_group = false;
+                arguments.push(self.pattern(last?, needs_group)?);
                 ExpressionFunction::Matches
             }
         };
@@ -221,6 +233,7 @@ impl TypeChecker<'_> {
         self.reject(tree.at, format!("{} is not a time zone; {}", quoted(name), suggest::zone(name)))
     }
 
+    /// Checks that the replacement text `tree` refers only to groups that the pattern `matched` has.
     fn replacement(&mut self, matched: &SyntaxTree, tree: &SyntaxTree) -> Option<Expression> {
         let (SyntaxKind::Text(matched), SyntaxKind::Text(text)) = (&matched.shape, &tree.shape) else {
             return self.reject(tree.at, "write the replacement as a text, for example \"\" or \"${1}\"");
@@ -241,6 +254,7 @@ impl TypeChecker<'_> {
             return self.reject(tree.at, "write the regular expression as a text, for example \"^[a-z]+$\"");
         };
         match pattern(text) {
+            // `captures_len` counts the whole match as a group.
             Ok(compiled) if needs_group && compiled.captures_len() < 2 => {
                 self.reject(tree.at, "put the wanted part in parentheses, for example \"user=([a-z]+)\"")
             }

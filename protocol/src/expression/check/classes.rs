@@ -40,10 +40,12 @@ impl Inference<'_> {
             SyntaxKind::Text(_) => Some(TypeClass::Text),
             SyntaxKind::Variable(_) => self.item_class(tree),
             SyntaxKind::Field(record, field) => {
+                // A list of records is stored as one list for each field, named `RECORDS_FIELD`.
                 let ItemType::Record(records) = self.item(record)? else { return None };
                 Some(self.names.collection_type(&field_name(&records, field))?.item().class())
             }
             SyntaxKind::Call(name, arguments) => match name.as_str() {
+                // `?` is the conditional, whose first argument is the condition. `[]` is an index, and `0-` negation.
                 "?" => self.any(&arguments[1..]),
                 "+" => self.any(arguments),
                 "[]" => self.item_class(tree),
@@ -72,6 +74,7 @@ impl Inference<'_> {
 
     /// The item type of a list, or the type of an item taken from a list. Only the class of the result is meaningful.
     fn item(self, tree: &SyntaxTree) -> Option<ItemType> {
+        // `null(class).of` is a representative type of the class.
         let of_class = |class: Option<TypeClass>| Some(ItemType::Value(null(class?).of));
         match &tree.shape {
             SyntaxKind::Variable(name) => {
@@ -79,8 +82,10 @@ impl Inference<'_> {
                 Some(innermost.item.clone())
             }
             SyntaxKind::Name(name) => Some(match self.names.collection_type(name) {
+                // Indexing a histogram yields a count.
                 Some(ResultType::Counts(_)) => ItemType::Value(ValueType::Int),
                 Some(of) => ItemType::Value(of.item()),
+                // A list of records has no collection type of its own.
                 None => ItemType::Record(name.clone()),
             }),
             SyntaxKind::List(items) => of_class(self.any(items)),
@@ -90,6 +95,7 @@ impl Inference<'_> {
                     let variable = LoopVariable { name: name.clone(), item: self.item(list)? };
                     of_class(Inference { variables: &[self.variables, &[variable]].concat(), ..self }.class(body))
                 }
+                // Other calls, such as `filter` or an index, have the item type of their first argument.
                 _ => self.item(arguments.first()?),
             },
             _ => None,

@@ -2,6 +2,9 @@
 //!
 //! A list of records is stored as one list per field. An expression therefore represents a record by its index, and
 //! `record.field` becomes an index operation on the list of that field.
+//!
+//! `Expression::of` is the type of a value, or of the items of a list. `ResultType::Counts` is a histogram.
+//! `ListFunction::Variable(n)` is the current item of an enclosing loop, where 0 is the innermost loop.
 
 use super::unify::{converted, widened};
 use super::{TypeChecker, TypeClass};
@@ -55,6 +58,7 @@ impl TypeChecker<'_> {
         if let SyntaxKind::Name(name) = &tree.shape { self.names.collection_type(name) } else { None }
     }
 
+    /// Resolves the name of a list, a vector or a histogram. Also notes in `first_list` that the expression uses one.
     fn input(&mut self, at: TextLocation, name: &str) -> Option<Expression> {
         self.first_list.get_or_insert(at);
         let input = self.names.resolve_collection(&LocatedText { at, value: name.to_owned() }, self.errors)?;
@@ -79,6 +83,7 @@ impl TypeChecker<'_> {
         self.first_list.get_or_insert(tree.at);
         match &tree.shape {
             SyntaxKind::Name(name) if let Some(first) = self.names.record_fields(name).first() => {
+                // The lists of all fields are equally long, so any of them supplies the indexes.
                 let any = self.named_list(tree.at, &field_name(name, first))?;
                 let expression = ListFunction::Indexes.call(vec![any], ValueType::Int);
                 Some(CheckedItems { expression, records: Some(name.clone()) })
@@ -97,6 +102,7 @@ impl TypeChecker<'_> {
                 self.list_call(function, arguments)
             }
             _ => {
+                // Not a list. Check the tree only to name its type in the error, assuming text if the type is unknown.
                 let of = self.check(tree, self.class(tree).or(Some(TypeClass::Text)))?.of;
                 let examples = "such as a result of `last_n`, a declared list, split(...) or [1, 2]";
                 self.reject(tree.at, format!("this is {of}; expected a list, {examples}"))
@@ -209,6 +215,7 @@ impl TypeChecker<'_> {
 
     /// Checks a call of a list function. The caller has already checked the number of arguments.
     pub(super) fn list_call(&mut self, function: ListFunction, trees: &[SyntaxTree]) -> Option<CheckedItems> {
+        // Only loops have three arguments. Apart from `split`, only `dot` and `cosine` have two.
         match (function, trees) {
             (_, [list, variable, body]) => self.list_loop(function, list, variable, body),
             (ListFunction::Split, _) => {
@@ -253,8 +260,8 @@ impl TypeChecker<'_> {
 
     /// Checks `dot` or `cosine`, which take two vectors of the same length.
     fn product(&mut self, function: ListFunction, left: &SyntaxTree, right: &SyntaxTree) -> Option<Expression> {
-        let [one, other] = [left, right].map(|tree| self.vector(tree));
-        let vectors = vec![one?, other?];
+        let [left_vector, right_vector] = [left, right].map(|tree| self.vector(tree));
+        let vectors = vec![left_vector?, right_vector?];
         let [one, other] = [vectors[0].length_max()?, vectors[1].length_max()?];
         if one != other {
             let advice = "use two vectors of the same length";

@@ -1,4 +1,7 @@
 //! Converts operands to a common type.
+//!
+//! A class is a type that does not distinguish kinds of numbers. `Expression::of` is the exact type. The scale of a
+//! type is its number of digits after the point: 0 for an integer, and `None` for a float.
 
 use super::{TypeChecker, TypeClass, is_literal};
 use crate::expression::parse::{SyntaxKind, SyntaxTree};

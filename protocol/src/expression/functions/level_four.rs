@@ -1,4 +1,7 @@
 //! The functions of geometry, texts and lists that need format level 4.
+//!
+//! Each entry has a name, parameters, a result type, the operation that a call compiles to, and a text for the
+//! documentation. `.null(..)` documents how nulls are treated.
 
 use super::CallLowering::{OfList, Plain, ReplaceMatches};
 use super::ParameterKind::{Any, Condition, List, Number, Pattern, Replacement, Text, Variable, Vector, Whole};
@@ -108,5 +111,6 @@ const fn spec(
     lowering: CallLowering,
     description: &'static str,
 ) -> FunctionSpec {
+    // `ValueType::Int` is a placeholder, which `returns` overrides.
     FunctionSpec { returns, ..plain(name, parameters, ValueType::Int, lowering, description).since(FormatLevel::FOUR) }
 }

@@ -13,6 +13,7 @@ const OPERATOR_CHARS: &str = "=!<>&|~+-*/%^?:;@#$\\`";
 
 /// Returns the position and message to report. `at` and `parser_message` are those of the parser.
 pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize, String) {
+    // Matches both "Recursion" and "recursion".
     if parser_message.contains("ecursion limit") {
         return (at, format!("parentheses can be nested at most {} deep", limits::EXPRESSION_DEPTH_MAX));
     }
@@ -45,6 +46,7 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
         c if OPERATOR_CHARS.contains(*c) => sign(text, at),
         c if is_token_char(*c) => {
             let (start, whole) = run(text, at, is_token_char);
+            // `start < at` means that the parser stopped inside the token, as in `12abc`.
             if whole.starts_with(|c: char| c.is_ascii_digit()) && start < at {
                 let advice = "write digits and at most one `.`, for example -12.50";
                 return (start, format!("{} is not a number; {advice}", quoted(&whole)));

@@ -1,4 +1,7 @@
 //! The set of fixed-size accumulators and bounded collections that a column stores per tile.
+//!
+//! A tile aggregates the events (rows) of one slice of time, with a column for each aggregated value. The total order
+//! sorts rows by event time, and breaks ties deterministically.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +17,9 @@ const WIDE_TOTALS_BYTES: u64 = 64;
 /// The accumulators and collections of a column, in addition to its counts of rows and bad values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AccumulatorSet {
+    /// One bit for each accumulator or collection, as the constants below assign them.
     bits: u32,
-    /// See [`Self::rows`].
+    /// The capacities of five lists of rows: earliest, latest, latest distinct, least and greatest. 0 means no list.
     rows: [u16; 5],
     decay: Option<ExponentialDecay>,
 }
@@ -89,7 +93,7 @@ impl AccumulatorSet {
     pub const WEIGHTED_MOMENTS: Self = Self::WEIGHTS.and(Self::WEIGHTED).and(Self::WEIGHTED_SQUARES);
     /// The times of the first row and of the last.
     pub const TIMES: Self = Self::FIRST.and(Self::LAST);
-    /// All accumulators of one-word values, without decay.
+    /// The eleven accumulators from `SUM` to `CATEGORIES`, and all row lists at their maximum capacity.
     pub const ALL: Self = Self { bits: 0b111_1111_1111, rows: [LIST_ITEMS_MAX; 5], decay: None };
 
     /// Sets or clears the decay.
@@ -156,6 +160,7 @@ impl AccumulatorSet {
             COLLECTION_BYTES + most.next_power_of_two().max(4) * LIST_ROW_BYTES + most * text
         });
 
+        // A distinct value needs 8 bytes, and a bucket of the distribution 16.
         let others = [
             (Self::DISTINCT, u64::from(limits.distinct.max(ExactLimits::DEFAULT.distinct)) * 8),
             (Self::QUANTILES, BUCKETS_MAX as u64 * 16),

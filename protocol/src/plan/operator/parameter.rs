@@ -13,6 +13,7 @@ use crate::number::{NumericDomain, ParsedNumber};
 pub struct PercentileLevel(u32);
 
 impl PercentileLevel {
+    /// 100 percent, in fixed-point units.
     const ALL: u32 = 100 * PARTS;
 
     #[must_use]

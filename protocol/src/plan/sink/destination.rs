@@ -11,7 +11,7 @@ pub enum SinkDestination {
     Kafka(KafkaDestination),
     Http(HttpDestination),
     Redis(RedisDestination),
-    /// One file per node and `every` in the cluster's object store.
+    /// Each node writes one file to the cluster's object store per interval of `every`.
     Parquet {
         every: Span,
         /// Whether all lists are written as native Parquet lists rather than as JSON text.

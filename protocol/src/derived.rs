@@ -18,10 +18,10 @@ use crate::value::Value;
 /// How a value differs from an exact read at the time of its event. If several marks apply, the last variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LookupMark {
-    /// The value is from a table row that appeared only after `wait`. The value is correct, but a fill would not find
-    /// it.
+    /// The first lookup found no table row, but the retry after the lookup's `wait` did. The value is correct, but a
+    /// fill would not find it.
     Awaited,
-    /// The looked-up result was flagged, and a fill would get the same flag.
+    /// The looked-up result was itself flagged as inexact, and a fill would get the same flag.
     Inexact,
     /// The evaluation time was rounded down.
     Rounded,
@@ -46,12 +46,13 @@ impl LookupMark {
         }
     }
 
-    /// Whether the results that include the value have `inexact_input`.
+    /// Whether reads flag the results that include the value as `inexact_input`.
     #[must_use]
     pub fn is_flagged(self) -> bool {
         self != Self::Awaited
     }
 
+    /// Whether a fill may find a better value, which holds for `Rounded` and all variants after it.
     #[must_use]
     pub fn needs_repair(self) -> bool {
         self >= Self::Rounded

@@ -1,7 +1,9 @@
 //! Erasures, which remove the entities and the earlier records of some keys (PROTOCOLS X).
 //!
-//! The control log stores only a salted digest of each erased key. Every later plan carries all digests (see `list`).
-//! `progress` defines the stored state of the background work that removes the data.
+//! An erasure is an entry of the control log, the numbered list of changes to a cluster. The entry is first proposed,
+//! and then either aborted or activated at agreed offsets. The entry stores only a salted digest of each erased key,
+//! and every later plan carries all digests (see `list`). `progress` defines the stored state of the background work
+//! that removes the data.
 
 mod list;
 pub mod rewritten;
@@ -19,7 +21,7 @@ use crate::ids::{ControlIndex, Offset, SourceId, TopicId};
 use crate::position::OffsetVector;
 use crate::time::Timestamp;
 
-/// A value of a join key, in clear text. It must be neither stored nor logged.
+/// A value of a join key, in clear text. The value must be neither stored nor logged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ErasureKey {
     pub join_key: String,
@@ -53,7 +55,8 @@ impl ErasureSalt {
 /// An erasure as it is stored in the control log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureRequest {
-    /// The cutoff for records that have no offset in the cluster. Never earlier than the time of the previous erasure.
+    /// The cutoff for records that have no offset in the cluster, such as imported ones. Never earlier than the time of
+    /// the previous erasure.
     pub time: Timestamp,
     pub salt: ErasureSalt,
     pub join_keys: BTreeSet<String>,
@@ -63,7 +66,8 @@ pub struct ErasureRequest {
     pub tables: BTreeMap<SourceId, HeldTable>,
 }
 
-/// The position at which a table's loader is paused until the erasure is activated or aborted.
+/// The position at which a table's loader, which copies its rows to the table log, is paused until the erasure is
+/// activated or aborted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldTable {
     /// The end of the table log. The erasure is aborted unless it is activated at exactly this offset.

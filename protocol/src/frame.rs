@@ -2,6 +2,9 @@
 //!
 //! One node decodes each partition. Every node subscribes with a set of key ranges, and receives the rows of these
 //! ranges as frames that cover consecutive offset intervals.
+//!
+//! A row is what one event contributes to one view. A control index identifies a version of the definitions. A
+//! fingerprint identifies a record, so that a rewritten log can be detected.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -22,13 +25,14 @@ pub struct DecodedChunk {
     pub index: ControlIndex,
     /// First offset covered.
     pub from: Offset,
-    /// Next offset after those covered; `from == to` proves only that nothing was lost.
+    /// Next offset after those covered. An empty chunk (`from == to`) lets the receiver check that it has lost no
+    /// frame.
     pub to: Offset,
     /// The partition's maximum event time before `from`.
     pub max_before: Timestamp,
     /// The partition's maximum event time before `to`.
     pub max_after: Timestamp,
-    /// The last record before `from`, as in a position.
+    /// The last record before `from`, if known.
     pub last_before: Option<RecordFingerprint>,
     /// The last record before `to`. All records of the chunk have its leader epoch.
     pub last_after: Option<RecordFingerprint>,
@@ -55,6 +59,7 @@ impl DecodedChunk {
         position.next = self.to;
         position.max = self.max_after;
         position.counters += &self.deltas;
+        // The mutation is a deliberate bug that only the simulator enables.
         position.last = self.last_after.filter(|_| !enabled(Mutation::A8FrameLacksLast));
     }
 

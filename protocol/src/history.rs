@@ -1,5 +1,9 @@
 //! Layout of the event history in the object store: file names, file metadata, and the chain of a partition's files.
 //!
+//! The event history archives the accepted events as Parquet files. The files of a partition cover consecutive offsets,
+//! and the boundary between two files is a link. Log time is the timestamp of a record in the topic, not its event
+//! time.
+//!
 //! ```text
 //! link 0 --[0, 812)--> link 812 --[812, 1400)--> link 1400     one file between two links, named by the first
 //! ```
@@ -114,7 +118,7 @@ pub struct HistoryLink {
     pub max: Timestamp,
     /// The log time reached; determines the day of the next file.
     pub logged: Timestamp,
-    /// When the previous event became visible; a lower bound for the next event.
+    /// When the previous event became visible to reads; a lower bound for the next event.
     pub applied: Timestamp,
 }
 
@@ -133,8 +137,8 @@ impl HistoryLink {
     }
 }
 
-/// Metadata of a file. Invariant: records = events + late + dead_lettered + tombstones. With `row_key`, a dead letter
-/// that changes its row is among the events too.
+/// Metadata of a file. Invariant: records = events + late + dead_lettered + tombstones. The exception is a source with
+/// `row_key`, where a dead letter that still changes its row is counted both as dead-lettered and as an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryFileMetadata {
     /// The control entry that defined the file's columns and the rules for accepting records.
@@ -157,8 +161,8 @@ pub struct HistoryFileMetadata {
     /// The fingerprint of the last record, from format level 3 on. The next file must continue the same log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<RecordFingerprint>,
-    /// The events that were replayed after an import of their time, and so apply in addition to it. From format level 4
-    /// on.
+    /// The events that reached the log after their period had been imported from files. An import replaces the log's
+    /// events of its period, except for these. From format level 4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replayed: Option<ReplayedEvents>,
 }

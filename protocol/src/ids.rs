@@ -37,7 +37,7 @@ number_id!(
     Epoch(u64), "e"
 );
 number_id!(
-    /// Number of an entry of the control log; 0 is genesis.
+    /// Number of an entry of the control log, the list of all changes to the definitions; 0 is the first definitions.
     ControlIndex(u64), "k"
 );
 number_id!(
@@ -49,7 +49,7 @@ number_id!(
     LookupId(u64), "lookup-"
 );
 number_id!(
-    /// Canonical hash of a measure: equal definitions share a column and keep its history.
+    /// Canonical hash of a measure (an aggregated value and its filter). Equal measures share their stored state.
     ColumnId(u64), "col-"
 );
 number_id!(
@@ -66,6 +66,7 @@ impl PartitionId {
     const NUMBER_BITS: u32 = 20;
     /// How many partitions a log may have.
     pub const NUMBERS: u32 = 1 << Self::NUMBER_BITS;
+    /// The first id after the partitions of all sources. See `backfill`.
     const FIRST_BACKFILL: u32 = SOURCES_MAX as u32 * Self::NUMBERS;
 
     /// `None` if the source id or the partition number is too large.

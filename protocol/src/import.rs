@@ -1,7 +1,7 @@
 //! Stored formats of an import: events from files that replace a source's log before a time.
 //!
-//! The rows are sorted by event time and numbered from 0, so they read like a partition. They are stored in files of
-//! consecutive rows, which an index lists. The hash of the index names the import. `intervals` combines the imports of
+//! The rows are sorted by event time and numbered from 0, so they read like a partition. The rows are stored in
+//! consecutive files, which an index lists. The hash of the index names the import. `intervals` combines the imports of
 //! a source.
 
 mod intervals;
@@ -52,7 +52,7 @@ pub struct ImportIndex {
     pub until: Timestamp,
     /// The files, in row order.
     pub files: Vec<ImportFile>,
-    /// The distinct headers of the tables that rows came from.
+    /// The distinct column headers of the tabular input files, such as CSV, that rows came from.
     pub tables: Vec<ImportTable>,
 }
 

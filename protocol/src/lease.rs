@@ -1,4 +1,7 @@
 //! Stored format of a lease: the time-limited right of an incarnation (one run of a node's process) to write.
+//!
+//! A successor is a node that takes over the holder's key ranges. The successor first fences the lease, which stops the
+//! holder from renewing it.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,10 +17,11 @@ pub struct Lease {
     pub state: LeaseState,
     /// Distinguishes writes of equal content.
     pub nonce: Nonce,
-    /// The offsets of the holder's idle ranges. Fencing or releasing the lease preserves them.
+    /// The offsets of the holder's ranges that have no new events to snapshot. Fencing or releasing the lease preserves
+    /// them.
     pub record: NodeRecord,
-    /// Encoded as the version of the stored object. Successors follow this mode rather than the format level that they
-    /// know.
+    /// Not a stored field: the version number of the stored object encodes the mode. A successor must follow this mode,
+    /// even if the format level that it knows implies the other one.
     #[serde(skip)]
     pub renewal: LeaseRenewal,
 }

@@ -1,4 +1,14 @@
 //! Fixed bounds, intervals and timeouts, each with its reason.
+//!
+//! docs/concepts/glossary.md defines all terms. The most frequent ones are:
+//!
+//! - A row is what one event contributes to one view. A frame is a batch of rows, which the log reader of a partition
+//!   sends to the nodes that subscribe to it.
+//! - A measure is an aggregated value with its filter. A tile aggregates one slice of time, whose length is the hop.
+//! - A ladder arranges tiles in levels from fine to coarse. A page is the state of one entity in one ladder.
+//! - A range is a part of the key space, and a shard runs several ranges on one node. The manifest of a range names its
+//!   owner and the parts of its snapshot: one base, and deltas.
+//! - A control entry is one change of the definitions.
 
 use crate::time::Span;
 
@@ -45,7 +55,7 @@ pub const SEGMENT_BYTES: usize = 8 << 20;
 /// Size of the rows at which a frame is closed. Rows of tables and sequences can be large (traces T16 and Q6).
 pub const FRAME_BYTES: usize = 256 << 10;
 
-/// Sources of one project: each has its own log client and its own clock in every frontier.
+/// Sources of one project: each has its own log client and its own event-time clock.
 pub const SOURCES_MAX: usize = 64;
 /// Lookups of a derived source. Each is a read for every event.
 pub const LOOKUPS_MAX: usize = 16;
@@ -74,7 +84,7 @@ pub const SHORT_LIST_ITEMS_MAX: u16 = 64;
 pub const LIST_ITEMS_DEFAULT: u16 = 256;
 /// Fields of one record in a list.
 pub const SEQUENCE_FIELDS_MAX: usize = 16;
-/// Distinct values that a tile counts exactly. They take as many words as the sketch registers that replace them.
+/// Distinct values that a tile counts exactly. This many values are as large as the sketch that replaces them.
 pub const DISTINCT_EXACT_MAX: usize = 128;
 /// The highest `exact_up_to` of a distinct count: 512 KiB in a tile.
 pub const DISTINCT_DECLARED_MAX: u32 = 1 << 16;
@@ -142,7 +152,8 @@ pub const SUBSCRIPTION_TIMEOUT: Span = Span::seconds(3);
 pub const SUBSCRIPTIONS_MAX: usize = 4096;
 /// Concurrent replays of one partition, each with its own consumer. Further replays are queued.
 pub const REPLAYS_MAX: usize = 16;
-/// Maximum time that the leading side of a join waits for the lagging side, so that a stuck side cannot block it.
+/// When a range that is catching up joins the ranges that are already fed, how long the leading side waits for the
+/// lagging side. The limit keeps a stuck side from blocking the other.
 pub const JOIN_HOLD_MAX: Span = Span::millis(500);
 /// After that wait timed out, the leading side runs for this long before it waits again.
 pub const JOIN_HOLD_BACKOFF: Span = Span::seconds(1);
@@ -195,8 +206,8 @@ pub const CUT_SPACING: Span = Span::millis(40);
 pub const MOVE_RESEND_EVERY: Span = Span::millis(200);
 /// A transfer is abandoned if the target has not caught up after this long. Restoring tens of GB takes minutes.
 pub const MOVE_CATCH_UP_MAX: Span = Span::seconds(600);
-/// Lag (offsets, summed over partitions) at which a transfer target counts as caught up. It applies the rest while the
-/// cut is committed.
+/// Lag (offsets, summed over partitions) at which a transfer target counts as caught up. The target applies the rest
+/// while the final snapshot (the cut) is committed.
 pub const MOVE_LAG_MAX: u64 = 1000;
 /// A transfer is cancelled if its final snapshot is not uploaded after this long.
 pub const MOVE_CUT_MAX: Span = Span::seconds(5);
@@ -218,9 +229,9 @@ pub const LEAVE_MOVES_MAX: usize = 32;
 pub const ORPHANED_AFTER: Span = Span::seconds(7);
 /// An owner that does not appear in the membership is considered dead after this long.
 pub const UNKNOWN_OWNER_TIMEOUT: Span = Span::seconds(2);
-/// A lease that is rewritten is fenced only after this long without a change: two missed renewals of
-/// [`LEASE_RENEW_EVERY`]. A node that is merely unreachable for some peers keeps its lease. The holder of a lease that
-/// is read is asked again this long after its answer.
+/// A lease that is renewed by rewriting is ended by another node only after this long without a change: two missed
+/// renewals of [`LEASE_RENEW_EVERY`]. A node that is merely unreachable for some peers keeps its lease. If a lease is
+/// renewed by reading, this is the pause before its holder is asked again whether it is alive.
 pub const LEASE_STALE_AFTER: Span = Span::millis(1200);
 
 /// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
@@ -327,8 +338,8 @@ pub const PATTERN_BYTES_MAX: usize = 1 << 20;
 pub const FEATURES_PER_VIEW_MAX: usize = 1024;
 /// Request values that one view declares: a request of a model has tens of columns.
 pub const REQUEST_VALUES_PER_VIEW_MAX: usize = 256;
-/// Request values of one read, columns times entities, and again the items of its lists: with [`READ_ENTITIES_MAX`]
-/// entities 64 columns, and then 10 MB in memory for each view that declares all of them.
+/// Request values of one read (columns times entities). The items of its lists have the same limit separately. With
+/// [`READ_ENTITIES_MAX`] entities this allows 64 columns, which need 10 MB for each view that declares all of them.
 pub const REQUEST_VALUES_MAX: usize = 1 << 18;
 /// Keys, names and texts of one read, counted before it is decoded. It is above what the other limits allow together.
 pub const REQUEST_PARTS_MAX: usize = 2 * REQUEST_VALUES_MAX;
@@ -397,8 +408,8 @@ pub const SINK_RECORD_BYTES_MAX: usize = 1 << 20;
 /// A frame ends when the fields of its trigger rows have this size, and cannot exceed twice as much.
 pub const TRIGGER_BYTES_MAX: usize = 256 << 10;
 
-/// Distance in offsets from which a range keeps the live rows that its backfill has yet to reach. A backfill closes it
-/// in a fraction of a second, and the rows take a few megabytes per partition and view.
+/// When a backfill is within this many offsets of live ingestion, a range buffers the live rows for it. A backfill
+/// covers the distance in a fraction of a second, and the rows take a few megabytes per partition and view.
 pub const BACKFILL_TAIL_OFFSETS_MAX: u64 = 1 << 16;
 
 /// Offsets of a topic that a backfill reads before it turns to the next partition.

@@ -1,4 +1,11 @@
 //! Stored format of a range's manifest: its owner, positions and snapshot parts.
+//!
+//! A range is the set of keys whose hashes share a prefix of `bits` bits. A split gives its children longer prefixes.
+//! The owner is an incarnation (one run of a node's process), which claims the range and may release it to another. A
+//! snapshot consists of parts: a full base, followed by deltas.
+//!
+//! A control index numbers the changes to a cluster, which include new definitions and erasures of keys. As the index
+//! of an erasure, 0 means none.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +29,7 @@ pub struct Manifest {
     pub index: ControlIndex,
     /// Immutable objects, oldest first.
     pub parts: Vec<SnapshotPart>,
-    /// Distinguishes writes of equal content, which resolves a write with an unknown outcome.
+    /// A random number for each write. After a timeout, the writer reads it back to learn whether its write succeeded.
     pub nonce: Nonce,
 }
 
@@ -93,6 +100,7 @@ impl Manifest {
     /// The size of the snapshot. For an inherited part, only this range's share is counted.
     #[must_use]
     pub fn bytes(&self) -> u64 {
+        // Each additional prefix bit halves the range's share of its ancestor.
         self.parts.iter().map(|part| part.bytes >> (self.range.bits - self.location_of(part).0.bits)).sum()
     }
 

@@ -1,6 +1,9 @@
 //! Mutations: deliberate bugs in single rules, which tests and the simulator must detect.
 //!
 //! Unless their cargo feature is enabled, every check is the constant `false`.
+//!
+//! A prefix such as `A1` names the failure trace in docs/internals/protocols.md that the mutation reproduces. The
+//! descriptions use the terms of that page and of docs/concepts/glossary.md.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -309,6 +312,7 @@ impl Mutation {
 /// that every build checks all of it; the optimizer removes the rest.
 pub const AVAILABLE: bool = cfg!(feature = "plants");
 
+/// The discriminant of the enabled mutation, or `u32::MAX` for none.
 static CHOSEN: AtomicU32 = AtomicU32::new(u32::MAX);
 
 /// Whether the mutation is enabled; always false unless [`AVAILABLE`].

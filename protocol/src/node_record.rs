@@ -1,5 +1,8 @@
-//! Stored format of the positions of a node's idle ranges, which spares them a manifest write just to advance offsets.
-//! The record is part of the node's [lease](crate::lease) and is frozen with it.
+//! Stored format of the log positions of a node's idle ranges.
+//!
+//! Each range of keys has a manifest, the stored object with its snapshot and positions. A range is idle if it has had
+//! no events since its snapshot. Recording its positions here saves a manifest write that would only advance offsets.
+//! The record is part of the node's [lease](crate::lease), and cannot change after the lease has ended.
 
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +58,8 @@ impl NodeRecord {
     #[must_use]
     pub fn is_newer_than(&self, manifest: &Manifest) -> bool {
         let version = ManifestVersion::of(manifest);
+        // Versions have no order. A different version is taken as later if the record has offsets beyond the
+        // manifest's.
         let of_range = |group: &&PositionGroup| group.versions.iter().any(|other| other.range == version.range);
         let group = self.groups.iter().find(of_range).filter(|group| !group.versions.contains(&version));
         group.is_some_and(|group| !all_offsets(&manifest.positions).covers(&all_offsets(&group.positions)))

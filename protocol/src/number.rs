@@ -1,4 +1,7 @@
 //! Parses integers and decimals to unscaled integers without using floats.
+//!
+//! The scale is the number of digits after the point, and the unscaled integer is the value times 10^scale. For
+//! example, 12.5 at scale 2 is 1250.
 
 mod spelling;
 
@@ -18,7 +21,7 @@ pub const WIDE_MAX: u128 = 10u128.pow(WIDE_DIGITS as u32) - 1;
 /// Domain of a field that is used as a number and declares no type.
 pub const DEFAULT_DOMAIN: NumericDomain = NumericDomain::Decimal(6);
 
-/// The representation of a measure's numbers.
+/// The type of exact numbers, which determines their scale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NumericDomain {
     Int,
@@ -30,7 +33,7 @@ pub enum NumericDomain {
 pub enum ParsedNumber {
     /// value x 10^scale, rounded half even.
     Unscaled(i64),
-    /// A number, but not a finite one of the domain (NaN, Inf, out of range): counts in `n_bad`.
+    /// A number, but not a finite one of the domain: NaN, infinite or out of range.
     Bad,
     NotANumber,
 }
@@ -63,6 +66,7 @@ impl NumericDomain {
         };
 
         match mantissa.round(i64::from(self.scale())) {
+            // The magnitude of `i64::MIN` is one more than `i64::MAX`.
             Some(magnitude) if negative && magnitude <= i64::MAX as u128 + 1 => {
                 ParsedNumber::Unscaled((magnitude as i128).wrapping_neg() as i64)
             }
@@ -90,6 +94,7 @@ pub fn digits_beyond(text: &str, scale: u8) -> Option<usize> {
         return None;
     }
 
+    // `shortest` writes the number without an exponent and without needless zeros.
     let text = shortest(text)?;
     let digits = text.split_once('.').map(|(_, fraction)| fraction.len()).filter(|digits| *digits > scale.into())?;
     let significant = text.bytes().skip_while(|byte| !matches!(byte, b'1'..=b'9')).filter(u8::is_ascii_digit).count();
@@ -187,22 +192,23 @@ impl<'a> Mantissa<'a> {
 
     /// The magnitude x 10^scale, half even; `None` if it has more than [`WIDE_DIGITS`] before rounding.
     fn round(&self, scale: i64) -> Option<u128> {
-        // Digits before the cut are accumulated. The next one decides the rounding, and the rest only break ties.
+        // `cut` is the number of digits before the point after scaling. These digits are accumulated. The next one
+        // decides the rounding, and the rest only break ties.
         let cut = self.whole.len() as i64 + self.exponent + scale;
         let mut magnitude = 0u128;
         let mut next = 0u8;
-        let mut more = false;
+        let mut has_nonzero_rest = false;
         for (at, byte) in self.whole.iter().chain(self.fraction).enumerate() {
             let digit = byte - b'0';
             match (at as i64).cmp(&cut) {
                 std::cmp::Ordering::Less if magnitude > WIDE_MAX / 10 => return None,
                 std::cmp::Ordering::Less => magnitude = magnitude * 10 + u128::from(digit),
                 std::cmp::Ordering::Equal => next = digit,
-                std::cmp::Ordering::Greater => more |= digit != 0,
+                std::cmp::Ordering::Greater => has_nonzero_rest |= digit != 0,
             }
         }
 
-        // Pad with zeros if the digits end before the cut.
+        // Pad with zeros if the digits end before the cut. Zero is skipped, because no overflow would end a long loop.
         let missing = cut - (self.whole.len() + self.fraction.len()) as i64;
         if magnitude != 0 {
             for _ in 0..missing.max(0) {
@@ -213,8 +219,9 @@ impl<'a> Mantissa<'a> {
             }
         }
 
+        // A deliberate bug that only the simulator enables.
         let half_up = mutations::enabled(Mutation::RoundHalfUp);
-        let up = next > 5 || (next == 5 && (more || half_up || magnitude % 2 == 1));
+        let up = next > 5 || (next == 5 && (has_nonzero_rest || half_up || magnitude % 2 == 1));
         Some(magnitude + u128::from(up))
     }
 }

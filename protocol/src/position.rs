@@ -1,4 +1,6 @@
 //! Positions in partitions: next offset, maximum event time, record counters and the last record.
+//!
+//! A backfill partition is virtual: its offset records how far a backfill has reread a real partition.
 
 mod point;
 
@@ -68,7 +70,7 @@ pub struct PartitionCounters {
 }
 
 impl PartitionCounters {
-    /// Whether every record is counted in exactly one category (law 6).
+    /// Whether every record is counted in exactly one category.
     #[must_use]
     pub fn balanced(&self) -> bool {
         self.records == self.late + self.dead_lettered + self.tombstones + self.unmatched + self.routed
@@ -134,12 +136,14 @@ pub struct RecordFingerprint {
 /// Ignores the timestamp where possible, because Redpanda's compaction may shift the timestamps of retained records.
 impl PartialEq for RecordFingerprint {
     fn eq(&self, other: &Self) -> bool {
+        // Compare the hash of the content if there is one (`Ok`), and otherwise the whole checksum (`Err`).
         let identity = |record: &Self| (record.offset, record.leader_epoch, record.of_content().ok_or(record.checksum));
         identity(self) == identity(other)
     }
 }
 
 impl RecordFingerprint {
+    /// `parts` are the key and the payload of the record.
     #[must_use]
     pub fn new(
         offset: Offset,
@@ -177,8 +181,8 @@ impl RecordFingerprint {
     }
 }
 
-/// The state from which a log reader starts, and which a range stores per partition. An offset alone is not enough
-/// (trace A5).
+/// The state from which reading a partition resumes. An offset alone is not enough, because the maximum event time
+/// decides which records are late (trace A5).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionPosition {
     /// Next offset to apply.
@@ -187,8 +191,9 @@ pub struct PartitionPosition {
     pub max: Timestamp,
     /// The counters of the records before `next`.
     pub counters: PartitionCounters,
-    /// The last record before `next`, if it was read from Kafka at format level 3. It is encoded after the object that
-    /// has the position ([`StoredRecord::fingerprints`](crate::codec::StoredRecord::fingerprints)).
+    /// The last record before `next`, if it was read from Kafka at format level 3 or higher. The fingerprint is encoded
+    /// after the object that has the position
+    /// ([`StoredRecord::fingerprints`](crate::codec::StoredRecord::fingerprints)).
     #[serde(skip)]
     pub last: Option<RecordFingerprint>,
 }
@@ -231,6 +236,7 @@ pub type RangePositions = BTreeMap<RangeId, PartitionPositions>;
 /// The offsets of the log's partitions, as in a token. Backfill partitions are omitted.
 #[must_use]
 pub fn offsets(positions: &PartitionPositions) -> OffsetVector {
+    // Backfill partitions sort after all others.
     let live = positions.iter().take_while(|(partition, _)| !partition.is_backfill());
     OffsetVector(live.map(|(partition, position)| (*partition, position.next)).collect())
 }
@@ -269,7 +275,7 @@ pub fn common<'a>(all: impl IntoIterator<Item = &'a PartitionPositions>) -> Part
     common
 }
 
-/// T(v) of a source: the largest accepted event time of its partitions; the only clock of its views' state.
+/// The largest accepted event time in the partitions of a source. The state of its views follows only this clock.
 #[must_use]
 pub fn t_max(positions: &PartitionPositions, source: SourceId) -> Timestamp {
     let of_source = positions.iter().filter(|(partition, _)| partition.source() == source);

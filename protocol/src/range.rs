@@ -92,6 +92,7 @@ impl RangeId {
         if bits == 0 { 0 } else { u64::MAX << (64 - u32::from(bits)) }
     }
 
+    /// Shifts an index of `bits` bits to the top of a prefix. 0 bits are special, because a shift by 64 would overflow.
     fn align(index: u64, bits: u8) -> u64 {
         if bits == 0 { 0 } else { index << (64 - u32::from(bits)) }
     }
@@ -137,6 +138,7 @@ impl RangeSet {
     #[must_use]
     pub fn contains_hash(&self, hash: KeyHash) -> bool {
         // The candidate is the last range that starts at or before the hash: ranges do not overlap.
+        // `bits: u8::MAX` makes the bound sort after every range with the same prefix.
         let end = RangeId { prefix: hash.0, bits: u8::MAX };
         self.0.range(..=end).next_back().is_some_and(|range| range.contains(hash))
     }
@@ -170,6 +172,7 @@ impl RangeSet {
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         let mut rest = Self::default();
+        // Halve each partly covered range until its pieces lie entirely inside or outside of `other`.
         let mut open: Vec<RangeId> = self.iter().collect();
         while let Some(range) = open.pop() {
             if !other.overlaps(range) {

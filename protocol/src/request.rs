@@ -140,6 +140,7 @@ impl TypedRequestColumns {
             TypedRequestValue::List(list) => list.bytes(),
             _ => size_of_val(value),
         };
+        // A column with a single value is shared, and does not grow with the entities.
         self.0.iter().filter(|column| column.len() > 1).filter_map(|column| column.iter().map(bytes).max()).sum()
     }
 
@@ -228,7 +229,8 @@ fn listed(names: &[String]) -> String {
     if names.is_empty() { "they have none".to_owned() } else { format!("available: {}", names.join(", ")) }
 }
 
-/// Converts the request values of a read for each of `views` (read indexes), in order.
+/// Converts the request values of a read for each of `views`, in order. `views` are indexes into the plan's views
+/// followed by its joined views.
 ///
 /// # Panics
 /// If the plan has no such view.
@@ -242,8 +244,10 @@ pub fn values(
     views.iter().map(|view| of_view(plan.reads().readable(*view), columns)).collect()
 }
 
-/// Converts the request values of one entity of `view`. `sent` looks up each declared name. A list of records
-/// may also come whole, under its own name.
+/// Converts the request values of one entity of `view`. `sent` looks up each declared name.
+///
+/// A list of records, such as `cart`, is declared as one list for each field, such as `cart_price`, whose `records` is
+/// `cart`. The caller may send either these lists or the whole `cart`.
 ///
 /// # Panics
 /// If the plan has no such view.
@@ -306,8 +310,10 @@ fn check(
             return Err(RequestValueError::Duplicate(owned()));
         }
 
+        // Whether every view that declares the name declares a list or a vector.
         let is_list = declared().all(|known| known.name != *name || !ResultType::from(known.kind).is_scalar());
-        if values.len() != entities && !(is_list && matches!(values[..], [RawRequestValue::List(_)])) {
+        let is_one_list_for_all = is_list && matches!(values[..], [RawRequestValue::List(_)]);
+        if values.len() != entities && !is_one_list_for_all {
             return Err(RequestValueError::LengthMismatch { name: owned(), count: values.len(), entities });
         }
 
@@ -328,7 +334,7 @@ fn check(
 
 fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<TypedRequestColumns, RequestValueError> {
     let mut items = 0;
-    let typed = |RequestValue { name, kind, .. }: &RequestValue| {
+    let convert_column = |RequestValue { name, kind, .. }: &RequestValue| {
         let Some(column) = columns.iter().find(|column| column.name == *name) else { return Ok(Vec::new()) };
         let values = column.values.iter().enumerate().map(|(row, raw)| {
             let typed = TypedRequestValue::convert(raw, *kind).map_err(|found| RequestValueError::TypeMismatch {
@@ -344,7 +350,7 @@ fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<T
         values.collect()
     };
 
-    let typed = TypedRequestColumns(view.request().iter().map(typed).collect::<Result<_, _>>()?);
+    let typed = TypedRequestColumns(view.request().iter().map(convert_column).collect::<Result<_, _>>()?);
     lists::check_records(view.request(), &typed).map(|()| typed)
 }
 

@@ -1,7 +1,10 @@
 //! Rows and row batches. A row is the typed contribution of a record to one entity of one view.
 //!
-//! A batch consists of flat arrays, so that a frame needs few allocations and is read sequentially. Event ids and texts
-//! are stored separately and take no space in rows without them.
+//! A view has numbered measures, each an aggregated value with a filter, and a row has the input of each measure. A
+//! trigger row instead carries the fields of an event to a sink.
+//!
+//! A batch consists of flat arrays, so that it needs few allocations and is read sequentially. Event ids and texts are
+//! stored separately and take no space in rows without them.
 
 mod packed;
 mod place;
@@ -19,7 +22,8 @@ use crate::time::Timestamp;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
     pub partition: PartitionId,
-    /// In the state of an entity, where it only orders rows, this is [`RowPlace::word`].
+    /// The offset of the record. The state of an entity stores [`RowPlace::word`] here instead, which also orders the
+    /// rows within a record.
     pub offset: Offset,
 }
 
@@ -30,11 +34,11 @@ pub struct RowHead {
     pub hash: KeyHash,
     /// Event time.
     pub ts: Timestamp,
-    /// The row's place within the partition of its frame.
+    /// The offset of the row's record, and the row's number within that record.
     pub place: RowPlace,
     /// Bit m: the row counts for measure m (its filter matches and its value, if any, is not null).
     pub present: u64,
-    /// Bit m: the value is invalid (not a finite number of the domain, or too long a text) and counts in `n_bad`. A
+    /// Bit m: the value is invalid (not a finite number of its type, or too long a text), and is only counted as bad. A
     /// subset of `present`.
     pub bad: u64,
     /// Index into the plan's views. An index beyond the views denotes the trigger row of a sink.
@@ -62,7 +66,7 @@ impl EventId {
         Self { hash: xxh3_128(text.as_bytes()), max_before }
     }
 
-    /// The id of one of the rows that share this id.
+    /// A distinct id for row number `row` of a record that yields several rows but has only one id.
     #[must_use]
     pub fn of_row(self, row: usize) -> Self {
         Self { hash: xxh3_128_with_seed(&self.hash.to_le_bytes(), row as u64), ..self }
@@ -85,7 +89,7 @@ pub struct Row<'a> {
     pub id: Option<&'a EventId>,
 }
 
-/// The texts of one row, in order of measure.
+/// The texts of one row, in order of measure. Each is preceded by a character whose code point is its length in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PackedTexts<'a>(&'a str);
 
@@ -129,6 +133,7 @@ pub struct TextBuffer(String);
 impl TextBuffer {
     /// Appends a text of a measure, or a longer one of a trigger row.
     pub fn push(&mut self, text: &str) {
+        // The surrogates begin at 0xd800, and are not valid characters.
         debug_assert!(text.len() < 0xd800, "a length is a character");
         self.0.extend(char::from_u32(text.len() as u32));
         self.0.push_str(text);

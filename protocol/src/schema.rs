@@ -1,4 +1,7 @@
 //! The schemas of binary records: their ids, their stored form, and the parsers [`avro`] and [`protobuf`].
+//!
+//! A format level is the version that all nodes of a cluster support. Level 2 introduced binary records, and level 3
+//! corrected how some schemas are read.
 
 pub mod avro;
 mod id;
@@ -43,7 +46,7 @@ pub struct SchemaDocument {
     pub references: Vec<(String, Vec<u8>)>,
 }
 
-/// The registry's first answer for an id. It is never changed or deleted.
+/// The schema registry's first answer for an id, which is stored and never changed or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownSchema {
     /// `None` if the registry did not have the id.
@@ -86,6 +89,7 @@ impl ParsedSchema {
     #[must_use]
     pub fn needed_level(&self) -> FormatLevel {
         match self {
+            // The schema imports a built-in `.proto` file that older releases lack.
             Self::Protobuf(schema) if schema.has_new_import => FormatLevel::THREE,
             _ => FormatLevel::TWO,
         }
@@ -113,6 +117,7 @@ impl ParsedSchema {
                 records.map(|of| each(schema.type_name(*of), &|path| schema.has_path(*of, path))).collect()
             }
             Self::Protobuf(schema) => {
+                // `own` has the messages that the file itself declares, as opposed to imported ones.
                 let messages = schema.own.iter().copied();
                 messages.map(|of| each(&schema.messages[of].full_name, &|path| schema.has_path(of, path))).collect()
             }

@@ -10,8 +10,12 @@
 //! Numbers are varints. Bytes that may be absent are preceded by their length plus one, or else by 0. From format
 //! level 4 on, the head is of another kind, which also has the `ledger`.
 //!
-//! A derived log has the same segments. Its records have the offsets of their parent, so each is preceded by its
-//! offset, its log timestamp, and whether it is admitted.
+//! A derived log, which has the events of a parent source together with looked-up values, uses the same segments. The
+//! records keep the offsets of their parent, so each is preceded by its place: its offset, its log timestamp, and
+//! whether it bypasses the lateness check (`admit`).
+//!
+//! A table is dated if its rows have a timestamp of their own. The ledger is what the loader remembers about its loads
+//! and source files.
 
 mod ledger;
 mod version;
@@ -77,7 +81,8 @@ pub struct LoaderCursor {
     pub rules: u64,
     /// `None` until the first load has ended.
     pub first_load: Option<FirstLoad>,
-    /// Whether the log has a deletion, after which no row is dated back.
+    /// Whether the log has a deletion. Until then, the first load backdates its rows, so that they also answer reads of
+    /// the past.
     pub has_deletion: bool,
     /// In a dated table, the latest expiry time of the rows that had already expired when they were found.
     pub expired_until: Option<Timestamp>,
@@ -265,6 +270,7 @@ impl TableSegment {
             segment.records.push(TableRecord::take(&mut input)?);
         }
 
+        // A table log has a record at each offset but the last. The offsets of a derived log may have gaps.
         let is_whole = is_derived
             || segment.records.len() as Offset == segment.head.end.saturating_sub(segment.head.first).saturating_sub(1);
         is_whole.then_some(segment).ok_or(CorruptState("a segment has another number of records than its head"))

@@ -1,5 +1,8 @@
 //! Timestamps and spans in microseconds UTC. [`zone`] provides time zones; [`epoch`] and [`civil`] read other
 //! notations than RFC 3339.
+//!
+//! The range of `jiff` ends 26 hours before the end of the year 9999. `cycle` handles these hours by shifting them back
+//! 400 years, after which the calendar repeats. `cycle::split` returns a `jiff` time and the years it was shifted by.
 
 pub mod civil;
 mod cycle;
@@ -77,6 +80,7 @@ impl Timestamp {
 
     /// Parses RFC 3339 (`2026-01-01T12:00:00.000001+02:00`), truncating to microseconds.
     pub fn parse(text: &str) -> Result<Self, TimeError> {
+        // A fast path for times in UTC.
         if let Some(timestamp) = utc::parse(text.as_bytes()) {
             return Ok(timestamp);
         }
@@ -172,6 +176,7 @@ impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match cycle::split(*self) {
             Some((same, 0)) => write!(f, "{same}"),
+            // Replace the four digits of the shifted year.
             Some((earlier, _)) => write!(f, "{LAST_YEAR}{}", &earlier.to_string()[4..]),
             None => write!(f, "{}us", self.0),
         }

@@ -46,12 +46,14 @@ impl StoredRecord for UsageRecord {
 }
 
 impl LastRead {
+    /// The encoded size: the time, the length of the identity, and the identity.
     fn bytes(&self) -> usize {
         2 * NUMBER_BYTES + self.identity.len()
     }
 }
 
 impl UsageSubject {
+    /// The encoded size: the variant, the length of each name, the number of reads, and the names.
     fn bytes(&self) -> usize {
         match self {
             Self::Feature { view, feature } => 4 * NUMBER_BYTES + view.len() + feature.len(),
@@ -160,6 +162,7 @@ impl UsageRecord {
         let mut retained = Self::default();
         let mut bytes = 0;
         for (rank, subject, read) in ranked {
+            // The subject is counted with its first read.
             bytes += read.bytes() + if rank == 0 { subject.bytes() } else { 0 };
             if bytes > RECORD_BYTES_MAX {
                 break;

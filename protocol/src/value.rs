@@ -1,4 +1,7 @@
 //! The results of a read: values, statuses and accuracy flags.
+//!
+//! A row is one event of an entity in a view. The category limit is the number of distinct values that are counted
+//! individually.
 
 mod compact;
 mod packed;
@@ -82,7 +85,8 @@ pub enum ValueStatus {
     OutsideMaxAge,
     /// No row of the view lies in its longest window; the value is null.
     NotFound,
-    /// The evaluation time is more than the source's slack before its newest event; use a training set instead.
+    /// The evaluation time is further behind the newest event than the source's `slack` allows; use a training set
+    /// instead.
     OutOfRange,
     /// The category limit or the 38 digits of a sum were exceeded; the value is null or partial.
     Overflow,
@@ -115,8 +119,8 @@ impl ValueStatus {
     }
 }
 
-/// Whether the requested evaluation time was used exactly, including the preceding tick for features that exclude the
-/// current event.
+/// Whether the requested evaluation time was used exactly. Features that exclude the current event are evaluated one
+/// microsecond earlier, and that time must be exact too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EdgePrecision {
     Exact,
@@ -135,7 +139,7 @@ pub struct FeatureReading<V = Value> {
     pub inexact_input: bool,
     /// The window may lack events, for example those from before the feature was added.
     pub partial_coverage: bool,
-    /// The tail of an exact window was rounded down to its hop, because there are too many rows near it.
+    /// The start of an exact window was rounded down, because too many rows lie near it.
     pub rounded: bool,
 }
 

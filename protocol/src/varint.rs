@@ -18,7 +18,7 @@ pub fn put(out: &mut Vec<u8>, mut value: u128) {
 
 /// Appends a signed integer.
 pub fn put_signed(out: &mut Vec<u8>, value: i128) {
-    put(out, (value << 1 ^ value >> 127) as u128);
+    put(out, ((value << 1) ^ (value >> 127)) as u128);
 }
 
 /// A cursor over untrusted bytes. All methods return [`CorruptState`] for truncated or invalid input.
@@ -47,8 +47,10 @@ impl<'a> ByteReader<'a> {
         loop {
             let byte = self.take(1)?[0];
             let bits = u128::from(byte & 0x7f);
-            // Reject bits beyond 128, and a needless trailing zero byte.
-            if shift > 126 || shift == 126 && bits > 3 || byte == 0 && shift > 0 {
+            // At a shift of 126, only two more bits fit.
+            let exceeds_128_bits = shift > 126 || (shift == 126 && bits > 3);
+            let is_needless_zero = byte == 0 && shift > 0;
+            if exceeds_128_bits || is_needless_zero {
                 return Err(CorruptState("an integer is not encoded in its shortest form"));
             }
             value |= bits << shift;

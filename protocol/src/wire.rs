@@ -17,7 +17,7 @@ pub use self::read_request::{BorrowedRequest, RequestedEntity};
 
 /// The path of the call `GetFeatures`.
 pub const GET_FEATURES: &str = "/featuregrid.v1.FeatureGrid/GetFeatures";
-/// The trailer of a read that a node has refused because it is overloaded. Its value is the reason.
+/// The trailer with the reason why an overloaded node has refused a read.
 pub const OVERLOADED_TRAILER: &str = "featuregrid-overloaded";
 
 /// The status for a message that cannot be parsed, with the code that gRPC prescribes.
@@ -70,7 +70,7 @@ impl v1::GetDefinitionsResponse {
 }
 
 impl v1::Range {
-    /// Whether the owner differs from the node that placement selects.
+    /// Whether the owner of this range of keys differs from its desired owner, which is the first node of `placed`.
     #[must_use]
     pub fn is_misplaced(&self) -> bool {
         self.placed.first() != Some(&self.owner)

@@ -74,6 +74,7 @@ impl YamlFile {
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let file = Self::parse_unchanged(text);
+        // The parser rejects a tab after a colon with this message, although YAML allows it. Retry with spaces.
         let is_about_tab = |why: &str| why.starts_with("':' must be followed");
         let tab_problem = file
             .problems
@@ -265,6 +266,7 @@ fn anchor_or_tag(event: &Event<'_>) -> Option<YamlProblem> {
         return None;
     };
     let is_on_scalar = matches!(event, Event::Scalar(..));
+    // The parser numbers anchors from 1, and uses 0 for none.
     if *anchor != 0 {
         return Some(YamlProblem::Anchor { is_on_scalar });
     }

@@ -1,6 +1,8 @@
 //! The loader state that is stored with each segment of a derived log (PROTOCOLS L R1).
 //!
 //! The loader of a derived source copies the parent's records into that log, together with their looked-up values.
+//! A segment is one file of the log. A value that could not be looked up exactly is marked, and a later repair
+//! recomputes it. A value is unfilled if its view was not ready.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -42,9 +44,11 @@ impl Default for DerivedCursor {
 pub struct LoaderCounts {
     pub copied: u64,
     pub refused: u64,
-    /// `later`, `rounded` and `unfilled` count lookups by their `LookupMark`. `Inherited` is counted as unfilled.
+    /// Lookups that were read at the current time, because the event's time was out of range.
     pub later: u64,
+    /// Lookups whose evaluation time was rounded down.
     pub rounded: u64,
+    /// Lookups with the mark `Unfilled` or `Inherited`.
     pub unfilled: u64,
     /// Lookups that had a key but found nothing.
     pub missed: u64,
@@ -66,5 +70,6 @@ impl AddAssign for LoaderCounts {
 pub struct RecordPlace {
     pub offset: Offset,
     pub log_timestamp: Timestamp,
+    /// Whether the record bypasses the lateness check, as a replayed dead letter does.
     pub admit: bool,
 }

@@ -6,9 +6,13 @@
 //! block   zstd of (offset, length, encoded lookups) per record | skippable zstd frame with the block's place
 //! ```
 //!
-//! A block is named by its hash, and an index is created only if absent, so all readers of a fill get the same values.
+//! A block holds the values of a fixed interval of records, which is called its place. A block is named by its hash,
+//! and an index is created only if absent, so all readers of a fill get the same values.
+//!
 //! An erasure rewrites blocks to empty the entries of erased records. Two places must therefore never share a block,
 //! even if their values are equal, which is why each block includes its place.
+//!
+//! A value needs a repair, which is another fill, if it is marked as approximate.
 
 use std::collections::BTreeMap;
 
@@ -47,6 +51,7 @@ impl BlockPlace {
     /// The block that covers a record of `source`, and the record's offset within that block.
     #[must_use]
     pub fn of(source: &SourcePlan, partition: PartitionId, offset: Offset) -> (Self, Offset) {
+        // Events that were imported from files form a virtual partition, whose offsets number the rows of all imports.
         let import = source.past.import.as_ref().filter(|_| partition.is_import());
         let (sequence, offset) = match import.and_then(|import| import.interval_of_row(offset)) {
             Some(interval) => (RecordSequence::Import(interval.id), interval.stored_row(offset)),
@@ -64,6 +69,7 @@ impl BlockPlace {
     /// Reads the place that [`LookupBlock::encode_at`] wrote into a stored block.
     #[must_use]
     pub fn of_block(stored: &[u8]) -> Option<Self> {
+        // Remove the trailer that a block has if an erasure has rewritten it.
         let content = rewritten::unseal(stored).map_or(stored, |file| file.content);
         let compressed_bytes = zstd::zstd_safe::find_frame_compressed_size(content).ok()?;
         let frame = content.get(compressed_bytes..)?;
@@ -88,7 +94,8 @@ pub struct FillIndex {
     pub blocks: BTreeMap<BlockPlace, BlockId>,
     /// The offset before which no value needs a repair, by partition number.
     pub ends: BTreeMap<u32, Offset>,
-    /// Whether some values before `ends` still need a repair, because they come from a derived view that was flagged.
+    /// Whether some values before `ends` still need a repair, because the view that they were read from had approximate
+    /// lookups itself.
     pub has_inherited: bool,
     /// The number of lookups that this fill computed.
     pub computed: u64,
@@ -141,6 +148,7 @@ impl LookupBlock {
         zstd::decode_all(bytes).ok().and_then(|plain| Self::take(&plain).ok()).ok_or(CodecError::Body(Self::NAME))
     }
 
+    /// Parses a decompressed block. Offsets and lengths are varints, which `put` writes and `small` reads.
     fn take(plain: &[u8]) -> Result<Self, CorruptState> {
         let mut input = ByteReader(plain);
         let mut records = Vec::new();

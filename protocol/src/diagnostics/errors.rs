@@ -61,7 +61,8 @@ impl fmt::Display for DefinitionErrors {
 pub(crate) struct ErrorCollector {
     list: Vec<(TextLocation, String)>,
     more: usize,
-    /// The level of the cluster that the file is meant for. Without one, everything is allowed.
+    /// The format level of the cluster that the file is meant for: the version that all its nodes support. Without one,
+    /// all syntax is allowed.
     level: Option<FormatLevel>,
     /// Empty unless the text consists of several files.
     pub(crate) files: Vec<FileStart>,
@@ -130,7 +131,8 @@ impl ErrorCollector {
         }
     }
 
-    /// Removes the advice, which may suggest names, from the errors at `place`.
+    /// Removes the advice, which may suggest names, from the errors at `place`. Messages have the form `PROBLEM;
+    /// ADVICE`.
     pub(crate) fn drop_advice(&mut self, place: TextLocation) {
         for (_, message) in self.list.iter_mut().filter(|(at, _)| *at == place) {
             message.truncate(message.find("; ").unwrap_or(message.len()));

@@ -97,10 +97,10 @@ impl<'t> SourceText<'t> {
         }
 
         // A block's location is its first non-space character, but leading empty lines are part of the value.
-        let empty = if style == YamlStyle::Block { value.len() - value.trim_start().len() } else { 0 };
-        let mut marks = vec![cursor.at; value[..empty].chars().count()];
-        for wanted in value[empty..].chars() {
-            // A line break with its indentation is one space of the value; the rest is skipped here.
+        let leading_whitespace = if style == YamlStyle::Block { value.len() - value.trim_start().len() } else { 0 };
+        let mut marks = vec![cursor.at; value[..leading_whitespace].chars().count()];
+        for wanted in value[leading_whitespace..].chars() {
+            // Skip characters of the file that are not in the value, such as the indentation after a folded line break.
             while cursor.peek().is_some_and(|found| !cursor.is(found, wanted, style)) {
                 cursor.advance(1);
             }
@@ -132,6 +132,7 @@ impl Cursor<'_> {
             || (found == '\\' && style == YamlStyle::DoubleQuoted)
     }
 
+    /// The length of the escape at the cursor, with its backslash: `\xNN`, `\uNNNN`, `\UNNNNNNNN`, or one like `\n`.
     fn escape_len(&self) -> usize {
         match self.rest.chars().nth(1) {
             Some('x') => 4,

@@ -1,5 +1,8 @@
 //! All erasures of a cluster, with an index for finding the erasures of a key by its digest.
 //!
+//! An erasure removes the data of some keys. Like a change of the definitions, it is a numbered entry of the control
+//! log, and each entry has a plan (the compiled definitions).
+//!
 //! A node holds the plans of all control entries, and each plan has its own list. A separate index for each would take
 //! quadratic memory. Instead, the lists share immutable sorted runs of digests, as in a log-structured merge tree: each
 //! erasure adds a run, and eight runs that cover the same number of erasures are merged into one.
@@ -87,9 +90,11 @@ impl ErasureList {
 
     /// Finds the latest erasure of a value whose control index is in the range `among`.
     pub fn find(&self, join_key: &str, value: &[u8], among: &impl RangeBounds<ControlIndex>) -> Option<&Arc<Erasure>> {
+        // All erasures have the salt of the first one.
         let first = self.erasures.first().filter(|_| self.join_keys.contains(join_key))?;
         let digest = first.request.salt.digest(join_key, value);
 
+        // Runs, and equal digests within a run, are oldest first. A reverse scan finds the latest erasure first.
         let listed = self.runs.iter().rev().flat_map(|run| {
             let end = run.partition_point(|entry| entry.digest <= digest);
             run[..end].iter().rev().take_while(|entry| entry.digest == digest)

@@ -1,7 +1,7 @@
 //! The stored progress of the background work that removes erased data (format level 4).
 //!
-//! Each step is recorded as the control index of the latest erasure for which it is done, or 0. The step is then also
-//! done for all earlier erasures.
+//! An erasure is identified by its control index, its number among all changes to the cluster. Each step is recorded as
+//! the index of the latest erasure for which it is done, or 0. The step is then also done for all earlier erasures.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::ids::ControlIndex;
 /// The progress of the steps in the object store. The owner of the first range writes this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureProgress {
-    /// Every range has a snapshot from after the erasure, which needs no earlier part.
+    /// Every key range has a full snapshot from after the erasure, which needs no earlier snapshot file (part).
     pub rebased: ControlIndex,
     /// The snapshot parts from before the erasure have been deleted.
     pub collected: ControlIndex,
@@ -25,7 +25,8 @@ pub struct ErasureProgress {
 /// How far an unfinished pass over the objects has got.
 ///
 /// The checkpoint is stored as a line of [`ErasureProgress::problems`], because the record cannot gain a field at
-/// format level 4. Release 0.3.0 shows the line and starts the pass again. Its wording is therefore a stored format.
+/// format level 4. The wording of the line is therefore a stored format. Release 0.3.0 only displays the line, and
+/// starts the pass again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RewriteCheckpoint {
     pub erasure: ControlIndex,
@@ -60,8 +61,8 @@ impl ErasureProgress {
 /// The progress of the steps on one node. Each node writes its own record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeErasureProgress {
-    /// The incarnation that wrote the record. The record does not apply to a later one, which may use another data
-    /// folder.
+    /// The run of the node's process that wrote the record. The record does not apply to a later run, which may use
+    /// another data folder.
     pub boot: u64,
     /// All replicas on the node have reached the erasure's activation offsets.
     pub passed: ControlIndex,

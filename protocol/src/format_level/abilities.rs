@@ -1,6 +1,9 @@
 //! The format level at which each ability begins, for gates such as `level >= FormatLevel::BACKFILLS`.
 //!
-//! The syntax of definitions is not listed here. Its parser names each key together with the level that it needs.
+//! The format level is the version of what the nodes of a cluster may write and send. The level is raised only when all
+//! nodes support the new one, so that releases can be mixed during an upgrade.
+//!
+//! The syntax of definitions is not listed here. The parser names each key together with the level that it needs.
 
 use super::FormatLevel;
 

@@ -22,7 +22,8 @@ pub struct HistoryFileStart {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryStarts {
     pub sources: BTreeMap<String, BTreeMap<u32, HistoryFileStart>>,
-    /// The bounds of the events in deleted files that were replayed after an import. No import contains these events.
+    /// The bounds of the replayed events in deleted files, with the same keys as `sources`. An event is replayed if it
+    /// reached the log after its period had been imported, so the import cannot make up for its deletion.
     pub replayed: BTreeMap<String, BTreeMap<u32, ReplayedEvents>>,
 }
 

@@ -8,6 +8,10 @@
 //! ```
 //! The rows of all intervals are numbered consecutively. An interval that loses a part to a later import keeps its
 //! stored files, and names fewer of their rows.
+//!
+//! A control entry is one change to the cluster's definitions or imports. An import replaces only the log records
+//! before its cutover, the end of the log when the import began. An old event that is appended later is called
+//! replayed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,7 +32,7 @@ pub const HOLE_MIN: Span = Span::seconds(86_400);
 /// All imported events of a source, in at least one interval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedPast {
-    /// Shared, because a node keeps the plan of every control entry, and each append adds two.
+    /// Shared, because a node keeps a version of this list for every control entry, and each import adds two entries.
     #[serde(serialize_with = "serialize_intervals", deserialize_with = "deserialize_intervals")]
     intervals: SharedList<Arc<ImportInterval>>,
     /// The time of the oldest imported event; `None` if it was imported below format level 4.
@@ -62,13 +66,14 @@ pub struct LogCutover {
     /// The end offsets. Keyed by partition number, because a training set compiles its own definitions, which may
     /// number the sources differently.
     offsets: BTreeMap<u32, Offset>,
-    /// Each partition had reached this maximum event time by then.
+    /// The lowest of the partitions' maximum event times at the cutover.
     reached: Timestamp,
 }
 
 /// The bounds of some events of a partition that were replayed after the import of their times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplayedEvents {
+    /// The offset of the last such event.
     pub last: Offset,
     pub oldest: Timestamp,
     pub newest: Timestamp,
@@ -110,7 +115,7 @@ pub struct ImportChange {
 pub enum ImportScope {
     /// All earlier imports.
     All,
-    /// The time from `from` on.
+    /// The events from `from` to the import's `until`.
     Interval {
         from: Timestamp,
         /// The previously imported rows that are replaced.
@@ -135,7 +140,8 @@ impl ImportInterval {
         self.first_row + self.rows()
     }
 
-    /// Whether a record was appended to the log after this import had begun.
+    /// Whether this import precedes a record, which was thus appended to the log after the import had begun. A
+    /// partition that the cutover lacks had no records at that time.
     #[must_use]
     pub fn precedes(&self, partition: PartitionId, offset: Offset) -> bool {
         self.cutover
@@ -235,19 +241,22 @@ impl ImportedPast {
         cutovers.map(|cutover| cutover.reached).fold(self.until(), Timestamp::min).max(from)
     }
 
-    /// Recomputes [`Self::missing_before`] after an import that begins at `latest`. Moves the time back across the
-    /// intervals that now supply the missing events, and stops at the first hole of at least `HOLE_MIN`.
-    fn unfilled_before(&self, latest: Timestamp) -> Timestamp {
+    /// Recomputes [`Self::missing_before`] after an import that begins at `import_start`. Moves the time back across
+    /// the intervals that now supply the missing events, and stops at the first hole of at least `HOLE_MIN`.
+    fn unfilled_before(&self, import_start: Timestamp) -> Timestamp {
         let mut missing = self.missing_before;
         for interval in self.intervals().rev().filter(|interval| interval.from <= self.missing_before) {
-            let is_filled = interval.from == latest || interval.rows() > 0 && interval.newest <= missing;
-            let reached = if is_filled { interval.newest } else { interval.from };
-            if missing >= reached + HOLE_MIN {
+            // The new interval supplies events up to its newest one, and so does an interval whose rows all lie in the
+            // missing time. Any other interval is assumed to supply nothing.
+            let is_filled = interval.from == import_start || (interval.rows() > 0 && interval.newest <= missing);
+            let supplied_until = if is_filled { interval.newest } else { interval.from };
+            if missing >= supplied_until + HOLE_MIN {
                 break;
             }
             missing = interval.from - Span::TICK;
         }
 
+        // The time before the oldest imported event stays missing, and the result never moves forward.
         missing.max(self.oldest.map_or(Timestamp::MIN, |oldest| oldest - Span::TICK)).min(self.missing_before)
     }
 
@@ -274,6 +283,7 @@ impl ImportChange {
     #[must_use]
     pub fn replacing_all(source: SourceId, import: SourceImport) -> Self {
         let SourceImport { id, until, rows, newest, newest_missing } = import;
+        // Level 3 has one time for both cases: events are missing after the imported rows (a gap), or before them.
         let has_gap = newest_missing >= newest;
         Self {
             source,
@@ -314,8 +324,11 @@ impl ImportChange {
         let from = self.from(earlier);
         let earlier = earlier.filter(|_| self.scope != ImportScope::All);
         let old = earlier.map(|earlier| earlier.intervals.clone()).unwrap_or_default();
+
+        // The number of leading intervals that end before the new one begins.
         let unchanged = old.partition_point(|interval| interval.from < from && interval.until <= from.min(until));
         let end = earlier.map_or(0, ImportedPast::rows);
+        // The old rows that the new rows replace. Without any, the new rows are appended, and no interval is cut.
         let (replaced, newest_before) = match &self.scope {
             ImportScope::Interval { rows, newest_before, .. } => (rows.clone(), *newest_before),
             ImportScope::All | ImportScope::Addition => (end..end, Timestamp::MAX),
@@ -350,6 +363,7 @@ impl ImportChange {
             })
         });
 
+        // The oldest event changes only if the new rows come first.
         let oldest = earlier.filter(|_| first_row > 0).map_or(self.oldest, |earlier| earlier.oldest);
         let mut intervals = old.clone();
         intervals.truncate(unchanged);

@@ -1,4 +1,5 @@
-//! The place in the log at which a control entry takes effect: offsets, and the maximum event times before them.
+//! The place in the log at which a change of the definitions takes effect: offsets, and the maximum event times before
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ impl ActivationPoint {
         Self { offsets, maxima }
     }
 
-    /// The furthest of these positions in each partition.
+    /// The furthest of these positions in each partition. Ignores the virtual partitions that track backfill progress.
     #[must_use]
     pub fn furthest<'p>(positions: impl IntoIterator<Item = (&'p PartitionId, &'p PartitionPosition)>) -> Self {
         let mut point = Self::default();

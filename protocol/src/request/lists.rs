@@ -1,4 +1,8 @@
-//! Converts the request values that are lists or vectors. They come item by item, or as JSON.
+//! Converts the request values (inputs sent with a read) that are lists or vectors. A list arrives item by item, or as
+//! JSON.
+//!
+//! A list of records, such as `cart`, is declared as one list for each field, such as `cart_price`. The `records` of
+//! each such declaration is `cart`.
 
 use std::collections::BTreeMap;
 
@@ -95,8 +99,9 @@ pub(super) fn field_of(
     declared: &[RequestValue],
 ) -> Result<RawRequestValue<'static>, RequestValueError> {
     let is_declared = |field: &String| declared.iter().any(|value| value.name == field_name(records, field));
-    let field = |json: &str| {
+    let extract = |json: &str| {
         let objects: Vec<BTreeMap<String, &RawValue>> = serde_json::from_str(json).ok()?;
+        // The slice strips the prefix `RECORDS_` from `name`, which leaves the name of the field.
         let items = objects.iter().map(|object| match object.get(&name[records.len() + 1..]) {
             Some(item) => Some(item.get()),
             // An absent field is null, unless the object has an unknown member, which may be a misspelling.
@@ -107,7 +112,7 @@ pub(super) fn field_of(
 
     let list = match all {
         RawRequestValue::Null => Some(RawRequestValue::Null),
-        RawRequestValue::Composite(json) | RawRequestValue::Text(json) => field(json),
+        RawRequestValue::Composite(json) | RawRequestValue::Text(json) => extract(json),
         _ => None,
     };
     list.ok_or_else(|| RequestValueError::Malformed {
@@ -118,6 +123,8 @@ pub(super) fn field_of(
 
 /// The lists of the fields of one list of records must be equally long in each row.
 pub(super) fn check_records(declared: &[RequestValue], sent: &TypedRequestColumns) -> Result<(), RequestValueError> {
+    // The fields of one list are declared next to each other, so comparing adjacent declarations is enough. `sent.0`
+    // has one column for each declaration.
     for (at, pair) in declared.windows(2).enumerate() {
         if pair[0].records.is_none() || pair[0].records != pair[1].records {
             continue;

@@ -1,11 +1,12 @@
-//! Packs the values of a table row into the 64-bit words of a [`Row`](super::Row), which is also how pages store them.
+//! Packs the values of a table row into the 64-bit words of a [`Row`](super::Row), which is also how an entity stores
+//! them.
 //!
 //! The first word is a checksum of the record; a deletion has no words. The remaining words hold the fields as bytes: 0
 //! for null, or 1 followed by the encoded value. A list is its length followed by its items, each encoded like a field.
 //! The last word is padded with zeros.
 //!
-//! When a version is withdrawn, the earlier row that replaces it is prefixed with two words: [`RESTORED_ROW`] and the
-//! row's original time.
+//! When a version of a row is withdrawn, because its file no longer contains it, an earlier version is restored. The
+//! restored row is prefixed with two words: [`RESTORED_ROW`] and its original time.
 
 use crate::expression::ValueType;
 use crate::plan::{ResultType, TableRow};
@@ -35,12 +36,14 @@ pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
                 pack_value(item, out);
             }
         }
+        // A table has no histograms (`Counts`).
         Value::Null | Value::Counts(_) => {}
     }
 }
 
 /// The words of a row whose values are `packed`.
 pub fn row_words(checksum: u64, packed: &[u8]) -> impl Iterator<Item = i64> {
+    // Reads fewer than eight bytes as a little-endian word. `rest` yields at most one such chunk.
     let word = |bytes: &[u8]| bytes.iter().rev().fold(0, |word, byte| word << 8 | i64::from(*byte));
     let (whole, rest) = packed.as_chunks();
     std::iter::once(checksum as i64)
@@ -63,6 +66,7 @@ pub fn unpack_values(row: &TableRow, words: &[u64]) -> Result<Vec<Value>, Corrup
     let input = &mut ByteReader(&bytes);
     let values = row.fields.iter().map(|field| take_value(field.value.result_type(), input));
     let values = values.collect::<Result<_, _>>()?;
+    // Up to seven remaining bytes are padding.
     if input.0.len() >= 8 { Err(CorruptState("a row has trailing bytes")) } else { Ok(values) }
 }
 

@@ -1,4 +1,12 @@
 //! The place of a row in its partition: the offset of its record and, with `explode`, its number in that record.
+//!
+//! A source with `explode` turns each element of a list in a record into a row. In a source with `row_key`, a record
+//! replaces an earlier row, and its two rows are numbered in the same way.
+//!
+//! ```text
+//! single row:    0 | offset (63 bits)
+//! numbered row:  1 | offset (51 bits) | row number (12 bits)
+//! ```
 
 use serde::{Deserialize, Serialize};
 

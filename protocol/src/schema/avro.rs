@@ -32,7 +32,7 @@ impl AvroSchema {
         if let AvroType::Union(branches) = &self.types[*of] { branches } else { std::slice::from_ref(of) }
     }
 
-    /// Whether a value of the type can have something at the path. Lists on the way may be exploded.
+    /// Whether a value of the type `of` can have something at the path. A step is a name or a list index.
     pub(super) fn has_path(&self, of: usize, path: &[PathStep]) -> bool {
         let mut reached = BTreeSet::new();
         // Each entry is a type, and the number of path steps that lead to it.
@@ -43,8 +43,11 @@ impl AvroSchema {
                 continue;
             }
             match (&self.types[of], step.name()) {
+                // A text may contain JSON, in which the path continues.
                 (AvroType::Text, _) => return true,
                 (AvroType::Union(branches), _) => pending.extend(branches.iter().map(|branch| (*branch, steps))),
+                // An index is consumed by the list. A name applies to its items, because a source can explode the list
+                // into one event per item.
                 (AvroType::Array(item), name) => pending.push((*item, steps + usize::from(name.is_none()))),
                 (AvroType::Map(value), Some(_)) => pending.push((*value, steps + 1)),
                 (AvroType::Record(fields), Some(name)) => {
@@ -60,7 +63,7 @@ impl AvroSchema {
         false
     }
 
-    /// The schema as format level 2 reads it, without aliases and `big-decimal`.
+    /// The schema as older releases (format level 2) read it, without aliases and `big-decimal`.
     pub(super) fn at_level_two(mut self) -> Self {
         for of in &mut self.types {
             match of {
@@ -220,6 +223,7 @@ fn aliases(field: &Value) -> impl Iterator<Item = &str> {
     field["aliases"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
+/// Reads the required member `key` and converts it with `read`. Passing `Some` returns the JSON unchanged.
 fn member<'j, T>(json: &'j Value, key: &str, read: impl FnOnce(&'j Value) -> Option<T>) -> Result<T, String> {
     json.get(key).and_then(read).ok_or_else(|| format!("`{key}` is missing or not valid"))
 }

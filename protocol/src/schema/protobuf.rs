@@ -114,13 +114,16 @@ impl ProtobufSchema {
         self.messages[message].meaning == MessageMeaning::MapEntry
     }
 
-    /// Whether a message can have something at the path. Lists on the way may be exploded.
+    /// Whether a message can have something at the path. List indexes are ignored, because a repeated field has the
+    /// type of its items.
     pub(super) fn has_path(&self, message: usize, path: &[PathStep]) -> bool {
         let mut of = ProtobufType::Message(message);
         for name in path.iter().filter_map(PathStep::name) {
+            // A path can continue in no scalar except a text, which may contain JSON.
             let ProtobufType::Message(index) = of else { return of == ProtobufType::Text };
             let mut fields = self.messages[index].fields.iter();
             let field = match self.is_map_entry(index) {
+                // In a map, any name is a key, and leads to the entry's last field, the value.
                 true => fields.next_back(),
                 false => fields.find(|field| self.field_names[field.name] == name),
             };

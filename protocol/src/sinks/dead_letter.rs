@@ -16,16 +16,19 @@ pub struct SinkRecord {
     pub id: String,
     /// The log record that triggered this record.
     pub event: Option<Position>,
-    /// Whether this record replaces the one already sent for an interval. If so, `event` is its revision.
+    /// Whether a late event caused this record to replace the one already sent for an interval. If so, `event`
+    /// identifies the revision.
     pub is_correction: bool,
     /// Canonical key bytes.
     pub key: Vec<u8>,
-    /// One per slot of the sink.
+    /// One for each slot of the sink: its columns, followed by the values that only conditions and requests use.
     pub values: Vec<Value>,
     /// The evaluation time. Together with offsets and index it determines the features.
     pub at: Timestamp,
     pub offsets: OffsetVector,
+    /// The version of the definitions (the control index) under which the record was evaluated.
     pub index: ControlIndex,
+    /// Counts the owners of the key's range, so a later owner has a higher epoch.
     pub epoch: Epoch,
     /// Orders the evaluations of a range within an epoch.
     pub sequence: u64,

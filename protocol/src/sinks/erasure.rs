@@ -1,4 +1,7 @@
 //! Determines which records of a sink belong to an erased key (PROTOCOLS X R2 and R5).
+//!
+//! A record of a sink is a list of values, whose named positions are called slots. A cache is a sink, such as Redis, in
+//! which each record replaces the previous one of its entity.
 
 use std::sync::Arc;
 
@@ -33,6 +36,7 @@ impl<'p> ErasureRules<'p> {
         let key =
             |slot: SlotIndex| SinkKey { slot, name: sink.slots[slot].name.trim_start_matches("event."), field: None };
         let fields = self.plan.source(sink.source).map_or(&[][..], |source| &source.fields);
+        // The other kind of input, `EventInput::Key`, is a join key, which the views already list.
         let values = sink.inputs.iter().filter(|(_, input)| matches!(input, EventInput::Value(_)) && !sink.is_cache());
         let values = values.map(|(slot, _)| *slot).map(key);
         let values =
@@ -44,6 +48,8 @@ impl<'p> ErasureRules<'p> {
     /// Whether a record with the slots of `sink` was evaluated or triggered before an erasure of one of its keys.
     #[must_use]
     pub fn erases_sink_record(self, sink: &SinkPlan, record: &SinkRecord) -> bool {
+        // Erasures and versions of the definitions are numbered by the same `index`. An event of a derived source has
+        // the offset of its parent's record, so it is compared in the parent's (root) partition.
         let precedes = |erasure: &Arc<Erasure>| {
             record.index < erasure.index
                 || record.event.is_some_and(|event| {
@@ -56,6 +62,7 @@ impl<'p> ErasureRules<'p> {
             other => key.erasure(&self.plan.erasures, &other.to_string()),
         };
 
+        // The first test is a shortcut: a record after the latest erasure needs no lookup of its keys.
         self.plan.erasures.all().last().is_some_and(precedes)
             && self.sink_keys(sink).filter_map(erasure_of).any(precedes)
     }

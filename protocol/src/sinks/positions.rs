@@ -1,8 +1,10 @@
-//! The position of a sink in a range: everything before it was acknowledged or is a dead letter.
+//! The position of a sink in a range of keys: everything before it was acknowledged or is a dead letter.
 //!
 //! A position is valid regardless of which node wrote it, so tables are merged by taking the later version for each
-//! range. The fields of two positions are never mixed, because cursors and interval must match: an event needs a
-//! correction only if its interval was closed before the event.
+//! range.
+//!
+//! The fields of two positions are never mixed. A sink with `every` sends a record when an interval of time closes, and
+//! a correction if an event arrives after that. Only matching `cursors` and `interval` show which came first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,6 +39,7 @@ pub struct IntervalProgress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PositionVersion {
+    /// Rises with each new owner of the range.
     pub epoch: Epoch,
     /// Rises within an epoch.
     pub sequence: u64,
@@ -47,7 +50,7 @@ pub struct PositionVersion {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PositionTable(pub BTreeMap<RangeId, (PositionVersion, Arc<SinkPosition>)>);
 
-/// All positions that a node has written or read, by the name of the sink and the entry that added it.
+/// All positions that a node has written or read, by the name of the sink and the index of the change that added it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SinkPositions(pub BTreeMap<(String, ControlIndex), PositionTable>);
 
@@ -55,6 +58,7 @@ impl PositionTable {
     /// The position of a range, or else that of the range from which it was split (PROTOCOLS H4).
     #[must_use]
     pub fn get(&self, range: RangeId) -> Option<&(PositionVersion, Arc<SinkPosition>)> {
+        // Normally all ancestors are searched. The mutation is a deliberate bug that only the simulator enables.
         let looked_up = if enabled(Mutation::H4SinkIgnoresParent) { 1 } else { usize::MAX };
         range.and_ancestors().take(looked_up).find_map(|range| self.0.get(&range))
     }
@@ -69,7 +73,7 @@ impl PositionTable {
 }
 
 impl SinkPositions {
-    /// Drops the positions of the sinks that were removed up to `plan`.
+    /// Drops the positions of the sinks that were removed up to `plan`. Sinks that a later plan adds are retained.
     pub fn retain_sinks_of(&mut self, plan: &Plan) {
         self.0
             .retain(|(name, since), _| *since > plan.index || plan.sink(name).is_some_and(|sink| sink.since == *since));

@@ -1,5 +1,10 @@
 //! The head of a snapshot part: range, control index, positions, row counts and event ids.
 //!
+//! The snapshot of a range of keys consists of parts: a full base, followed by deltas. Besides its head, a part has
+//! pages, the states of entities. The control index identifies the version of the definitions.
+//!
+//! All numbers are varints. `small` and `count` read unsigned ones, and `word` a signed one.
+//!
 //! ```text
 //! range prefix, bits | control index
 //! positions: count, then partition, next, max (signed), records, late, dead, tombstones, unmatched, routed,
@@ -51,8 +56,12 @@ impl RangeHead {
     pub fn follows(&self, before: Option<(&OffsetVector, ControlIndex)>) -> bool {
         match (&self.since, before) {
             (None, None) => true,
-            (Some(since), Some((v, index))) => {
-                v.covers(since) && all_offsets(&self.positions).covers(v) && index <= self.index
+            (Some(since), Some((state_offsets, state_index))) => {
+                // The state must lie between the start and the end of the delta. `a.covers(b)` is `a >= b` in every
+                // partition.
+                state_offsets.covers(since)
+                    && all_offsets(&self.positions).covers(state_offsets)
+                    && state_index <= self.index
             }
             _ => false,
         }
@@ -91,6 +100,7 @@ impl RangeHead {
 
     pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let range = RangeId { prefix: input.small()?, bits: input.small()? };
+        // A range contains its own prefix only if all bits after the first `bits` are zero.
         if range.bits > 63 || !range.contains(KeyHash(range.prefix)) {
             return Err(CorruptState("it has an invalid range"));
         }

@@ -13,6 +13,7 @@ pub struct KnownId {
     pub key: KeyHash,
     /// The time from which the id's retention is measured.
     pub ts: Timestamp,
+    /// The offset of the event's record and the event's number in it, which `word` packs into one ordered integer.
     pub place: RowPlace,
     /// Hash of the event id.
     pub hash: u128,
@@ -28,8 +29,13 @@ pub struct IdList {
     pub known: Vec<KnownId>,
 }
 
-/// Encodes lists sorted by (partition, view): count; per list partition, view, count; per id place (delta-encoded),
-/// key hash (u64), event time (signed), hash (u128). Hashes have fixed width.
+/// Encodes lists sorted by (partition, view). Hashes have a fixed width, and all other numbers are varints.
+///
+/// ```text
+/// number of lists
+/// each list:  partition, view, number of ids
+/// each id:    place minus the previous place, key hash (u64), time (signed), id hash (u128)
+/// ```
 pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
     put(out, lists.len() as u128);
     for list in lists {
@@ -62,12 +68,12 @@ pub(super) fn take_lists(input: &mut ByteReader<'_>) -> Result<Vec<IdList>, Corr
         let mut known = Vec::new();
         for _ in 0..input.count()? {
             let distance: u64 = input.small()?;
-            let word = match last {
+            let packed_place = match last {
                 None => Some(distance),
                 Some(last) => last.checked_add(distance).filter(|_| distance > 0),
             };
-            last = word;
-            let place = RowPlace::from_word(word.ok_or(CorruptState("event ids are not sorted"))?);
+            last = packed_place;
+            let place = RowPlace::from_word(packed_place.ok_or(CorruptState("event ids are not sorted"))?);
             let key = KeyHash(u64::from_le_bytes(input.array()?));
             known.push(KnownId { key, ts: Timestamp(input.word()?), place, hash: u128::from_le_bytes(input.array()?) });
         }

@@ -1,4 +1,5 @@
 //! Stored format of a page, the state of one entity in one ladder of a view, within a snapshot part.
+//! A ladder is a group of a view's aggregates that share their time slices, and a part is one file of a snapshot.
 //!
 //! ```text
 //! view | ladder | key length, key | page length, page

@@ -1,7 +1,8 @@
 //! Writes a snapshot part block by block, and reads it whole or by byte range.
 //!
-//! A part consists of a magic number, compressed blocks of pages (entity states), the range's head, a block index, and
-//! a footer that locates the head and the index.
+//! A part is one file in the snapshot of a range of keys. A part consists of a magic number, compressed blocks of pages
+//! (entity states), the head (the range's log positions and counters), a block index, and a footer that locates the
+//! head and the index. `raw` means uncompressed, and `stored` compressed.
 
 use std::io::{self, Read as _};
 use std::ops::Range;
@@ -181,6 +182,7 @@ impl PartFooter {
     /// Parses the footer of a part of length `part_bytes`.
     pub fn read(bytes: &[u8], part_bytes: u64) -> Result<Self, PartError> {
         let (fields, []) = bytes.as_chunks::<4>() else { return Err(PartError::Foreign) };
+        // `head`, `head_raw` and `index` are lengths in bytes.
         let [head, head_raw, head_crc32c, index, index_crc32c, version, magic] = *fields else {
             return Err(PartError::Foreign);
         };
@@ -311,6 +313,7 @@ pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartErr
 
 const OUT_OF_ORDER: CorruptState = CorruptState("pages are not sorted");
 
+/// Parses the block index. The blocks must exactly fill the part from its header up to the byte offset `end`.
 fn take_blocks(index: &[u8], end: u64) -> Result<Vec<PartBlock>, CorruptState> {
     let mut input = ByteReader(index);
     let mut at = HEADER_BYTES;
@@ -341,7 +344,7 @@ fn take_pages(range: RangeId, block: &PartBlock, stored: &[u8]) -> Result<Vec<Sn
     for _ in 0..block.pages {
         let page = SnapshotPage::take(&mut input)?;
         let hash = KeyHash::of(&page.key);
-        if !range.contains(hash) || pages.is_empty() && hash != block.first {
+        if !range.contains(hash) || (pages.is_empty() && hash != block.first) {
             return Err(CorruptState("a page belongs to another block"));
         }
         if pages.last().is_some_and(|last| last.order() >= page.order()) {
@@ -361,6 +364,7 @@ fn decompress(stored: &[u8], raw: u64) -> Result<Vec<u8>, CorruptState> {
     const REFUSED: CorruptState = CorruptState("its decompressed length is wrong");
     let mut out = Vec::new();
     let decoder = Decoder::with_buffer(stored).map_err(|_| REFUSED)?;
+    // One extra byte reveals an output that is too long.
     decoder.take(raw + 1).read_to_end(&mut out).map_err(|_| REFUSED)?;
     if out.len() as u64 == raw { Ok(out) } else { Err(REFUSED) }
 }

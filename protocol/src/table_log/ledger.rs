@@ -3,6 +3,9 @@
 //!
 //! In a dated table (one with a `timestamp`), each row is a version that applies from its time on. A version can be
 //! withdrawn when its file no longer contains it.
+//!
+//! The table log is the loader's copy of the rows, a series of files (segments) in the object store. An erasure removes
+//! the rows of some keys, and is prepared before it takes effect.
 
 use std::collections::BTreeMap;
 
@@ -104,7 +107,7 @@ pub struct LoadedFile {
     pub last_good: u64,
     /// Whether `versions` may include erased ones.
     pub needs_recount: bool,
-    /// Whether a row of this file has taken precedence over a row of another file.
+    /// Whether a row of this file has taken precedence over a conflicting row of another file.
     pub hides_rows: bool,
     /// Another file with a conflicting row that lost to a row of this file only because of the order of the files.
     pub ties_with: Option<PathHash>,

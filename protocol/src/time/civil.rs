@@ -1,6 +1,9 @@
 //! Times that are written without an offset, in a `strptime` pattern, or as warehouses export them.
 //!
 //! A local time that occurs twice is the earlier one. One that the zone skips is read with the offset before the gap.
+//!
+//! The range of `jiff` ends 26 hours before the end of the year 9999. `cycle` handles these hours by shifting them back
+//! 400 years, after which the calendar repeats. `cycle::floor` only converts a `jiff` time to microseconds.
 
 use jiff::civil::DateTime;
 use jiff::fmt::strtime;

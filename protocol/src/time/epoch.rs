@@ -87,19 +87,23 @@ pub fn parse(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
         return unit.unwrap_or(TimeUnit::of_size(count.into())).timestamp(count);
     }
     if unit == Some(TimeUnit::Excel) {
-        // Spreadsheets keep milliseconds, and print the fraction of the day rounded.
+        // Spreadsheets store milliseconds, but print a rounded fraction of the day. Round to the nearest millisecond.
         let time = parse(text, Some(TimeUnit::Days))? - Span::seconds(EXCEL_EPOCH_DAYS * 86_400);
         return Timestamp::from_micros((time + Span(500)).floor(Span::millis(1)).0);
     }
 
+    // `shortest` writes the number without an exponent.
     let text = number::shortest(text)?;
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, "0"));
     let whole: i128 = whole.parse().ok()?;
-    let nanos = i128::from(unit.unwrap_or(TimeUnit::of_size(whole)).nanos());
+    let unit_nanos = i128::from(unit.unwrap_or(TimeUnit::of_size(whole)).nanos());
     let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS)];
     let sign = if text.starts_with('-') { -1 } else { 1 };
-    let part = (sign * fraction.parse::<i128>().ok()? * nanos).div_euclid(10i128.pow(fraction.len() as u32));
-    Timestamp::from_micros(whole.checked_mul(nanos)?.checked_add(part)?.div_euclid(1_000).try_into().ok()?)
+    let fraction_nanos =
+        (sign * fraction.parse::<i128>().ok()? * unit_nanos).div_euclid(10i128.pow(fraction.len() as u32));
+    Timestamp::from_micros(
+        whole.checked_mul(unit_nanos)?.checked_add(fraction_nanos)?.div_euclid(1_000).try_into().ok()?,
+    )
 }
 
 /// `before 1980` or `after 2069`, unless the time is plausible.

@@ -1,4 +1,5 @@
 //! Stores many feature readings in one allocation, at a quarter of their size.
+//! A reading is the value of one feature with its status and flags.
 //!
 //! A large read spends more time on cache misses than on arithmetic, so the size of its results decides its latency.
 
@@ -100,6 +101,7 @@ impl PackedReadings {
         if other.all.large.is_empty() {
             self.items.extend_from_slice(other.items);
         } else {
+            // The indexes of large values refer to the other list, so the readings must be packed again.
             for reading in other.iter() {
                 self.push(reading.to_reading());
             }

@@ -1,4 +1,5 @@
-//! The fields of one record of a sequence, packed into a text so that rows and tiles store it like any other.
+//! Packs several fields of an event into one text, so that they can be stored like any other text value. A sequence,
+//! such as `last_n: [item, price]`, stores one such record for each event.
 //!
 //! Each field begins with a length character: code point 0 for null, and otherwise the number of following bytes plus
 //! one. The bytes are a text, or the decimal digits of an unscaled number, a timestamp in microseconds, or a boolean (0
@@ -12,6 +13,7 @@ use crate::time::Timestamp;
 
 pub const BYTES_MAX: usize = SEQUENCE_FIELDS_MAX * field_bytes_max(ValueType::Text);
 
+/// The maximum size of a field with its length character, which needs two bytes of UTF-8 for the longest texts.
 #[must_use]
 pub const fn field_bytes_max(of: ValueType) -> usize {
     match of {
@@ -23,6 +25,7 @@ pub const fn field_bytes_max(of: ValueType) -> usize {
 
 /// Appends a field of at most [`TEXT_BYTES_MAX`] bytes.
 pub fn push_field(record: &mut String, mut field: Option<&str>) {
+    // A deliberate bug that only the simulator enables.
     if enabled(Mutation::Q2FieldsSeparated) {
         field = field.and_then(|text| text.split(',').next());
     }
@@ -30,7 +33,7 @@ pub fn push_field(record: &mut String, mut field: Option<&str>) {
     record.extend(field);
 }
 
-/// The value of the field at `place`.
+/// The value of the field with the index `place`, read as the type `of`. Records hold no floats.
 #[inline]
 #[must_use]
 pub fn field(record: &str, place: u8, of: ValueType) -> Value {

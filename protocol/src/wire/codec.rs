@@ -55,9 +55,10 @@ impl<Sent, Received: Message + Default + 'static> Decoder for SliceCodec<Sent, R
         // Shares the buffer's memory.
         let bytes = buffer.copy_to_bytes(buffer.remaining());
 
-        // Reject pushes with too many parts before decoding allocates memory for them.
+        // Reject pushes with too many keys, names or texts before decoding allocates memory for them.
+        let is_read = false;
         if TypeId::of::<Received>() == TypeId::of::<v1::PushRequest>()
-            && let Some(why) = request_size::refusal(&bytes, false)
+            && let Some(why) = request_size::refusal(&bytes, is_read)
         {
             return Err(Status::invalid_argument(why));
         }

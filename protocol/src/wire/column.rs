@@ -2,6 +2,8 @@
 //!
 //! The values of a feature have one type, so a column is usually a packed list. Numbers beyond 64 bits, lists and
 //! counts use one message per value.
+//!
+//! `CompactValue` holds small numbers and booleans inline, and borrows any other value as `Large`.
 
 use super::v1::feature_column::Values;
 use super::v1::value::Kind;
@@ -14,6 +16,7 @@ impl Values {
     /// value.
     pub fn of<'v>(values: impl Iterator<Item = CompactValue<'v>> + Clone) -> Option<Self> {
         let all = values.clone();
+        // The first non-null value selects the type. `None` means that some value does not fit a packed list.
         let packed = match values.clone().find(|value| !matches!(value, CompactValue::Null))? {
             CompactValue::Int(_) => {
                 packed(all, |value| if let CompactValue::Int(int) = value { Some(int) } else { None })
@@ -80,7 +83,7 @@ impl From<CompactValue<'_>> for v1::Value {
     }
 }
 
-fn all<'v>(values: impl Iterator<Item = &'v Value>) -> Mixed {
+fn encode_all<'v>(values: impl Iterator<Item = &'v Value>) -> Mixed {
     Mixed { values: values.map(encode_value).collect() }
 }
 
@@ -97,7 +100,7 @@ fn encode_value(value: &Value) -> v1::Value {
             let float = |number: &f32| v1::Value { kind: Some(Kind::Float((*number).into())) };
             Some(Kind::List(Mixed { values: numbers.iter().map(float).collect() }))
         }
-        Value::List(values) => Some(Kind::List(all(values.iter()))),
+        Value::List(values) => Some(Kind::List(encode_all(values.iter()))),
         Value::Counts(counts) => {
             let (values, each) = counts.values.iter().map(|(value, count)| (encode_value(value), *count)).unzip();
             Some(Kind::Counts(v1::Counts { values, counts: each, other: counts.other }))
@@ -107,11 +110,11 @@ fn encode_value(value: &Value) -> v1::Value {
 }
 
 impl FeatureColumn {
-    /// In `flags`: the evaluation time or the tail of an exact window was rounded.
+    /// In `flags`: the evaluation time or the start of an exact window was rounded.
     pub const ROUNDED: u32 = 1;
     /// In `flags`: an input was not a number of the domain.
     pub const INEXACT_INPUT: u32 = 2;
-    /// In `flags`: only events since an activation are included.
+    /// In `flags`: the window may lack events, such as those from before the feature was added.
     pub const PARTIAL_COVERAGE: u32 = 4;
     /// In `flags`: there is no value.
     pub const NO_VALUE: u32 = 8;
@@ -164,6 +167,7 @@ impl FeatureColumn {
             Some(Values::Bools(bools)) => bools.values.get(entity).map(|truth| Value::Bool(*truth)),
             Some(Values::Texts(texts)) => texts.values.get(entity).map(|text| Value::Text(text.as_str().into())),
             Some(Values::Vectors(v1::Vectors { values, dimension })) => {
+                // `chunks` would panic on a dimension of 0.
                 values.chunks((*dimension).max(1) as usize).nth(entity).map(|numbers| Value::Vector(numbers.into()))
             }
             Some(Values::Mixed(mixed)) => mixed.values.get(entity).and_then(decode_value),
@@ -184,6 +188,7 @@ impl FeatureColumn {
 /// Restores the types that travel as others: vectors, timestamps, and integers beyond 64 bits.
 fn typed(value: Value, of: v1::DataType) -> Value {
     match (value, of.kind()) {
+        // Only a vector type has a dimension.
         (Value::List(items), _) if of.dimension > 0 => {
             let number = |item: &Value| if let Value::Float(float) = item { *float as f32 } else { f32::NAN };
             Value::Vector(items.iter().map(number).collect())

@@ -39,6 +39,7 @@ fn describe_named(plan: &Plan, kind: ObjectKind) -> Vec<NamedMetadata> {
     objects.map(|(name, object)| NamedMetadata { name: name.clone(), metadata: Some((&object.own).into()) }).collect()
 }
 
+/// The metadata of one output of a view, which inherits the view's owner unless it has its own.
 fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
     let mut metadata = plan.metadata.of_result(view, result).map(Metadata::from).unwrap_or_default();
     if metadata.owner.is_empty() {
@@ -48,8 +49,11 @@ fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
 }
 
 fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescription {
+    // A derived source adds looked-up values (`inputs`) to the events of a parent. The list `fields` begins with the
+    // `record_fields` of the parent. Of the rest, only the looked-up values are shown.
     let derived = source.derived();
     let looked_up = derived.iter().flat_map(|derived| &derived.inputs).map(|input| &source.fields[input.slot]);
+    // A pending source is not in the definitions in force, so the views that it looks up may not exist.
     let lookups = derived.iter().filter(|_| !source.past.is_pending).flat_map(|derived| &derived.lookups);
 
     SourceDescription {
@@ -123,6 +127,7 @@ fn describe_request(values: &[RequestValue]) -> Vec<TypedName> {
     values.iter().map(|value| typed(&value.name, value.kind.into(), value.records.as_deref())).collect()
 }
 
+/// `sequence` names the list of records, if any, of which this value is one field.
 fn typed(name: &str, of: ResultType, sequence: Option<&str>) -> TypedName {
     TypedName {
         name: name.to_owned(),
@@ -169,6 +174,7 @@ impl From<ResultType> for DataType {
 /// Writes enums by name, as protobuf's JSON mapping does. The other messages of a description derive their form.
 impl Serialize for DataType {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // At most one of the optional fields is set: `dimension` for a vector, or `max_length` for a list.
         let mut fields =
             serializer.serialize_struct("DataType", 3 + usize::from(self.dimension > 0 || self.max_length > 0))?;
         fields.serialize_field("kind", self.kind().as_str_name())?;

@@ -2,6 +2,7 @@
 //!
 //! A packed reply has one buffer per type (integers, floats, booleans). Each buffer holds the values of all entities
 //! for one feature of that type, then for the next.
+//! A vector feature has a buffer of its own in `vectors`, and any other feature, such as a text, a column in `others`.
 
 use std::sync::Arc;
 
@@ -129,11 +130,12 @@ impl PackedFeatures {
             *count += 1;
         }
 
+        // `kinds` and `scales` have one byte per feature. An integer or a float has eight bytes, and a boolean one.
         let sizes = [&self.kinds, &self.scales, &self.ints, &self.floats, &self.bools].map(Vec::len);
-        let is_whole = sizes
-            == [columns.len(), columns.len(), 8 * ints * entities, 8 * floats * entities, bools * entities]
-            && self.others.len() == others
-            && [1, columns.len() * entities].contains(&self.states.len());
+        let expected_sizes =
+            [columns.len(), columns.len(), 8 * ints * entities, 8 * floats * entities, bools * entities];
+        let has_all_states = [1, columns.len() * entities].contains(&self.states.len());
+        let is_whole = sizes == expected_sizes && self.others.len() == others && has_all_states;
         is_whole.then_some(ranks)
     }
 }

@@ -1,4 +1,8 @@
 //! Decodes a `GetFeaturesRequest` without an allocation for each name and entity.
+//!
+//! A request lists its keys either by entity (`entities`) or as one column for each join key (`keys`). Of an
+//! `EncodedField`, `whole` is the complete field, which is a valid message by itself. `content` is its payload if the
+//! field is length-delimited.
 
 use std::ops::Range;
 
@@ -19,6 +23,7 @@ pub struct BorrowedRequest<'a> {
     /// An encoded `GetFeaturesRequest` with only the fields that name features.
     pub names: Vec<u8>,
     pub entities: Vec<RequestedEntity>,
+    /// The join key values of all entities, one entity after another.
     parts: Vec<&'a str>,
     /// All other fields.
     pub options: v1::GetFeaturesRequest,
@@ -26,6 +31,7 @@ pub struct BorrowedRequest<'a> {
 
 #[derive(Debug)]
 pub struct RequestedEntity {
+    /// The entity's values in `BorrowedRequest::parts`.
     parts: Range<usize>,
     pub as_of_micros: Option<i64>,
 }
@@ -34,7 +40,8 @@ impl<'a> BorrowedRequest<'a> {
     /// # Errors
     /// The message is malformed, or has too many parts.
     pub fn decode(message: &'a [u8]) -> Result<Self, Status> {
-        if let Some(why) = request_size::refusal(message, true) {
+        let is_read = true;
+        if let Some(why) = request_size::refusal(message, is_read) {
             return Err(Status::invalid_argument(why));
         }
 
@@ -69,6 +76,7 @@ impl<'a> BorrowedRequest<'a> {
             let EncodedField { tag, whole, content } = field?;
             match content.filter(|_| tag == PARTS).map(str::from_utf8) {
                 Some(Ok(part)) => self.parts.push(part),
+                // The generated decoder reads the other fields, and reports a part that is not UTF-8.
                 _ => rest.merge(whole)?,
             }
         }

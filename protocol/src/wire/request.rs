@@ -1,4 +1,8 @@
-//! Builds and decodes the gRPC columns of request values.
+//! Builds and decodes the gRPC columns of request values, the inputs that a client sends with a read.
+//!
+//! A column has one value per entity, and `nulls` lists the entities whose value is null. In a column of lists,
+//! `values` has the items of all lists in a row, `lengths` the length of each list, and `null_items` the indexes of
+//! null items.
 
 use super::v1::request_column::Values;
 use super::v1::{Floats, RequestColumn, Texts};
@@ -40,6 +44,8 @@ impl RequestColumn {
         }
 
         let mut values: Vec<RawRequestValue<'_>> = match &self.values {
+            // Without `values`, everything is null. For lists, `null_items` must then name every item, or the check of
+            // `lengths` below fails.
             None if self.lengths.is_empty() => vec![RawRequestValue::Null; entities],
             None => vec![RawRequestValue::Null; self.null_items.len().min(items)],
             Some(Values::Ints(ints)) => ints.values.iter().map(|int| number(int)).collect(),

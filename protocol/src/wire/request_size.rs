@@ -23,6 +23,7 @@ pub(super) fn refusal(request: &[u8], is_read: bool) -> Option<String> {
     let mut parts = 0;
     for (tag, content) in delimited(request) {
         entities += usize::from(is_read && tag == ENTITIES);
+        // A part is a length-delimited field. Keys are nested one level deep, and the texts of a request column two.
         parts += 1 + match tag {
             ENTITIES | KEYS if is_read => delimited(content).count(),
             REQUEST_VALUES => delimited(content).map(|(_, values)| 1 + delimited(values).count()).sum(),

@@ -4,7 +4,7 @@ use super::{YamlNode, YamlStyle, YamlValue};
 
 /// A list or a map that fits into this width is written on one line.
 const WIDTH: usize = 120;
-/// The keys of the first levels always have their own lines.
+/// The depth from which a value may be written on one line. A flat value, without nested maps, may be one level higher.
 const FIRST_INLINE_DEPTH: usize = 2;
 
 #[must_use]
@@ -44,6 +44,7 @@ fn write_children(parent: &YamlNode, depth: usize, out: &mut String) {
 
 fn inline(node: &YamlNode) -> String {
     match &node.value {
+        // An unquoted empty value and `~` both mean null.
         YamlValue::Scalar(value) if value.style == YamlStyle::Plain && ["", "~"].contains(&&*value.text) => {
             "~".to_owned()
         }
@@ -72,6 +73,7 @@ fn scalar(text: &str, style: YamlStyle) -> String {
     format!("\"{}\"", escaped.collect::<String>())
 }
 
+/// A conservative test: the text begins like a word or a number, and contains nothing that YAML could read as syntax.
 fn needs_no_quotes(text: &str) -> bool {
     text.strip_prefix(['-', '+']).unwrap_or(text).starts_with(|c: char| c.is_alphanumeric() || "_(".contains(c))
         && !text.ends_with([':', ' ', '-'])

@@ -17,7 +17,7 @@ pub(super) struct CompiledFile {
     pub(super) file: FileDescriptor,
     /// Whether the schema is `.proto` text rather than an encoded descriptor.
     pub(super) is_text: bool,
-    /// Whether a file of [`implied_from_level_three`] was needed.
+    /// Whether the schema needs a built-in file that older releases lack: one of [`implied_from_level_three`].
     pub(super) has_new_import: bool,
 }
 
@@ -85,6 +85,7 @@ impl FileResolver for DocumentFiles {
         GoogleFileResolver::new().open_file(name).or_else(|not_found| {
             match self.0.references.iter().find(|(reference, _)| reference == name) {
                 Some((_, content)) => text_or_descriptor(name, content),
+                // `implied` has the files that are built into the registry, without their `syntax` line.
                 None => File::from_source(name, &format!("syntax = 'proto3'; {}", implied(name).ok_or(not_found)?)),
             }
         })

@@ -33,12 +33,15 @@ impl MessageChoice {
 impl ProtobufSchema {
     /// The message at these positions, outermost first.
     ///
-    /// A map declares a hidden message for its entries. All writers count it if the registered schema spells it out. If
-    /// the schema has `map<...>`, Java does not count it, and Python, Go and .NET do.
+    /// A map declares a hidden message for its entries, which shifts the positions of later messages. All writers count
+    /// it if the registered schema spells it out. If the schema has `map<...>` (`is_implied`), Java does not count it,
+    /// and Python, Go and .NET do. Both ways of counting are therefore tried.
     #[must_use]
     pub fn message_at(&self, indexes: &[usize], declared: Option<usize>) -> Option<MessageChoice> {
+        // No positions mean the first message.
         let [outermost, inner @ ..] = indexes else { return self.message(None).map(MessageChoice::One) };
         let follow = |counts_implied: bool| {
+            // Format level 2, the behaviour of older releases, never counts map entries.
             let is_counted = |nested: &&usize| match self.is_level_two {
                 true => !self.is_map_entry(**nested),
                 false => counts_implied || !self.messages[**nested].is_implied,
@@ -58,6 +61,7 @@ impl ProtobufSchema {
             let scope = self.messages[*message].full_name.strip_suffix(name);
             scope.is_some_and(|scope| scope.is_empty() || scope.ends_with('.'))
         };
+        // `own` excludes imported messages. Format level 2 finds no message by name.
         MessageChoice::among(self.own.iter().copied().filter(is_named), declared).filter(|_| !self.is_level_two)
     }
 }

@@ -1,10 +1,13 @@
 //! A feature reading as two integers, which stay in registers on their way from a window into a reply.
+//!
+//! The word holds the value. The tag holds the value's kind, its status and its flags.
 
 use serde::{Deserialize, Serialize};
 
 use crate::value::{CompactReading, CompactValue, Value, ValueStatus};
 
 // The parts of a tag, from its lowest bit: status (4 bits), flags (4), kind (8) and scale (8). Nodes exchange tags.
+// The flags are, from their lowest bit: `rounded`, `inexact_input` and `partial_coverage`.
 const STATUS: u32 = 0xf;
 const FLAGS_SHIFT: u32 = 4;
 const KIND_SHIFT: u32 = 8;
@@ -70,7 +73,7 @@ impl PackedReading {
 
     #[inline(always)]
     pub(super) const fn with_status(self, status: ValueStatus) -> Self {
-        Self { word: self.word, tag: self.tag & !STATUS | status as u32 }
+        Self { word: self.word, tag: (self.tag & !STATUS) | status as u32 }
     }
 
     /// Adds flags. Flags that are already set stay set.
@@ -113,11 +116,13 @@ impl PackedReading {
         ValueStatus::ALL[(self.tag & STATUS) as usize]
     }
 
-    /// The bits of `FeatureColumn.flags`.
+    /// The bits of `FeatureColumn.flags` in a reply: the three stored flags, and bit 3 if the value is null.
     #[inline(always)]
     #[must_use]
     pub fn flags(self) -> u8 {
-        self.tag as u8 >> FLAGS_SHIFT | u8::from(self.kind() == PackedKind::Null) << 3
+        let stored_flags = self.tag as u8 >> FLAGS_SHIFT;
+        let no_value_flag = u8::from(self.kind() == PackedKind::Null) << 3;
+        stored_flags | no_value_flag
     }
 
     /// Whether the two differ at most in their words.
@@ -140,7 +145,7 @@ impl PackedReading {
             PackedKind::Float => CompactValue::Float(f64::from_bits(self.word)),
             PackedKind::Large => CompactValue::Large(&large[self.word as usize]),
         };
-        let has = |bit: u32| self.tag >> FLAGS_SHIFT >> bit & 1 != 0;
+        let has = |bit: u32| (self.tag >> FLAGS_SHIFT >> bit) & 1 != 0;
         CompactReading {
             value,
             status: self.status(),

@@ -1,13 +1,16 @@
-//! Deduplication: the recent event ids of a range. `list` stores those of one partition and view.
+//! Deduplication: the recent event ids of a range of keys. `list` stores those of one partition and view.
 //!
-//! Per view, key and partition, only the first occurrence of an id is applied. The id is retained until the partition's
-//! maximum event time exceeds the id's [anchor](IdAnchor) by more than the source's `id_retention`, and for at most
-//! [`ID_OFFSETS_MAX`] offsets, which bounds memory if event time does not advance. So whether an event is a duplicate
-//! depends only on the earlier records of its partition.
+//! Per view, key and partition, only the first occurrence of an id is applied. An id's retention is measured from its
+//! [anchor](IdAnchor): its event time, or the partition's maximum event time at its arrival. The id expires when that
+//! maximum is more than `id_retention` past the anchor, or after [`ID_OFFSETS_MAX`] offsets, which bounds memory if
+//! event time does not advance. So whether an event is a duplicate depends only on the earlier records of its
+//! partition.
 //!
-//! Ids are stored outside the pages for two reasons. A duplicate applies to all ladders of a view, which are added and
-//! removed independently. And the ids of an idle key must expire as its partition advances. An id takes 48 to 100 bytes
-//! (40 plus the index, with spare capacity); a partition holds those appended during one allowed lateness.
+//! Ids are stored apart from the state of entities, for two reasons. A duplicate applies to all features of a view,
+//! which are added and removed independently. And the ids of an idle key must expire as its partition advances. An id
+//! takes 48 to 100 bytes (40 plus the index, with spare capacity).
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 mod list;
 pub(crate) mod recent;
@@ -71,6 +74,7 @@ impl KnownIds {
             horizon.offset = 0;
         }
 
+        // `max_before` is the partition's maximum event time before this record.
         let ts = match rules.anchor {
             IdAnchor::Arrival => row.head.ts.max(id.max_before),
             IdAnchor::ArrivalIfExpired if row.head.ts < horizon.ts => id.max_before,
@@ -82,7 +86,7 @@ impl KnownIds {
             return false;
         }
 
-        // Below format level 3, an admitted event may be outside the horizon already.
+        // With the anchor `EventTime`, the id of a very late event may have expired already.
         if horizon.contains(&known) {
             self.insert(partition, view, known);
         }

@@ -3,6 +3,10 @@
 //! Records are decoded for three views: the entity's view, a copy without any filter, and a copy with only the filters.
 //! Which of the three produce a row shows why an event was not aggregated. `lookups` adds the details for derived
 //! sources.
+//!
+//! A *measure* is a filter and an input value that a feature aggregates. A row has one bit per measure in `present`
+//! (the event contributes) and in `bad` (its value is invalid). In a source with `row_key`, each record replaces the
+//! earlier one with its key.
 
 mod lookups;
 
@@ -30,7 +34,8 @@ use crate::shard::{EntityExplanation, ExplainQuery, Shard};
 
 /// Older events are checked, but not listed.
 const LISTED_EVENTS_MAX: usize = 1000;
-/// The index of the entity's view among the three decoded views.
+/// The index of the entity's view among the three decoded views. View 1, without filters, only ensures that every event
+/// yields a row.
 const OWN_VIEW: u16 = 0;
 /// The index of the view that has only the filters.
 const FILTERS_VIEW: u16 = 2;
@@ -173,6 +178,7 @@ impl EntityReplay {
         decoder
     }
 
+    /// Whether the records come from a copy that a loader has written to the object store, rather than from a topic.
     fn has_loader(&self) -> bool {
         self.plan.sources.has_segments(self.plan.views[0].source)
     }
@@ -195,12 +201,14 @@ impl EntityReplay {
 
             let lookups = decoder.take_lookups();
             let row_key = decoder.changed_row().map_or(&[][..], |row| &row.key);
+            // A new version of a row removes the old one from the listing.
             if let Some(replaced) = self.listed_rows.remove(row_key) {
                 self.listing.events.remove(&replaced);
                 self.listing.count -= 1;
             }
 
             let entity_rows = chunk.rows.iter().filter(|row| row.head.hash == self.hash && row.key == self.query.key);
+            // The rows of one event are adjacent, and share their place in the log.
             for rows in entity_rows.collect::<Vec<_>>().chunk_by(|one, next| one.head.place == next.head.place) {
                 self.take_event(partition, rows, &lookups, row_key);
             }
@@ -214,6 +222,7 @@ impl EntityReplay {
         let plan = Arc::clone(&self.plan);
         let view = &plan.views[0];
 
+        // The shard reveals a duplicate only by incrementing this counter.
         let duplicates = self.shard.statistics().rows(view.id).duplicate;
         let rules = plan.source_of(view).id_rules(partition);
         let is_imported_again = match of_view(OWN_VIEW) {
@@ -222,7 +231,8 @@ impl EntityReplay {
         };
         let applied = of_view(OWN_VIEW).filter(|_| !is_imported_again);
         self.advance(partition, LogCursor { next: head.place.offset() + 1, max: head.ts }, applied);
-        if !self.listed.contains(&head.ts) || !row_key.is_empty() && head.place.is_retraction() {
+        let is_retraction = !row_key.is_empty() && head.place.is_retraction();
+        if !self.listed.contains(&head.ts) || is_retraction {
             return;
         }
 
@@ -235,6 +245,7 @@ impl EntityReplay {
                 EventOutcome::Duplicate
             }
             (Some(row), _) if has_bit(row.head.present & !row.head.bad) => EventOutcome::Counted,
+            // The view's filter holds, but the feature's filter does not.
             (Some(row), Some(filters)) if filters.head.present == 0 && !has_bit(row.head.bad) => EventOutcome::Filtered,
             (Some(_), _) => EventOutcome::NoValue,
         };
@@ -291,6 +302,7 @@ impl EntityReplay {
         let view = &self.plan.views[0];
         let results = self.query.result.map_or(0..view.features.len(), |result| result..result + 1);
         let mut features = results.flat_map(|result| view.features_behind(result));
+        // Flag the result if a window still covers an event that may have gone to the wrong entity.
         let is_in_doubt =
             features.any(|feature| explanation.reading.evaluation_time < feature.whole_after(self.doubtful_until));
         for reading in explanation.reading.readings.iter_mut() {

@@ -8,7 +8,7 @@
 //! - `list`: operations that yield a list. `list_values`: operations that reduce one. `tally`: their step budget.
 //! - `text_edits`: substrings, splitting and replacement.
 //! - `shared`: operands, null handling and conditionals. `quotient`: rounded division.
-//! - `condition`: filters. `derived`: derived features.
+//! - `condition`: filters. `derived_feature`: derived features.
 
 mod condition;
 mod derived_feature;
@@ -85,7 +85,7 @@ pub struct ExpressionRow<'r> {
     pub cells: &'r [ExpressionCell<'r>],
     /// Meaningless if the row is not an event.
     pub event_time: Timestamp,
-    /// The step budget of the read. Only derived features have one.
+    /// Limits the work of list operations in one read. Only derived features have this budget.
     pub tally: Option<&'r EvaluationTally>,
 }
 
@@ -160,7 +160,8 @@ impl CompiledExpression {
         })
     }
 
-    /// Compiles an exact number to the text of its unscaled digits, the form in which rows carry wide decimals.
+    /// Compiles an exact number to the text of its unscaled digits. Decimals of up to 38 digits do not fit into 64
+    /// bits, so they are passed to aggregates in this form.
     #[must_use]
     pub fn wide_digits(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         let number = CompiledOperand::new(expression, inputs, exact::compile);

@@ -1,4 +1,5 @@
-//! *Collections*: the variable-size state of one aggregated input (a column) in one time slice (a tile). The kinds are `rows`, `distinct` values, `quantiles`, `categories` and `wide_totals` (of decimals with up to 38 digits).
+//! *Collections*: the variable-size state of one aggregated input (a column) in one time slice (a tile). The kinds are
+//! `rows`, `distinct` values, `quantiles`, `categories` and `wide_totals` (of decimals with up to 38 digits).
 //!
 //! Invariant: a collection is a function of the multiset of its items. Its size limit depends only on its content, and
 //! an item dropped from a part would also be dropped from the whole. So merging bounded collections equals bounding

@@ -3,6 +3,8 @@
 //! Ids expire from the front, so the cost per id is constant regardless of rate and key skew. An id is removed at the
 //! latest when the partition's maximum event time has advanced by the allowed lateness since its insertion, or when the
 //! offset limit is reached.
+//!
+//! The *horizon* is the oldest time and offset at which ids are still retained.
 
 use std::collections::VecDeque;
 
@@ -18,7 +20,7 @@ pub(super) struct EventIdList {
     known: VecDeque<KnownId>,
     /// Sequence number of the front entry. Wraps on overflow.
     first: u32,
-    /// Sequence numbers by id hash.
+    /// Sequence numbers by id hash. An entry's position in `known` is its number minus `first`.
     index: HashTable<u32>,
 }
 
@@ -82,8 +84,8 @@ impl EventIdList {
     }
 }
 
-/// Combines id and key, because ids may be unique only per key. The keys of a range share their leading bits, so these
-/// are rotated away from the bits that the table uses.
+/// Combines id and key, because ids may be unique only per key. All key hashes in one list share their leading bits, so
+/// these are rotated away from the bits that the table uses.
 fn index_hash(id: &KnownId) -> u64 {
     id.hash as u64 ^ id.key.0.rotate_left(32)
 }

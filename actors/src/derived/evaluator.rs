@@ -5,6 +5,13 @@
 //! may be retried after the lookup's `wait`, and a value that is approximate or was found late gets a *mark*.
 //!
 //! The same code serves the live loader and *fills*, which compute the lookups of past events.
+//!
+//! Marks are ordered by severity: `Awaited` (correct, but found late), `Inexact`, `Rounded`, `Later` (read at the
+//! present time), `Inherited` (from a flagged result) and `Unfilled`. A *repair*, which is an automatic backfill,
+//! recomputes the values marked `Rounded` or worse. An input is *open* if it is to be computed, and *recorded* if an
+//! earlier lookup has stored a value.
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -37,7 +44,7 @@ pub struct LookupEvaluator {
     /// True in the live loader. False in a fill, which cannot read present values.
     is_live: bool,
     lookups: Vec<CompiledLookup>,
-    /// The slots of [`EventLookups::fields`].
+    /// The indexes of the parent source's fields that keys and request values use.
     slots: Vec<FieldSlot>,
 }
 
@@ -55,7 +62,7 @@ struct LookedUpView {
     selection: ResultSelection,
     /// One entry for each result in `selection`.
     results: Vec<LookedUpResult>,
-    /// Whether the view is an undated table from a topic, which is read at the event's arrival time.
+    /// Whether the view is a table from a topic without a timestamp field, which is read at the event's arrival time.
     follows_arrival: bool,
     /// Whether a repair may remove `inexact_input` from its results.
     is_repaired: bool,
@@ -65,7 +72,8 @@ struct LookedUpResult {
     input: usize,
     /// The value to use if the entity is not found.
     without_events: Value,
-    /// See `FeatureCoverage::input_whole_from`.
+    /// The time from which the result has all its events. Earlier reads are partial in any case, because the source
+    /// never received some events.
     whole_from: Timestamp,
     /// Whether the feature was added without a backfill, so that a fill may see more events.
     lacks_history: bool,
@@ -79,6 +87,7 @@ pub struct LookupRead {
     pub key: Vec<u8>,
     /// The evaluation time. `None` means the present, which a fill never reads.
     pub time: Option<Timestamp>,
+    /// The request values: the parameters that the view expects from its reader.
     pub sent: TypedRequestColumns,
 }
 
@@ -111,6 +120,7 @@ impl LookupEvaluator {
     }
 
     fn compile(&self, lookup: usize) -> CompiledLookup {
+        // The inputs are sorted by lookup.
         let [start, end] =
             [lookup, lookup + 1].map(|bound| self.derived.inputs.partition_point(|input| input.lookup < bound));
         let plan = &self.derived.lookups[lookup];
@@ -139,11 +149,14 @@ impl LookupEvaluator {
         let (wanted, wanted_result) = self.definitions.derivations().result_of_input(&self.derived, input)?;
         let meaning = result_meaning(self.definitions.source_of(wanted), wanted, wanted_result);
 
+        // A table that the backfill is reloading is outdated at all times.
         let outdated = self.readable.backfill().and_then(|backfill| match backfill.stages(view) {
             true => Some(Timestamp::MIN..Timestamp::MAX),
             false => backfill.fills.get(&self.source)?.outdated.get(&input.id).cloned(),
         });
         let feature = view.features.get(result);
+        // The definition changes that added the features behind the result. `has_switched` is true if such a change had
+        // a completed backfill.
         let mut starts = view.features_behind(result).map(|used| view.ladders[used.ladder].columns[used.column].since);
         let found = LookedUpResult {
             input: at,
@@ -183,6 +196,7 @@ impl LookupEvaluator {
     pub fn begin(&self, event: &ParsedRecord<'_>) -> EventLookups {
         let shift = if enabled(Mutation::L7IncludesEvent) { Span::TICK } else { Span(0) };
         let time = event.event_time.unwrap_or_default() + shift;
+        // `Timestamp::MAX` marks a record without a timestamp.
         let logged = Some(event.log_timestamp).filter(|logged| *logged < Timestamp::MAX);
         EventLookups {
             time,
@@ -201,7 +215,8 @@ impl LookupEvaluator {
         let wait = self.derived.lookups[lookup].wait;
         let step = event.steps[lookup];
         let has_key = || needs.iter().all(|input| event.steps[self.derived.inputs[*input].lookup] == LookupStep::Done);
-        if step == LookupStep::Done || step == LookupStep::AfterWait && age < wait || !has_key() {
+        let is_waiting = step == LookupStep::AfterWait && age < wait;
+        if step == LookupStep::Done || is_waiting || !has_key() {
             return None;
         }
 
@@ -253,6 +268,7 @@ impl LookupEvaluator {
         }
 
         let (key, sent) = view.arguments.of_event(source, &fields, event.time)?;
+        // Respell the key as the looked-up view does. A null key encodes as empty.
         let parts = key::parts(&key);
         let key = self
             .readable
@@ -271,14 +287,16 @@ impl LookupEvaluator {
         let is_rounded = edge == EdgePrecision::Rounded;
 
         event.steps[lookup] = match step {
+            // The view cannot be evaluated at that time, so fall back to its present values.
             LookupStep::AtEvent | LookupStep::AfterWait
                 if is_out_of_range && self.is_live && !enabled(Mutation::L10OutOfRangeIsNull) =>
             {
                 LookupStep::Later
             }
-            // The exact time may have had a value, so only a repair can tell whether the second read counts.
+            // A miss at a rounded time is not retried: the exact time may have had a value, which a repair will find.
             _ if !is_miss || is_rounded => LookupStep::Done,
             LookupStep::AtEvent if self.derived.lookups[lookup].wait > Span(0) => LookupStep::AfterWait,
+            // After a second miss, try the table's present row.
             LookupStep::AfterWait if view.follows_arrival && self.is_live && !enabled(Mutation::L9NoLastRead) => {
                 LookupStep::PresentRow
             }
@@ -305,14 +323,16 @@ impl LookupEvaluator {
                 continue;
             }
             // The live loader saw data that this fill lacks, so keep the recorded value (trace L13).
-            if input.is_recorded && (lacks_events || is_miss && was_awaited) {
+            if input.is_recorded && (lacks_events || (is_miss && was_awaited)) {
+                // Cap the mark, so that no further repair is requested.
                 input.known.mark = input.known.mark.min(Some(LookupMark::Inexact));
                 continue;
             }
 
+            let repair_may_help = (reading.inexact_input && view.is_repaired) || (lacks_events && result.lacks_history);
             let result_mark = if result.outdated.as_ref().is_some_and(|times| times.contains(&event.time)) {
                 Some(LookupMark::Unfilled)
-            } else if reading.inexact_input && view.is_repaired || lacks_events && result.lacks_history {
+            } else if repair_may_help {
                 Some(LookupMark::Inherited)
             } else {
                 let has_flag = reading.inexact_input || reading.rounded || reading.status == ValueStatus::Overflow;

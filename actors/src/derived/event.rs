@@ -2,6 +2,9 @@
 //!
 //! Each lookup reads a table or view, and produces one or more *inputs*. An input that is approximate or was found late
 //! has a *mark*. A *fill*, which recomputes the lookups of past events, starts from the values recorded earlier.
+//!
+//! Marks are ordered by severity. `Awaited` (correct, but found late) and `Inexact` are permanent. The more severe ones
+//! need a *repair*, which is an automatic backfill.
 
 use featuregrid_protocol::derived::{LookupId, LookupMark, LookupValue};
 use featuregrid_protocol::plan::FillPlan;
@@ -14,7 +17,7 @@ use crate::decode::DecodedField;
 #[derive(Clone, Debug)]
 pub struct EventLookups {
     pub(super) time: Timestamp,
-    /// The time at which undated tables from topics are read.
+    /// When the event reached the log. Tables from topics without a timestamp field are read at this time.
     pub(super) arrival: Timestamp,
     /// The event's fields that keys and request values use.
     pub(super) fields: Box<[DecodedField<'static>]>,
@@ -77,11 +80,14 @@ impl EventLookups {
             let Some(known) = recorded.iter().find(|value| value.id == input.known.id) else { continue };
             let [is_recomputed, is_outdated] = [&fill.recomputed, &fill.outdated]
                 .map(|all| all.get(&known.id).is_some_and(|times| times.contains(&self.time)));
+            // An outdated value comes from a view that the backfill changes, so it is inexact unless a new read
+            // replaces it.
             let is_inexact = is_outdated && known.mark != Some(LookupMark::Awaited);
             let mark = if is_inexact { known.mark.max(Some(LookupMark::Inexact)) } else { known.mark };
             *input = InputState {
                 known: LookupValue { mark, ..known.clone() },
                 is_open: is_recomputed || known.needs_repair(),
+                // An unfilled null is only a placeholder for a lookup that was never made.
                 is_recorded: known.mark != Some(LookupMark::Unfilled) || known.value != Value::Null,
                 was_trusted: !known.needs_repair(),
                 has_changed: false,
@@ -108,7 +114,8 @@ impl EventLookups {
         self.missed >> lookup & 1 == 1
     }
 
-    /// Turns `Inherited` marks into the permanent `Inexact`, for values from views whose flags no repair will remove.
+    /// Turns `Inherited` marks (the looked-up result was itself flagged) into the permanent `Inexact`, for views whose
+    /// flags no repair will remove.
     pub fn settle_inherited(&mut self) {
         for input in self.inputs.iter_mut().filter(|input| input.known.mark == Some(LookupMark::Inherited)) {
             input.known.mark = Some(LookupMark::Inexact);

@@ -3,6 +3,10 @@
 //! The loader copies the records of the parent source to the derived log, and adds their looked-up values. The caller
 //! passes in the parent's records, answers [`DerivedLoader::due_reads`] until none are left, and writes the resulting
 //! segments. Nothing takes effect before its segment is stored, so the work can be dropped at any time.
+//!
+//! A *derived source* enriches each event of its *parent* with values from tables or views. The *derived log* holds the
+//! results in the object store, as a series of files called *segments*. A segment's *head* has the state that is needed
+//! to continue after it. `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +29,7 @@ use crate::schemas::NeededSchema;
 use crate::shard::{ResultSelection, ViewReading};
 
 pub struct DerivedLoader {
+    /// The versions of the definitions, and the offsets from which each is in force.
     history: Arc<ActivationHistory>,
     /// An evaluator for the definitions in force, and another for a running backfill if its lookups differ.
     evaluators: Vec<LookupEvaluator>,
@@ -45,7 +50,9 @@ pub struct LookupBatch {
 #[derive(Clone, Copy, Debug)]
 struct PendingEvent {
     partition: PartitionId,
+    /// The index in the partition's queue of pending records.
     record: usize,
+    /// The number of the event within its record.
     row: usize,
 }
 
@@ -67,6 +74,7 @@ impl DerivedLoader {
     #[must_use]
     pub fn new(history: Arc<ActivationHistory>, source: SourceId) -> Self {
         let served = &history.latest().plan;
+        // The served plan and the target of a running backfill. One evaluator suffices if both look up the same values.
         let mut definitions: Vec<&Plan> = served.derivations().declaring(source).collect();
         definitions.dedup_by_key(|plan| {
             Vec::from_iter(
@@ -157,6 +165,7 @@ impl DerivedLoader {
                     }
                 }
 
+                // Split the reads into batches of limited size.
                 let mut due = due.into_iter();
                 while let Some(selection) = evaluator.selection(lookup).filter(|_| due.len() > 0).cloned() {
                     let (reads, events) = due.by_ref().take(READ_ENTITIES_MAX).unzip();
@@ -180,7 +189,7 @@ impl DerivedLoader {
     /// The next segment of a partition, to be created if absent; `None` if it would cover no offset.
     ///
     /// The segment ends at or before `visible`, the offset up to which the node has applied the parent. No new
-    /// activation can lie before that offset, so the segment's records were decoded under the right plan.
+    /// definitions can take effect before that offset, so the segment's records were decoded under the right plan.
     pub fn take_segment(&mut self, partition: PartitionId, visible: Offset, now: Timestamp) -> Option<TableSegment> {
         self.partitions.get_mut(&partition)?.take_segment(&self.evaluators, visible, now)
     }

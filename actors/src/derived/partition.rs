@@ -2,6 +2,10 @@
 //!
 //! Accepted records wait in a queue until their lookups are complete. The records then leave in order as a *segment*,
 //! with their original offsets and with the looked-up values in a header.
+//!
+//! There is one *evaluator* of lookups for the definitions in force, and a second if a running backfill has other
+//! lookups. An approximate value has a *mark*, so that a later backfill can repair it. The *remains* of an erased
+//! record are its offset and times. `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -50,6 +54,7 @@ pub(super) struct PendingRecord {
     /// The lookups in progress, indexed by evaluator and then by row.
     pub(super) events: Vec<Vec<EventLookups>>,
     bytes: usize,
+    /// The parent's maximum event time before and after this record.
     max_before: Timestamp,
     max_after: Timestamp,
     refused_before: u64,
@@ -64,6 +69,7 @@ impl PartitionLoader {
         let position = LogCursor { next: head.end.max(begin), max }.into();
         let mut parent =
             RecordDecoder::without_views(Arc::clone(plan), plan.sources.root_partition(partition), position);
+        // The derived log may begin in the middle of the parent's log.
         parent.skip_to(plan.sources[partition.source()].past.derived.start_of(partition));
 
         Self {
@@ -71,6 +77,7 @@ impl PartitionLoader {
             refused: cursor.counts.refused,
             cursor: DerivedCursor { index: plan.index, ..cursor },
             parent,
+            // Makes the first record build the decoders.
             next_switch: 0,
             decoders: Vec::new(),
             eraser: None,
@@ -99,6 +106,7 @@ impl PartitionLoader {
                 let decoding_plan = definitions.as_under(plan);
                 RecordDecoder::without_views(Arc::new(decoding_plan), partition, PartitionPosition::start(0))
             };
+            // An erasure lies ahead if it is newer than the plan in force at this record.
             let erasing =
                 evaluators.last().filter(|evaluator| evaluator.definitions.erasures.last_index() > plan.index);
             self.eraser = erasing.map(|evaluator| decoder_of(&evaluator.definitions, partition.in_source(self.source)));
@@ -126,6 +134,7 @@ impl PartitionLoader {
             }
         });
         let Some(outcome) = outcome else { return };
+        // The replay of a rejected record is skipped, because the original was already copied.
         if !outcome.is_accepted() || record.repeats_rejected() {
             self.refused += 1;
             return;
@@ -133,6 +142,7 @@ impl PartitionLoader {
 
         for (at, decoder) in self.decoders.iter_mut().enumerate() {
             let Some(decoder) = decoder else { continue };
+            // `admit` skips the lateness check, which `parent` has already made.
             decoder.record_and_inspect(&RawRecord { admit: true, ..*record }, |event| {
                 events[at].push(evaluators[at].begin(event))
             });
@@ -140,6 +150,7 @@ impl PartitionLoader {
 
         let RawRecord { offset, log_timestamp, admit, key, payload, .. } = *record;
         let mut headers = record.headers.to_vec();
+        // A producer must not be able to set these internal headers.
         headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER) && name != RecordHeaders::REWRITTEN);
         let copy = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
         // An erased record is copied only as its remains. If the erased key is itself a looked-up value, it is not
@@ -236,6 +247,7 @@ impl PartitionLoader {
             }
         }
 
+        // Merge the values of each event. If both evaluators have a value, the first one wins.
         let mut rows: Vec<Vec<LookupValue>> = vec![Vec::new(); events.iter().map(Vec::len).max().unwrap_or(0)];
         for (row, event) in events.into_iter().flat_map(|rows| rows.into_iter().enumerate()) {
             let mut values = event.into_values();
@@ -243,6 +255,7 @@ impl PartitionLoader {
             rows[row].append(&mut values);
         }
 
+        // Record how far repairs are needed. `Unfilled` means that the looked-up view was not ready.
         for value in rows.iter().flatten().filter(|value| value.needs_repair()) {
             self.cursor.marked_until.insert(value.id, offset + 1);
             if value.mark == Some(LookupMark::Unfilled) {

@@ -4,6 +4,10 @@
 //! stage of any backfill, the *fill*, replaces all marked values from before the backfill's control entry. So a view
 //! contains a marked value only if the derived log has one after the entry at which the view's state was built. Nothing
 //! else about repairs needs to be stored.
+//!
+//! A *control entry* is a numbered change of the definitions. The *derived log* stores the looked-up values in files
+//! called segments, and the *cursor* in a segment's head records the offset after the last marked value. A value is
+//! *unfilled* if its view was not ready to be read. `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +44,7 @@ impl DueRepair {
         heads: &BTreeMap<PartitionId, SegmentHead>,
     ) -> Option<Self> {
         let plan = &history.latest().plan;
+        // A pending source is not part of the served definitions.
         let source_plan = plan.source(source).filter(|source| !source.past.is_pending)?;
         let derived = source_plan.derived()?;
         let cursors: Vec<_> = heads
@@ -47,8 +52,8 @@ impl DueRepair {
             .map(|(partition, head)| (plan.sources.root_partition(*partition), cursor_under(history, *partition, head)))
             .collect();
 
-        // Whether, in any partition, the record just before the offset that `end` selects falls under `entry` or a
-        // later one.
+        // Whether any partition has a relevant record from control entry `entry` on. `end` returns the offset after the
+        // last relevant record, or 0 if there is none.
         let reaches = |entry: ControlIndex, end: &dyn Fn(&DerivedCursor) -> Offset| {
             let last = |(partition, cursor): &(_, _)| Some(history.index_at(*partition, end(cursor).checked_sub(1)?));
             cursors.iter().filter_map(last).any(|index| index >= entry)
@@ -57,6 +62,7 @@ impl DueRepair {
             reaches(entry, &|cursor| cursor.marked_until.get(&input.id).copied().unwrap_or(0))
         };
         let has_marks = |view: &&ViewPlan| {
+            // The entry at which the oldest part of the view's state was built.
             let since = view.ladders.iter().map(|ladder| ladder.columns[0].since).min().unwrap_or_default();
             view.source == source && derived.inputs_of_view(view).any(|input| is_marked(input, since))
         };
@@ -69,7 +75,7 @@ impl DueRepair {
 }
 
 /// The cursor in a segment's head, adjusted to the current definitions. A node that has died may have copied records
-/// beyond an activation that it never saw, so all their values are treated as unfilled (trace L12).
+/// past a definition change that it never saw, so all their values are treated as unfilled (trace L12).
 pub(super) fn cursor_under(history: &ActivationHistory, partition: PartitionId, head: &SegmentHead) -> DerivedCursor {
     let Some(mut cursor) = head.derived().cloned() else { return DerivedCursor::default() };
     let plan = &history.latest().plan;
@@ -114,6 +120,7 @@ impl RepairSchedule {
     pub fn allows(&self, now: MonotonicTime, due: &DueRepair) -> bool {
         let has_paused = self.last.is_none_or(|last| now - last.ended >= last.pause);
         match due.completes {
+            // The first attempt to complete a change does not wait for the pause.
             Some(_) => has_paused || self.last.is_some_and(|last| last.completes != due.completes),
             None => has_paused && self.first_pause.is_some(),
         }
@@ -124,7 +131,7 @@ impl RepairSchedule {
     pub fn note(&mut self, began: MonotonicTime, ended: MonotonicTime, due: &DueRepair) {
         let doubled = self.last.map(|last| (began - last.ended, last.pause + last.pause));
         let pause = match doubled {
-            Some((rest, doubled)) if rest < doubled && due.completes.is_none() => doubled.min(PAUSE_MAX),
+            Some((idle_time, doubled)) if idle_time < doubled && due.completes.is_none() => doubled.min(PAUSE_MAX),
             _ => self.first_pause.unwrap_or(RETRY_PAUSE),
         };
         self.last = Some(LastRepair { ended, pause, completes: due.completes });

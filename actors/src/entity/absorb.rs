@@ -1,5 +1,9 @@
 //! Merges two pages of the same entity and layout. A page is an entity's aggregated state: tiles for past time slices,
 //! and its newest rows unaggregated (raw). The result is the same as applying the rows of both pages to one.
+//!
+//! Tiles are grouped in levels from fine to coarse. *Cells* are the fixed-size statistics of each column (aggregated
+//! input), and *collections* are the variable-size ones, such as sketches. Cells are *narrow* until they could
+//! overflow, and then *wide*.
 
 use featuregrid_protocol::time::Timestamp;
 
@@ -22,6 +26,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.fold(bounds, leaving);
         other.fold(bounds, leaving);
 
+        // The weight bounds the page's counts and sums. Both pages need the same form to be merged.
         self.add_weight_of(other);
         if !self.fits_narrow() || self.form() != other.form() {
             self.make_wide();
@@ -29,6 +34,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
 
         self.set_newest_tiled(self.newest_tiled().max(other.newest_tiled()));
+        // For each partition, a page records the last row applied and the newest event time.
         let positions = other.memory.words()[other.positions_at()..].as_chunks::<POSITION_WORDS>().0;
         for [partition, place, newest] in &positions[..other.positions_len()] {
             self.record_position(*partition as u32, *place, Timestamp(*newest as i64));
@@ -76,6 +82,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 if has_collections {
                     self.memory.heap_mut().add_to_tile(to, |collections| merge(collections, other_heap.tile(from)));
                 }
+                // For exact windows, a tile also stores its individual rows, unless there are too many.
                 if !shape.exact {
                     continue;
                 }

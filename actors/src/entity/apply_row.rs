@@ -2,6 +2,10 @@
 //!
 //! A page is the state of one entity, and a tile is the aggregate of one time slice. Level 0 has the finest and newest
 //! tiles. `LadderBounds` has the times at which the raw rows and each level begin, for a maximum event time T.
+//!
+//! A *raw* row is stored individually. Raw rows lie at the end of the page's words, newest first. A *hop* is the length
+//! of a tile, and *folding* merges old tiles into coarser ones. The *lifetime* aggregate covers the rows that have left
+//! level 0. `Mutation` branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
 use featuregrid_protocol::mutations;
@@ -25,15 +29,17 @@ struct TargetTile {
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Applies one row. `bounds` are computed from T after the row's frame, so any row that they move into a tile is
-    /// also tiled in the canonical page. `leaving` is a scratch buffer.
+    /// Applies one row. `bounds` must be those after the row's whole batch, so that no row is tiled earlier than a read
+    /// or snapshot would tile it. `leaving` is a scratch buffer.
     pub(crate) fn apply_row(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>, arrival: IncomingRow<'_>) {
         let IncomingRow { partition, row, .. } = arrival;
+        // The page of a table stores row versions instead of aggregates.
         if let Some(table) = &self.shape.table {
             self.add_version(row);
             return self.fold_versions(table, bounds.raw);
         }
 
+        // Switch to wider counters if this row could overflow the narrow ones.
         let fits_narrow = self.add_weight(raw::magnitude(self.shape, row));
         if !fits_narrow {
             self.recount_or_widen();
@@ -51,8 +57,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
     }
 
-    /// Inserts space for a row at its place in the total order, usually last. Returns the words to fill and the index
-    /// at which to insert its texts.
+    /// Inserts space for a row, in order of event time and source position. Returns the words to fill, and the index
+    /// (counted from the oldest row) at which to insert its texts.
     #[inline]
     pub(super) fn insert_raw(&mut self, order: RowOrder) -> (&mut [u64], usize) {
         let words = self.shape.row_words();
@@ -65,9 +71,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let all = self.memory.words_mut();
         let is_newer = |row: &RawRow<'_>| row.order() > order && !mutations::enabled(Mutation::RawByArrival);
         let count = RawRows::new(shape, &all[at..], len).iter().take_while(is_newer).count();
-        let newer = count * words;
-        all.copy_within(at..at + newer, at - words);
-        (&mut all[at + newer - words..at + newer], len - count)
+        let newer_words = count * words;
+        // Shift the newer rows, if any, one row towards the front.
+        all.copy_within(at..at + newer_words, at - words);
+        (&mut all[at + newer_words - words..at + newer_words], len - count)
     }
 
     /// Moves raw rows into tiles: those before the raw edge, and the oldest beyond the row limit.
@@ -83,6 +90,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let at = self.raw_at();
         let end = self.memory.words().len();
         let first = end - flush_count * words;
+        // Copy out the oldest rows, and move the others to the end in their place.
         let all = self.memory.words_mut();
         leaving.clear();
         leaving.extend_from_slice(&all[first..]);
@@ -101,6 +109,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
         self.set_newest_tiled(newest);
         self.tile_rows(bounds, rows, &texts);
+        // Folding is deferred until the oldest tile of level 0 is old enough to justify the cost.
         if self.level_len(0) > 0 && self.tile(self.level_start(0)).0 < bounds.overdue {
             self.fold_tiles(bounds);
         }
@@ -130,7 +139,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         (Some(TargetTile { level, index: self.find_or_insert(level, start) }), end)
     }
 
-    /// Adds rows to a tile and, unless it is in level 0, to the lifetime aggregate. `texts` are in reverse order.
+    /// Adds rows to a tile and, unless it is in level 0, to the lifetime aggregate. `rows` are newest first, but
+    /// `texts` oldest first.
     fn add_to_tile(&mut self, target: Option<TargetTile>, rows: RawRows<'_>, texts: &[RowTexts]) {
         let shape = self.shape;
         let form = self.form();
@@ -159,6 +169,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         if has_collections {
             self.memory.heap_mut().add_to_tile(index, gather);
         }
+        // For exact windows, a tile also stores its individual rows.
         if shape.exact {
             for (row, texts) in with_texts() {
                 self.memory.heap_mut().add_row(index, shape, row, texts);

@@ -1,7 +1,8 @@
 //! The canonical encoding of a page (the state of one entity), as used in snapshots and digests.
 //!
-//! The page must first be folded to T(v), the maximum event time at the offsets v. The bytes are then the same for the
-//! same control index and offsets, however the state was reached. The encoding contains neither the key nor T.
+//! A page has *tiles* (aggregates of time slices of length `hop`) in levels from fine to coarse, and its newest rows
+//! individually, as *raw* rows. A *cell* holds the statistics of one column (aggregated input): `n` counts its valid
+//! rows and `bad` its invalid ones. In a row, `present` and `bad` are masks with one bit per column.
 //!
 //! ```text
 //! version          1
@@ -17,7 +18,11 @@
 //! collected
 //! ```
 //!
-//! Integers are written by value ([`featuregrid_protocol::varint`]), so that narrow and wide pages are equal.
+//! Integers are varints ([`featuregrid_protocol::varint`]), so the bytes do not depend on whether the page uses narrow
+//! or wide counters in memory.
+//!
+//! The page must first be *folded*: its tiles coarsened as far as the maximum event time requires. The bytes are then
+//! the same for the same definitions and offsets, however the state was reached. The key is not encoded.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX};
@@ -38,6 +43,7 @@ const VERSION: u8 = 1;
 /// Appends the canonical bytes of a folded page.
 pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>) {
     let shape = page.shape;
+    // The page of a table stores row versions, and has its own encoding.
     if shape.table.is_some() {
         return page.put_versions(out);
     }
@@ -58,6 +64,7 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
         put(out, entry[1].into());
         put_signed(out, (entry[2] as i64).into());
     }
+    // The reserved field.
     put(out, 0);
 
     let heap = page.memory.heap();
@@ -122,7 +129,8 @@ fn put_rows<'a>(
     }
 }
 
-/// (number index, column bit) of the columns whose number is stored and not derived from a text.
+/// The number index and column bit of each column whose number is encoded. A text column's number is just the text's
+/// hash, unless the column is ranked (`min_by`, `max_by`).
 fn values(shape: &LadderShape) -> impl Iterator<Item = (usize, u64)> + '_ {
     let stored = shape.inputs.iter().enumerate().filter(|(_, input)| input.text.is_none() || input.is_ranked);
     stored.filter_map(|(column, input)| Some((input.value?, 1 << column)))
@@ -195,7 +203,9 @@ pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<St
 /// Row count and magnitude of a page, which determine whether narrow cells suffice.
 #[derive(Debug, Default)]
 struct PageWeight {
+    /// An upper bound on the row count.
     weight: u64,
+    /// The bitwise OR of the absolute values of all summed numbers.
     magnitude: u64,
 }
 
@@ -390,7 +400,11 @@ fn take_row(
     if last.is_some_and(|last| last >= head.order) {
         return Err(CorruptState("rows are not sorted"));
     }
-    if head.present & !columns != 0 || head.bad & !(head.present & with_value) != 0 || head.present & 1 == 0 {
+    let has_unknown_column = head.present & !columns != 0;
+    let has_impossible_bad_bit = head.bad & !(head.present & with_value) != 0;
+    // Every row is present in column 0.
+    let lacks_first_column = head.present & 1 == 0;
+    if has_unknown_column || has_impossible_bad_bit || lacks_first_column {
         return Err(CorruptState("a row has a value in a column that does not accept it"));
     }
 
@@ -402,7 +416,8 @@ fn take_row(
     }
     let texts = take_row_texts(shape, input, head.present & !head.bad, words)?;
 
-    // A tile's rows are summed individually when a window edge cuts the tile.
+    // Include each number in the overflow bound, because a read sums rows individually when a window edge cuts their
+    // tile.
     let summed = shape.inputs.iter().filter(|input| shape.summed_measures >> input.measure & 1 == 1);
     for value in summed.filter_map(|input| input.value) {
         total.magnitude |= (words[shape.row_head_words() + value] as i64).unsigned_abs();
@@ -410,7 +425,7 @@ fn take_row(
     Ok(texts)
 }
 
-/// Reads the texts of a raw row and fills in the words derived from them.
+/// Reads the texts of a raw row and fills in their hashes. `taken` has a bit for each column with a valid value.
 fn take_row_texts(
     shape: &LadderShape,
     input: &mut ByteReader<'_>,

@@ -10,6 +10,9 @@
 //! n > 0            finally the decayed sums: weights, weighted (signed high and low 128 bits), weighted squares
 //!                  (high and low 128 bits)
 //! ```
+//!
+//! `n` counts the valid rows, and `bad` the invalid ones. `keeps` is the set of tracked statistics: `and` is the union
+//! of two sets, and `has` tests for all members of a set.
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::ids::PartitionId;
@@ -275,6 +278,7 @@ fn check(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Result<(), Corrupt
         return Err(CorruptState("a sum does not match minimum and maximum"));
     }
     if keeps.has(AccumulatorSet::SQUARES) {
+        // For a given sum, the squares are smallest if all numbers are equal.
         let most = SumOfSquares::of(i64::MIN).times(cell.n);
         let least = if keeps.has(AccumulatorSet::SUM) {
             SumOfSquares::least(cell.sum, cell.n)
@@ -288,13 +292,14 @@ fn check(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Result<(), Corrupt
     Ok(())
 }
 
-/// A magnitude such that `n` rows of it bound both the cell's sum and its sum of squares.
+/// A number `m` such that `|sum| <= n x m` and `squares <= n x m^2`. The caller uses `m` to rule out overflow.
 pub(super) fn magnitude(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> u64 {
     // Only sums can overflow.
     if cell.n == 0 || !(keeps.has(AccumulatorSet::SUM) || keeps.has(AccumulatorSet::SQUARES)) {
         return 0;
     }
     if keeps.has(AccumulatorSet::MIN.and(AccumulatorSet::MAX)) {
+        // The bitwise OR is at least as large as either operand.
         return cell.min.unsigned_abs() | cell.max.unsigned_abs();
     }
 

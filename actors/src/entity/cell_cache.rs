@@ -1,8 +1,10 @@
-//! Caches summaries of an entity's closed tiles (past time slices), for windows whose reads visit many tiles: sessions,
-//! half-lives, and the windows of a ladder with collections.
+//! Caches summaries of an entity's closed tiles (past time slices), for windows whose reads visit many tiles.
 //!
 //! A *run* is a cached summary of consecutive tiles. Invariant: a run summarizes exactly the tiles whose start times it
 //! spans. Any change to the rows of these tiles drops the run.
+//!
+//! A tile's *cells* are its fixed-size statistics. A *group* is a set of windows that are evaluated together, and a
+//! `SegmentId` identifies the tiles that one window adds.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -22,11 +24,11 @@ struct CellRun {
 #[derive(Debug)]
 enum RunSummary {
     /// The merged cells of a window's n tiles, except the oldest √n. The run thus stays valid while the window advances
-    /// by that many hops.
+    /// by that many tiles.
     Merged { id: SegmentId, form: CellForm, cells: Vec<u64> },
     /// The half-lives before the current one, each weighted by its age.
     Decayed { group: usize, totals: Vec<DecayedColumn> },
-    /// No two consecutive events are further apart than `gap`.
+    /// The tiles belong to one session: no two consecutive events are further apart than `gap`.
     Unbroken { group: usize, gap: Span },
 }
 
@@ -57,6 +59,7 @@ impl CellCache {
         range: Range<usize>,
     ) {
         let run = self.take(|summary| matches!(summary, RunSummary::Merged { id: cached, .. } if *cached == id));
+        // Reuse the run if its tiles, `known`, all lie within `range`. Otherwise start an empty run.
         let (known, mut cells) = match run {
             Some(CellRun { starts, summary: RunSummary::Merged { form: cached_form, cells, .. } })
                 if cached_form == form
@@ -132,6 +135,7 @@ impl CellCache {
     pub(super) fn invalidate(&mut self, is_outdated: impl Fn(&RangeInclusive<Timestamp>) -> bool) {
         self.0.retain(|run| !is_outdated(&run.starts));
         if self.0.is_empty() {
+            // Free the allocation.
             *self = Self::EMPTY;
         }
     }

@@ -1,8 +1,12 @@
 //! Adds and retracts the rows of a source with `row_key` (PROTOCOLS U R4).
 //!
 //! When a row changes, its old version is *retracted*: subtracted from the tile (time slice) that it was added to.
-//! Unlike other pages, these put every row into a tile immediately and buffer no raw rows. Which buffered rows are
-//! already tiled would differ between replicas, and a retraction would make that visible (trace U5).
+//! Other pages (entity states) buffer their newest rows, but these put every row into a tile immediately. Replicas
+//! flush such buffers at different times, and a retraction would make that difference visible (trace U5).
+//!
+//! Tiles are grouped in levels from fine (0) to coarse, and *folding* moves them to the level for their age. *Cells*
+//! are a tile's statistics, one per column. Column 0 counts all rows. `Mutation` branches are deliberate bugs that only
+//! tests enable.
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::time::Timestamp;
@@ -29,8 +33,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         arrival: IncomingRow<'_>,
     ) -> Result<(), UnmatchedRetraction> {
         let head = arrival.row.head;
-        // Always use wide cells. Large numbers may cancel in a sum, which could then overflow after a retraction (trace
-        // U7).
+        // Always use wide (128-bit) sums. Large numbers may cancel in a narrow sum, which could then overflow after a
+        // retraction (trace U7).
         self.make_wide();
         if !enabled(Mutation::U5UnfoldedTile) {
             self.fold_tiles(bounds);
@@ -54,6 +58,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Subtracts the cells of one row. Returns `None`, and changes nothing, if the page cannot contain that row.
     fn retract(&mut self, bounds: &LadderBounds, time: Timestamp, row: &[u64]) -> Option<()> {
         let shape = self.shape;
+        // The level and start of the row's tile, or `None` if that tile has expired.
         let place = bounds.place(shape, time);
         // The lifetime aggregate includes only the rows that have left level 0.
         let lifetime = match shape.lifetime && place.is_none_or(|(level, _)| level > 0) {

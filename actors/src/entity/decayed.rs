@@ -2,6 +2,9 @@
 //!
 //! Time is divided into periods of one half-life. The tiles and raw rows of each period are summed, and the sum is
 //! weighted by the period's age. Periods without events cost nothing, and the totals of past periods are cached.
+//!
+//! A *tile* is the aggregate of one time slice, with its statistics in *cells*. *Raw* rows are the newest rows, which
+//! are not in a tile yet. In a *folded* page, the tiles are coarsened as far as their age requires.
 
 use std::ops::Range;
 
@@ -31,6 +34,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         totals.clear();
         totals.extend((0..shape.columns()).filter(decays).map(DecayedColumn::empty));
 
+        // The pass only supplies the start of the window and zeroed scratch cells. The closure matters only for exact
+        // windows.
         let mut pass = WindowPass::start(out, self.shape, &self.shape.groups[group], form, at, |_| false);
         let oldest = pass.edge();
         let current = at.floor(half_life);

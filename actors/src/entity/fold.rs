@@ -2,6 +2,10 @@
 //!
 //! A page stores tiles, which are aggregates of time slices, in levels from fine (level 0) to coarse. Folding moves old
 //! tiles to a coarser level, and prunes them from the last one. Folding never changes the result of a valid read.
+//!
+//! A tile is one word for its start time, followed by its statistics (cells). Variable-size data is in the page's
+//! *heap*. Tiles are stored oldest first, so the coarsest level comes first. `bounds.levels[i]` is the oldest start
+//! that level `i` retains. `Mutation` branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -13,6 +17,7 @@ use crate::window::{LadderBounds, LadderShape};
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Brings the page to its canonical form at T. `leaving` is a scratch buffer.
     pub(crate) fn fold(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
+        // The page of a table stores row versions instead of tiles.
         if let Some(table) = &self.shape.table {
             return self.fold_versions(table, bounds.raw);
         }
@@ -20,7 +25,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.flush_raw_rows(bounds, leaving);
         self.fold_tiles(bounds);
         if !self.shape.lifetime {
-            // Without lifetime cells a fully expired page is deleted. A page that escaped deletion must look the same.
+            // A fully expired page may or may not have been deleted before its next row. Drop the traces of expired
+            // rows, so that both cases yield the same state.
             if self.newest_tiled() < bounds.prune() {
                 self.set_newest_tiled(Timestamp::MIN);
             }
@@ -33,6 +39,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(crate) fn expires_at(&self) -> Timestamp {
         let Some(table) = &self.shape.table else { return self.shape.expires_at(self.newest()) };
         let Some(last) = self.versions().last() else { return Timestamp::MIN };
+        // A dated table has a timestamp field. `slack` is how far behind T a read may be evaluated.
         match table.ttl {
             Some(ttl) if table.is_dated => last.time + ttl + self.shape.slack + Span::TICK,
             // The row was deleted.
@@ -76,7 +83,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let mut lens = [0usize; featuregrid_protocol::limits::LEVELS_MAX];
         for from in (0..shape.levels.len()).rev() {
             let end = read + self.level_len(from);
-            // The heap data of the tiles that have vanished lies between `written` and this index.
+            // The heap index of the tile at `read`. Entries of merged or pruned tiles collect in `written..heap_at`,
+            // and are removed after each level.
             let mut heap_at = written;
             while read < end {
                 let source = at + read * words;
@@ -101,15 +109,17 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 let Some(place) = place else { continue };
                 let target = at + written * words;
                 if last == Some(place) {
+                    // The tile belongs to the same coarser tile as its predecessor.
                     let (before, after) = self.memory.words_mut().split_at_mut(source);
                     shape.cells.merge(&mut before[target - words + 1..target], form, &after[1..words]);
                     continue;
                 }
                 let all = self.memory.words_mut();
                 all.copy_within(source..source + words, target);
-                all[target] = place.1.0 as u64;
+                let (new_level, new_start) = place;
+                all[target] = new_start.0 as u64;
                 last = Some(place);
-                lens[place.0] += 1;
+                lens[new_level] += 1;
                 written += 1;
             }
             if has_heap && written < heap_at {
@@ -151,6 +161,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let shape = self.shape;
         let form = self.form();
         let words = self.tile_words() - 1;
+        // The lifetime cells directly precede the tiles.
         let lifetime = self.tiles_at() - words;
         let (before, after) = self.memory.words_mut().split_at_mut(cells_at);
         shape.cells.merge(&mut before[lifetime..lifetime + words], form, &after[..words]);

@@ -1,5 +1,8 @@
 //! The variable-size data of a page (the state of one entity): collections such as sketches, the individual rows of
 //! tiles, and the texts of raw rows. The entries parallel the tiles and raw rows in the page's flat words.
+//!
+//! A *tile* is the aggregate of one time slice, and *raw* rows are the newest rows, which are not in a tile yet. The
+//! *ladder* is the page's configuration of tiles and statistics.
 
 use std::ops::Range;
 
@@ -19,12 +22,13 @@ pub(crate) type RowTexts = Box<[Option<Box<str>>]>;
 pub(crate) struct PageHeap {
     /// Empty unless the ladder has a lifetime aggregate.
     lifetime: TileCollections,
-    /// One entry per tile, oldest first.
+    /// One entry per tile, oldest first; empty if the ladder has no collections.
     tiles: Vec<TileCollections>,
     /// One entry per tile; empty if the ladder keeps no rows.
     rows: Vec<TileRows>,
     /// One entry per raw row, oldest first; empty without text columns.
     texts: Vec<RowTexts>,
+    /// The bytes that the entries above own, without the vectors themselves.
     bytes: usize,
     pub(super) cache: MergeCache,
 }
@@ -48,6 +52,7 @@ impl PageHeap {
 
     /// Heap bytes in use.
     pub(crate) fn bytes(&self) -> usize {
+        // An entry of `texts` is charged like one of `tiles`, which is slightly larger.
         let lists = (self.tiles.capacity() + self.texts.capacity()) * size_of::<TileCollections>();
         self.bytes + lists + self.rows.capacity() * size_of::<TileRows>() + self.cache.bytes()
     }
@@ -57,7 +62,7 @@ impl PageHeap {
         self.cache.bytes() > 0
     }
 
-    /// Tells the cache that a fold moves the tile at `index` to the start `to`, or prunes it.
+    /// Tells the cache that the tile at `index` moves into a coarser tile that starts at `to`, or expires (`None`).
     pub(super) fn move_cached(&mut self, index: usize, from: Timestamp, to: Option<Timestamp>) {
         self.cache.follow(from, to, self.tiles.get(index).map_or(&[], |tile| tile));
     }
@@ -152,6 +157,7 @@ impl PageHeap {
 
     /// Adds the data of the tile `later` to the tile `into`. The caller must remove `later` afterwards.
     pub(super) fn merge_tiles(&mut self, shape: &LadderShape, into: usize, later: usize) {
+        // A lookup fails only if the ladder does not use that vector.
         if let Ok([into, later]) = self.tiles.get_disjoint_mut([into, later]) {
             change(into, &mut self.bytes, |into| merge(into, later));
         }

@@ -1,4 +1,7 @@
 //! Diagnostic information about the structure of a page (the state of one entity), without any feature values.
+//!
+//! A *tile* is the aggregate of one time slice. Tiles are grouped in *levels*, and *folding* moves old tiles to coarser
+//! levels.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::row::{Position, RowPlace};
@@ -46,6 +49,7 @@ pub struct PageFacts {
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Describes the page, which must be folded.
     pub(crate) fn inspect(&self) -> PageFacts {
+        // The page of a table has row versions instead of tiles.
         let levels = self.shape.levels.iter().enumerate().filter(|_| self.shape.table.is_none());
         let entries = self.memory.words()[self.positions_at()..].chunks_exact(POSITION_WORDS);
         let position = |entry: &[u64]| LastApplied {

@@ -9,6 +9,9 @@
 //!
 //! Invariant: a run equals the merge of the tiles whose starts it spans. A new row in one of them drops the run, and so
 //! does a tile that leaves. A fold within the span changes nothing.
+//!
+//! *Collections* are variable-size statistics, such as sketches. A *fold* merges an old tile into a coarser one.
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -22,8 +25,8 @@ use crate::aggregate::{TileCollections, ValueCollection, merge};
 /// The fewest tiles that are worth caching, since the two runs take as much memory as two more tiles.
 pub(super) const CACHED_TILES_MIN: usize = 8;
 
-/// Identifies a segment: the tiles of the finest level, or of all other levels, that a read adds before it closes a
-/// window. The plan thus bounds the number of segments.
+/// Identifies a segment. Each window of each group of windows has at most two: one for its finest tiles, and one for
+/// all coarser ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentId {
     pub(super) group: usize,
@@ -48,6 +51,7 @@ struct CachedSegment {
 pub(super) struct MergeCache {
     segments: Vec<CachedSegment>,
     bytes: usize,
+    /// The corresponding cache for fixed-size statistics.
     pub(super) cells: CellCache,
 }
 
@@ -97,6 +101,7 @@ impl MergeCache {
     pub(super) fn follow(&mut self, from: Timestamp, to: Option<Timestamp>, collections: &[ValueCollection]) {
         let has_target = |starts: &RangeInclusive<Timestamp>| to.is_some_and(|to| starts.contains(&to));
         let enters = |starts: &RangeInclusive<Timestamp>| has_target(starts) && !starts.contains(&from);
+        // A run that loses the tile is dropped. A run that gains it is extended, except in the cell cache.
         self.drop_runs(|starts| starts.contains(&from) && !has_target(starts));
         self.cells.invalidate(enters);
 
@@ -124,6 +129,7 @@ impl MergeCache {
 
         self.segments.retain(|segment| segment.whole.is_some() || segment.core.is_some());
         if self.segments.is_empty() {
+            // Free the allocation.
             self.segments = Vec::new();
         }
     }

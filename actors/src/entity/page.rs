@@ -18,7 +18,11 @@
 //! ... end       raw rows, newest first, so that the newest is written where the free words end
 //! ```
 //!
-//! [`super::weight`] explains how weight and magnitude prevent overflow.
+//! Fields within a word are listed from the low bits in word 1, and from the high bits in word 3. A *place* is a
+//! record's offset and the number of a row in it. Column 0 counts all rows.
+//!
+//! Cells start in a narrow form, and are widened before they can overflow. [`super::weight`] explains how weight and
+//! magnitude decide that. `Mutation` branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::time::Timestamp;
@@ -39,7 +43,7 @@ pub(crate) trait PageMemory {
     fn heap_mut(&mut self) -> &mut PageHeap;
 }
 
-/// Storage for a standalone page, outside the slab.
+/// Storage for a page that owns its memory, rather than borrowing it from a shard's allocator.
 #[derive(Debug, Default)]
 pub(crate) struct StandalonePage {
     pub(crate) words: Vec<u64>,
@@ -49,6 +53,7 @@ pub(crate) struct StandalonePage {
 impl StandalonePage {
     /// Moves a page out of its memory, which must be freed afterwards.
     pub(crate) fn take(memory: &mut impl PageMemory) -> Self {
+        // `heap_mut` may allocate a heap, so avoid it for a page that has none.
         let heap = if memory.heap().bytes() > 0 { std::mem::take(memory.heap_mut()) } else { PageHeap::default() };
         Self { words: memory.words().to_vec(), heap }
     }
@@ -84,6 +89,7 @@ pub(super) const END: usize = 3;
 pub(super) const END_BITS: u64 = !(u32::MAX as u64);
 const LEVELS: usize = 4;
 pub(super) const POSITION_WORDS: usize = 3;
+/// The flag in word 1 that marks wide cells.
 pub(super) const WIDE: u64 = 1 << 48;
 
 /// A mutable view of a page.
@@ -203,8 +209,8 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     /// Whether the page holds no data that a read could observe.
     pub(crate) fn is_empty(&self) -> bool {
         let has_lifetime_rows = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
-        // A page that retractions have emptied must still replace its earlier state in the snapshot, until that has
-        // expired too (trace U6).
+        // A page whose rows were all retracted (change data capture) is still needed, to override its earlier state in
+        // the snapshot. The page counts as empty only when its positions have expired (trace U6).
         let was_emptied =
             self.shape.has_retractions && self.positions_len() > 0 && !enabled(Mutation::U6DropsEmptyPage);
         self.raw_len() == 0 && self.tiles_end() == self.tiles_at() && !has_lifetime_rows && !was_emptied
@@ -250,7 +256,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
 
     pub(super) fn set_raw_len(&mut self, len: usize) {
         let counts = self.word(COUNTS);
-        self.set_word(COUNTS, counts & !0xffff | len as u64);
+        self.set_word(COUNTS, (counts & !0xffff) | len as u64);
     }
 
     pub(super) fn positions_len(&self) -> usize {
@@ -259,7 +265,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
 
     fn set_positions_len(&mut self, len: usize) {
         let counts = self.word(COUNTS);
-        self.set_word(COUNTS, counts & !(0xffff << 32) | (len as u64) << 32);
+        self.set_word(COUNTS, (counts & !(0xffff << 32)) | ((len as u64) << 32));
     }
 
     pub(super) fn positions_at(&self) -> usize {
@@ -296,7 +302,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         let at = LEVELS + level / 4;
         let shift = level % 4 * 16;
         let word = self.word(at);
-        self.set_word(at, word & !(0xffff << shift) | (len as u64) << shift);
+        self.set_word(at, (word & !(0xffff << shift)) | ((len as u64) << shift));
     }
 
     /// Index of the oldest tile of `level`.
@@ -306,7 +312,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
 
     #[inline]
     pub(super) fn tiles_len(&self) -> usize {
-        // Sums four counts at once. The total fits in 16 bits.
+        // The multiplication adds a word's four 16-bit counts into its top 16 bits, where the total fits.
         let words = &self.memory.words()[LEVELS..][..self.shape.level_words()];
         words.iter().map(|word| (word.wrapping_mul(0x0001_0001_0001_0001) >> 48) as usize).sum()
     }
@@ -359,6 +365,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         if !self.shape.collection_specs.is_empty() {
             self.memory.heap_mut().insert_tile(index, self.shape.empty_collections());
         }
+        // For exact windows, a tile also stores its individual rows.
         if self.shape.exact {
             self.memory.heap_mut().insert_rows(index);
         }
@@ -372,7 +379,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     #[inline]
     pub(super) fn set_tiles_end(&mut self, end: usize) {
         let word = self.word(END);
-        self.set_word(END, word & u64::from(u32::MAX) | (end as u64) << 32);
+        self.set_word(END, (word & u64::from(u32::MAX)) | ((end as u64) << 32));
     }
 
     fn raw_words(&self) -> usize {
@@ -413,6 +420,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
             // Raw rows are at the end, so move them before truncating.
             self.memory.words_mut().copy_within(old - raw..old, needed - raw);
             self.memory.resize(needed);
+            // `resize` may round up, so move the rows again to the actual end.
             let new = self.memory.words().len();
             self.memory.words_mut().copy_within(needed - raw..needed, new - raw);
         } else {

@@ -1,5 +1,9 @@
 //! Breaks a page (the state of one entity) down into *parts*, the aggregates of time intervals, so that `explain` can
 //! show how a feature's value is made up.
+//!
+//! A page has *tiles* (aggregates of time slices) in levels from fine (0) to coarse, and its newest rows individually,
+//! as *raw* rows. *Cells* are the fixed-size statistics of each column (aggregated input), and *collections* are the
+//! variable-size ones, such as sketches. Column 0 covers all rows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -46,7 +50,8 @@ enum PagePiece<'p> {
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Returns the parts, oldest first. The page must be folded.
+    /// Returns the parts, oldest first. The page must be folded, so that each tile is in the level that `bounds`
+    /// assigns.
     ///
     /// `interval` receives the time of each row or tile and the interval in which it is stored. The callback returns
     /// the interval of the part to add it to, or `None` to skip it.
@@ -86,10 +91,12 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let mut newest_tile = Timestamp::MIN..Timestamp::MIN;
         let level_count = if view.is_lifetime { 1 } else { shape.levels.len() };
         for level in (0..level_count).rev() {
+            // A coarse tile ends early where the next finer level begins.
             let finer = level.checked_sub(1).map_or(Timestamp::MAX, |finer| bounds.levels[finer]);
             for index in self.level_start(level)..self.level_start(level) + self.level_len(level) {
                 let (start, cells) = self.tile(index);
                 newest_tile = start..shape.tile_end(level, start).min(finer);
+                // For exact windows, a tile also stores its individual rows.
                 if shape.exact
                     && let Some(rows) = heap.rows(index).stored(shape)
                 {
@@ -107,6 +114,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         for index in 0..self.raw_len() {
             let row = self.raw(index);
             let piece = PagePiece::Row(row, if has_collections { heap.texts(index) } else { &[] });
+            // A raw row within the newest tile's interval is shown as part of that tile, so that parts do not overlap.
             match newest_tile.contains(&row.ts()) {
                 true => add(row.ts(), newest_tile.clone(), PartKind::Tile, piece),
                 false => add(row.ts(), row.ts()..row.ts() + Span::TICK, PartKind::Event, piece),

@@ -1,4 +1,4 @@
-//! Raw rows: rows that a page stores individually before they are aggregated into tiles.
+//! Raw rows: the rows that an entity's state (a page) stores individually, before they are aggregated into time slices.
 //!
 //! A row is a sequence of 64-bit words. `present` and `bad` have one bit per column, so the packed header fits at most
 //! 16 columns. Each column with a value has one number, which is 0 if the row lacks that value.
@@ -7,6 +7,10 @@
 //! packed      ts, offset, partition << 32 | bad << 16 | present, numbers...
 //! unpacked    ts, offset, partition, present, bad, numbers...
 //! ```
+//!
+//! A *measure* is one of a view's aggregated inputs, and a page has a *column* for each measure that it needs. Incoming
+//! rows are indexed by measure, and stored rows by column. `present` means that the row contributes, and `bad` that its
+//! value is invalid. `input.value` and `input.text` are a column's indexes among a row's numbers and texts.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::row::{Position, Row};
@@ -125,6 +129,7 @@ impl<'a> RawRows<'a> {
                 left = rest;
                 let row = RawRow { words, packed: PACKED };
                 let is_bad = row.bad() >> column & 1 == 1;
+                // `&` and the multiplication avoid branches.
                 let is_taken = (row.present() >> column & 1 == 1) & !is_bad;
                 let number = input.value.map_or(0, |value| row.number(value)) * i64::from(is_taken);
                 let (ts, position) = row.order();
@@ -176,6 +181,7 @@ pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }
     let head = row.head;
     // Converts a mask with one bit per measure of the view into one with a bit per column.
     let by_column = |bits: u64| {
+        // With the identity mapping, column c is measure c.
         let taken = if shape.is_identity_mapping {
             bits & (u64::MAX >> (64 - shape.inputs.len()))
         } else {
@@ -209,9 +215,9 @@ pub(crate) fn texts(shape: &LadderShape, IncomingRow { row, columns, .. }: Incom
     let with_text = row.head.present & !row.head.bad & shape.text_measures;
     let column_text = |(column, input): (usize, &ColumnInput)| {
         input.text?;
-        let is_taken = columns >> column & with_text >> input.measure & 1 == 1;
-        let rank = (with_text & ((1 << input.measure) - 1)).count_ones() as usize;
-        Some(is_taken.then(|| row.texts.clone().nth(rank).unwrap_or_default().into()))
+        let is_taken = (columns >> column) & (with_text >> input.measure) & 1 == 1;
+        let text_index = (with_text & ((1 << input.measure) - 1)).count_ones() as usize;
+        Some(is_taken.then(|| row.texts.clone().nth(text_index).unwrap_or_default().into()))
     };
     shape.inputs.iter().enumerate().filter_map(column_text).collect()
 }
@@ -221,11 +227,12 @@ pub(crate) fn order(partition: PartitionId, row: &Row<'_>) -> RowOrder {
     (row.head.ts, Position { partition, offset: row.head.place.word() })
 }
 
-/// The bitwise OR of the magnitudes of the row's summed numbers.
+/// The bitwise OR of the absolute values of the row's summed numbers: an upper bound for overflow checks.
 #[inline]
 pub(crate) fn magnitude(shape: &LadderShape, row: &Row<'_>) -> u64 {
     let with_number = row.head.present & !row.head.bad & shape.value_measures;
     let include = |bits: u64, number: &i64| bits | number.unsigned_abs();
+    // The fast path: all numbers are summed.
     if with_number & !shape.summed_measures == 0 {
         return row.numbers.iter().fold(0, include);
     }

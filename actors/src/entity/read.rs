@@ -3,6 +3,10 @@
 //! A `WindowPass` evaluates a group of nested windows in one sweep, from the newest raw row to the oldest tile. The
 //! pass keeps running totals, and records a window's result when the sweep crosses that window's edge. Fixed-size
 //! statistics (cells) and variable-size ones (collections) are merged and cached separately.
+//!
+//! A *tile* aggregates one time slice. Tiles are stored oldest first, in levels from coarse to fine (level 0), and in a
+//! *folded* page each is in the level for its age. *Raw* rows are not in a tile yet. Column 0 counts all rows. For
+//! *exact* windows, tiles also store their individual rows, except in a *crowded* interval, which has too many.
 
 use std::ops::Range;
 
@@ -58,12 +62,13 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.read_rows(&mut pass);
 
         let tiles = self.tiles();
+        // The tiles before index `end` are still to be visited.
         let mut end = self.tiles_len();
         // The collections of the tiles from this index on are already merged. Collections can be ahead of the cells.
         let mut gathered_from = end;
         // Late rows mostly change the finest level, so it has cached runs of its own.
         for (is_finest, first) in [(true, end - self.level_len(0)), (false, 0)] {
-            // The newest tile is open: it still gets rows, or tiles of the finest level.
+            // The newest tile of this part can still change, so it is never cached.
             let open = end.saturating_sub(1);
             // The lifetime aggregate needs all of level 0.
             let needs_whole_level = is_finest && shape.lifetime;
@@ -81,6 +86,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
                     continue;
                 }
 
+                // `down_to` is the next window edge. `is_within` is false if the tiles down to it are newer than the
+                // window's end.
                 let PassInterval { is_within, down_to } = pass.advance_to(tiles.start(end - 1));
                 if pass.is_past_all() && !needs_whole_level {
                     return pass.finish();
@@ -96,6 +103,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
                     }
                     shape.cells.merge_tiles(pass.running(), form, tiles.words(uncached));
 
+                    // Merge collections in one step down to the edge of the next window that needs them.
                     if has_collections
                         && end <= gathered_from
                         && let Some(edge) = pass.gathering_edge()
@@ -185,8 +193,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         (0..self.raw_len()).any(|index| times.contains(&self.raw(index).ts()))
             || self.tiles_before(times.start) < self.tiles_before(times.end)
             // The newest event's tile may have been merged into one that starts earlier.
-            || self.newest_tiled() > Timestamp::MIN && times.contains(&self.newest_tiled())
-            || times.start == Timestamp::MIN && has_lifetime_rows()
+|| (self.newest_tiled() > Timestamp::MIN && times.contains(&self.newest_tiled()))
+|| (times.start == Timestamp::MIN && has_lifetime_rows())
     }
 
     /// Whether a tile-aligned interval has too many rows to store them individually.
@@ -203,6 +211,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let tiles = self.tiles();
         let tiled = self.tiles_len();
         let times_of = self.shape.cells.times(self.form(), 0);
+        // Pieces are numbered oldest first: all tiles, then the raw rows.
         let piece = |index: usize| match index.checked_sub(tiled).map(|row| self.raw(row).ts()) {
             Some(ts) => SessionPiece { place: ts, first: ts, last: ts },
             None => {
@@ -210,12 +219,14 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 SessionPiece { place: tiles.start(index), first, last }
             }
         };
+        // `unbroken` is a range of pieces that is known to have no session gap.
         let find = |unbroken: &mut Range<usize>| {
             SessionExtent::find(session, is_last, at, tiled + self.raw_len(), piece, unbroken)
         };
         let Some(cache) = cache.filter(|_| tiled > CACHED_CELLS_MIN) else { return Some(find(&mut (0..0))) };
 
-        // Late rows change the finest level, and a fold changes the newest tile of the others.
+        // Cache only stable tiles. Late rows change the finest level, and a fold changes the newest coarse tile. So
+        // prefer the other coarse tiles, if there are enough of them.
         let coarse = tiled - self.level_len(0);
         let closed = if coarse > CACHED_CELLS_MIN { coarse - 1 } else { tiled - 1 };
         let range = self.tiles_before(session.lookback_start(at))..closed;

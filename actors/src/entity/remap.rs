@@ -1,5 +1,9 @@
 //! Converts a page (the state of one entity) to the column layout of new definitions. Retained columns move with their
 //! collections and rows, dropped columns are discarded, and new ones start empty.
+//!
+//! A page has *tiles* (aggregates of time slices) in levels from coarse to fine, which form its *ladder*, and its
+//! newest rows individually, as *raw* rows. *Cells* are the fixed-size statistics of each column (aggregated input),
+//! and *collections* are the variable-size ones, such as sketches.
 
 use super::heap::RowTexts;
 use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initial_words};
@@ -28,9 +32,11 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
     let mut memory = StandalonePage { words: vec![0; initial_words(new, &key)], ..StandalonePage::default() };
     let mut page = EntityPage::create(new, &mut memory, &key);
     page.set_newest_tiled(old.newest_tiled());
+    // A position is a partition, its last applied row and its newest event time.
     for entry in old.memory.words()[old.positions_at()..].chunks_exact(POSITION_WORDS).take(old.positions_len()) {
         page.record_position(entry[0] as u32, entry[1], featuregrid_protocol::time::Timestamp(entry[2] as i64));
     }
+    // Carry over the overflow bounds and the cell width. A new page starts narrow.
     page.copy_weight(old);
     let form = old.form();
     if form != page.form() {
@@ -75,6 +81,7 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
                 let before = if old.shape.collection_specs.is_empty() { &[] } else { old_heap.tile(index) };
                 page.memory.heap_mut().set_tile(index, copy_collections(before));
             }
+            // For exact windows, a tile also stores its individual rows.
             if new.exact {
                 page.memory.heap_mut().set_rows(index, move_rows(old.shape, new, map, old_heap.rows(index)));
             }
@@ -116,11 +123,13 @@ fn move_row(
     texts: &[Option<Box<str>>],
     words: &mut [u64],
 ) -> RowTexts {
+    // Reorders a mask with one bit per column.
     let bits = |bits: u64| {
         map.0.iter().enumerate().fold(0, |out, (column, from)| out | from.map_or(0, |from| bits >> from & 1) << column)
     };
     RawHead { order: row.order(), present: bits(row.present()), bad: bits(row.bad()) }.write(new, words);
 
+    // `value` and `text` are a column's indexes among the row's numbers and texts, if it has any.
     for (column, input) in new.inputs.iter().enumerate() {
         let Some(value) = input.value else { continue };
         let number = map.0[column].and_then(|from| old.inputs[from].value).map_or(0, |from| row.number(from));

@@ -18,7 +18,7 @@ pub(crate) enum TileRows {
     TooMany,
 }
 
-/// Rows in the total order.
+/// Rows sorted by event time, then by position in the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StoredRows {
     /// Contiguous raw rows.
@@ -93,7 +93,7 @@ impl StoredRows {
     fn add(&mut self, shape: &LadderShape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         let len = self.len(shape);
         let row_words = shape.row_words();
-        // Rows are tiled in the total order, so the new one is usually last.
+        // Rows mostly arrive in order, so search from the end.
         let is_newer = |other: &&[u64]| RawRow::new(shape, other).order() > row.order();
         let at = len - self.words.rchunks_exact(row_words).take_while(is_newer).count();
 

@@ -1,5 +1,6 @@
-//! The page of a table stores the versions of one row, in the words where other pages store tiles (PROTOCOLS T R7 and
-//! R8). A *version* is the row's values, or its deletion, with the time from which it is valid.
+//! Stores the versions of one table row in a *page*, the memory of one entity (PROTOCOLS T R7 and R8). A *version* is
+//! the row's values, or its deletion, with the time from which it is valid. Versions occupy the words
+//! `tiles_at()..tiles_end()`, which other pages use for aggregates.
 //!
 //! ```text
 //! version     time, offset, number of words, then the words of the row; a deletion has none
@@ -7,6 +8,10 @@
 //! ```
 //!
 //! Versions are sorted by time. Among versions with the same time, only the one with the highest offset is retained.
+//!
+//! In the diagram, `version` is the layout in memory, and `canonical` that in snapshots. In a *dated* table, the time
+//! comes from a field of the row rather than from its load. `Mutation` branches are deliberate bugs that only tests
+//! enable.
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
@@ -30,8 +35,8 @@ pub(crate) struct RowVersion<'a> {
 }
 
 impl RowVersion<'_> {
-    /// If this version restores an earlier row in place of a withdrawn one, returns that row with its original time.
-    /// Otherwise returns the version itself.
+    /// When a version is removed from its source file, a copy of the previous row takes its place, prefixed by
+    /// `RESTORED_ROW` and that row's time. Returns that earlier row for such a copy, and otherwise the version itself.
     pub(crate) fn original(self) -> Self {
         match self.words {
             [RESTORED_ROW, time, words @ ..] => Self { time: Timestamp(*time as i64), words, ..self },
@@ -67,7 +72,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.versions().take_while(|version| version.time <= time).last().map(RowVersion::original)
     }
 
-    /// The versions that count towards [`ROW_VERSIONS_MAX`], if the newest load was at `loaded`.
+    /// The number of versions that count towards [`ROW_VERSIONS_MAX`]. With `keeps_rows_ahead`, versions dated after
+    /// the newest load, `loaded`, are exempt.
     pub(crate) fn limited_versions(&self, table: &TableShape, loaded: Timestamp) -> usize {
         self.versions().take_while(|version| !table.keeps_rows_ahead || version.time <= loaded).count()
     }
@@ -75,7 +81,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(super) fn add_version(&mut self, row: &Row<'_>) {
         let time = row.head.ts;
         let offset = row.head.place.offset();
-        // The row view of a source with `row_key` retains only the newest version.
+        // A row view, which stores the raw records of a change data capture source, retains only the newest version.
         if self.shape.table.as_ref().is_some_and(|table| table.is_row_view) {
             self.set_tiles_end(self.tiles_at());
         }
@@ -86,7 +92,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     fn insert_version(&mut self, time: Timestamp, offset: Offset, words: impl ExactSizeIterator<Item = u64>) {
         let is_replaced =
-            |other: &RowVersion<'_>| other.time == time || other.time > time && enabled(Mutation::T6LastLoadedWins);
+            |other: &RowVersion<'_>| other.time == time || (other.time > time && enabled(Mutation::T6LastLoadedWins));
         let before = self.versions().take_while(|other| other.time < time).map(|other| other.len()).sum();
         let replaced = self.versions().filter(is_replaced).map(|other| other.len()).sum();
         self.write_version(before, replaced, [time.0 as u64, offset], words);
@@ -114,8 +120,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let is_needed = |version: &RowVersion<'_>| {
             if table.is_dated { !table.has_expired(version.time, from) } else { !version.words.is_empty() }
         };
+        // Drop all versions before the one in force at `from`, and that one too if it is not needed.
         let in_force = self.versions().take_while(|version| version.time <= from).enumerate().last();
         let past = in_force.map_or(0, |(at, version)| at + usize::from(!is_needed(&version)));
+        // Also drop the oldest versions beyond the limit. `from` lags the newest load by `slack`.
         let dropped = past.max(self.limited_versions(table, from + self.shape.slack).saturating_sub(ROW_VERSIONS_MAX));
 
         if dropped > 0 {
@@ -158,6 +166,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
 
         let count = input.count()?;
+        // Versions beyond the limit stay unread, which fails the final check.
         let allowed_count = if table.keeps_rows_ahead { count } else { count.min(ROW_VERSIONS_MAX) };
         for _ in 0..allowed_count {
             let time = Timestamp(input.word()?);
@@ -168,6 +177,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             if time <= self.newest() {
                 return Err(CorruptState("the versions of a row are not sorted"));
             }
+            // Decode the row only to validate it.
             if table.is_row_view && !words.is_empty() {
                 RecordVersion::decode(&packed_bytes(&words))?;
             } else if !words.is_empty() {

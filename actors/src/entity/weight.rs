@@ -4,6 +4,8 @@
 //! A page is the state of one entity. Narrow cells have 32-bit counts and 64-bit sums, and wide cells double that. The
 //! weight is the page's word `WEIGHT`. The magnitude is stored as a bit length in the low half of the word `END`, whose
 //! high half (`END_BITS`) is where the tiles end.
+//!
+//! A *cell* holds the statistics of one column in a *tile* (time slice). Column 0 counts all rows.
 
 use super::page::{COUNTS, END, END_BITS, EntityPage, PageMemory, WEIGHT, WIDE};
 use crate::aggregate::CellForm;
@@ -11,7 +13,8 @@ use crate::aggregate::CellForm;
 /// The words [`WEIGHT`] and [`END`] of a page after one more row with numbers up to `magnitude`.
 #[inline]
 pub(super) fn with_row(words: &[u64], magnitude: u64) -> (u64, u64) {
-    (words[WEIGHT] + 1, words[END].max(words[END] & END_BITS | u64::from(bits(magnitude))))
+    // Both operands of `max` have the same high half, so it selects the larger magnitude.
+    (words[WEIGHT] + 1, words[END].max((words[END] & END_BITS) | u64::from(bits(magnitude))))
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
@@ -34,6 +37,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let count = |cells: &[u64]| self.shape.cells.n(cells, CellForm::Narrow, 0);
         let lifetime_rows = if self.shape.lifetime { count(self.lifetime()) } else { 0 };
         let tiled: u64 = (0..self.tiles_len()).map(|index| count(self.tile(index).1)).sum();
+        // Include the rows that are not in a tile yet, and the one being added.
         let weight = lifetime_rows + tiled + self.raw_len() as u64 + 1;
 
         self.set_word(WEIGHT, weight);
@@ -45,19 +49,20 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Initializes the bounds of a decoded page.
     pub(super) fn set_weight(&mut self, weight: u64, magnitude: u64) {
         self.set_word(WEIGHT, weight);
-        self.set_word(END, self.word(END) & END_BITS | u64::from(bits(magnitude)));
+        self.set_word(END, (self.word(END) & END_BITS) | u64::from(bits(magnitude)));
     }
 
     /// Takes the bounds from a page with the same rows.
     pub(super) fn copy_weight<N: PageMemory>(&mut self, other: &EntityPage<'_, N>) {
         self.set_word(WEIGHT, other.word(WEIGHT));
-        self.set_word(END, self.word(END) & END_BITS | other.word(END) & !END_BITS);
+        self.set_word(END, (self.word(END) & END_BITS) | (other.word(END) & !END_BITS));
     }
 
     /// Accounts for the rows of another page.
     pub(super) fn add_weight_of<N: PageMemory>(&mut self, other: &EntityPage<'_, N>) {
         self.set_word(WEIGHT, self.word(WEIGHT).saturating_add(other.word(WEIGHT)));
-        self.set_word(END, self.word(END).max(self.word(END) & END_BITS | other.word(END) & !END_BITS));
+        let with_other_magnitude = (self.word(END) & END_BITS) | (other.word(END) & !END_BITS);
+        self.set_word(END, self.word(END).max(with_other_magnitude));
     }
 
     /// Whether narrow cells are guaranteed to fit.
@@ -69,6 +74,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(super) fn widen(&mut self) {
         debug_assert_eq!(self.form(), CellForm::Narrow, "a page is widened once");
         let cells = &self.shape.cells;
+        // Start with a copy of the header, which is everything before the first cell.
         let mut widened = self.memory.words()[..self.lifetime_at()].to_vec();
         let end = self.tiles_end();
         let widen = |narrow: &[u64], out: &mut Vec<u64>| {
@@ -90,7 +96,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
         self.reserve(widened.len() - end);
         widened[COUNTS] |= WIDE;
-        widened[END] = widened[END] & !END_BITS | (widened.len() as u64) << 32;
+        widened[END] = (widened[END] & !END_BITS) | ((widened.len() as u64) << 32);
         self.memory.words_mut()[..widened.len()].copy_from_slice(&widened);
     }
 }

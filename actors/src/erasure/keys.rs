@@ -63,6 +63,8 @@ impl CheckedKeys {
                 return Err(ErasureKeyError::EmptyValue(join_key));
             }
 
+            // A numeric field normalizes `7.0` to `7`, but a text field does not. If the sources disagree, use the
+            // value as written.
             let spellings = plan.sources.spellings(key);
             if spellings.len() > 1 {
                 ambiguous.insert(key.join_key.as_str());

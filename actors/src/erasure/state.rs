@@ -1,6 +1,7 @@
 //! Determines which step of an erasure is due, and which steps are pending (PROTOCOLS X R3, R5 and R6).
 //!
-//! An erasure is identified by its control index. For each milestone, the store records the latest erasure to reach it:
+//! An erasure removes all data of some keys, and is identified by its control index, an increasing number. For each
+//! milestone, the store records the latest erasure to reach it:
 //!
 //! - `rebased`: every range has a new base snapshot. `collected`: the older snapshots are deleted.
 //! - `archived`: snapshots, history and sinks are past the erasure. `rewritten`: the stored objects are rewritten.
@@ -35,8 +36,8 @@ pub struct ErasureMember {
 }
 
 impl ErasureMember {
-    /// `boot` identifies the node's running process, if there is one. Progress that an earlier process stored is
-    /// ignored.
+    /// `boot` is the number of the node's running process, if there is one, and increases with each restart. Progress
+    /// that an earlier process stored is ignored.
     #[must_use]
     pub fn new(name: String, boot: Option<u64>, stored: NodeErasureProgress) -> Self {
         let is_current = boot.is_none_or(|boot| boot <= stored.boot);
@@ -58,9 +59,9 @@ impl ErasureState {
 
     /// The erasure for which stored objects should be rewritten now, if any.
     ///
-    /// All nodes must have passed the erasure, because a lagging replica still needs the erased records of table logs
-    /// and derived logs for other entities. An interrupted pass is finished first, because daily erasures would
-    /// otherwise keep restarting it.
+    /// All nodes must have passed the erasure, because an erased record may also contribute to other entities, which a
+    /// lagging node has yet to update. An interrupted rewrite, which has left a checkpoint, is finished first, because
+    /// daily erasures would otherwise keep restarting it.
     #[must_use]
     pub fn due_rewrite(&self) -> Option<ControlIndex> {
         let passed = self.live.iter().map(|node| node.progress.passed).min()?;
@@ -109,6 +110,7 @@ impl ErasureState {
 /// The latest erasure, up to `limit`, that has been applied to all of these snapshot parts.
 pub fn passed_by_parts(parts: impl IntoIterator<Item = ObjectKey>, limit: ControlIndex) -> ControlIndex {
     parts.into_iter().fold(limit, |least, key| match key {
+        // A part's name records the latest erasure that was applied to it.
         ObjectKey::Part(_, name) => least.min(SnapshotPart::erasure_in(&name)),
         _ => least,
     })

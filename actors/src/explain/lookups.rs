@@ -39,6 +39,7 @@ pub fn inexact_reason(
     listing: Option<&EventListing>,
 ) -> Option<String> {
     let derived = source.derived()?;
+    // The looked-up values that a measure (a feature's filter and input) depends on.
     let names = |measure| {
         derived.inputs_of_measure(view, measure).into_iter().map(|input| source.fields[input.slot].name.as_str())
     };
@@ -54,6 +55,7 @@ pub fn inexact_reason(
 
     // No listed event explains the flag, so name all possible causes.
     let mut causes = Vec::new();
+    // The marked event may be among those that were not listed.
     if listing.is_none_or(|listing| listing.count > listing.events.len() as u64) {
         let used = Vec::from_iter(used).join(" or ");
         causes.push(format!("{used} has a mark in an event of the window (see --events and --tile)"));

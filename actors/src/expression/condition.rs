@@ -33,7 +33,7 @@ enum RowPredicate {
     Text {
         cell: usize,
         text: Box<str>,
-        is: bool,
+        expects_equal: bool,
     },
     /// Any other expression has the given truth value.
     Other(CompiledOperand<bool>, bool),
@@ -51,8 +51,12 @@ impl CompiledCondition {
     pub(super) fn holds(&self, row: &ExpressionRow<'_>) -> bool {
         for test in &self.tests {
             // An `if` chain, because a jump table costs more than either of the two most common tests.
-            let holds = if let RowPredicate::Text { cell, text, is } = test {
-                if let ExpressionCell::Text(value) = row.cells[*cell] { (*value == **text) == *is } else { false }
+            let holds = if let RowPredicate::Text { cell, text, expects_equal } = test {
+                if let ExpressionCell::Text(value) = row.cells[*cell] {
+                    (*value == **text) == *expects_equal
+                } else {
+                    false
+                }
             } else if let RowPredicate::Number { cell, least, most, is_within } = test {
                 if let ExpressionCell::Number(value) = row.cells[*cell] {
                     ((*least <= value) & (value <= *most)) == *is_within
@@ -77,6 +81,7 @@ impl RowPredicate {
         match self {
             Self::Other(code, wanted) => code.evaluate(row) == Ok(*wanted),
             Self::Group(condition) => condition.holds(row),
+            // The caller handles these two inline.
             Self::Number { .. } | Self::Text { .. } => false,
         }
     }
@@ -85,8 +90,9 @@ impl RowPredicate {
 /// Compiles the test that `expression` is definitely `wanted`.
 fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) -> RowPredicate {
     let found = match &expression.kind {
-        // This mutation is in the three-valued code, so use that path.
+        // A deliberate bug that only tests enable. The bug is in the three-valued code, so use that path.
         _ if mutations::enabled(Mutation::NullDecides) => None,
+        // By De Morgan's laws, testing for false turns a conjunction into a disjunction, and vice versa.
         ExpressionKind::Call(ExpressionFunction::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
         ExpressionKind::Call(ExpressionFunction::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
         ExpressionKind::Call(ExpressionFunction::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),
@@ -143,7 +149,11 @@ fn compare_with_literal(
         }
         (ExpressionLiteral::Text(text), CompareOp::Eq | CompareOp::Ne) => {
             let cell = inputs.cell(*input, left.of);
-            Some(RowPredicate::Text { cell, text: text.as_str().into(), is: (op == CompareOp::Eq) == wanted })
+            Some(RowPredicate::Text {
+                cell,
+                text: text.as_str().into(),
+                expects_equal: (op == CompareOp::Eq) == wanted,
+            })
         }
         _ => None,
     }

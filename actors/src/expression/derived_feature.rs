@@ -1,4 +1,7 @@
 //! Derived features: expressions over other results of the same view and over request values.
+//!
+//! A view's *results* are numbered: first its aggregated features, then its derived ones. *Request values* (`sent`) are
+//! supplied by the reader. The `tally` limits the work of list operations, and collects their errors.
 
 use std::borrow::Borrow;
 
@@ -44,6 +47,7 @@ impl DerivedEvaluators {
     #[must_use]
     pub fn new(view: &ViewPlan) -> Self {
         let Self(mut all) = Self::of_formulas(&view.derived, |input| view.formula_input(input));
+        // Propagate `uses_lists` from the derived features that each formula reads.
         for at in 0..all.len() {
             let uses_lists =
                 |result: usize| result.checked_sub(view.features.len()).is_some_and(|used| all[used].uses_lists);
@@ -62,6 +66,7 @@ impl DerivedEvaluators {
                     inputs.cell(input, derived.formula.of);
                     FormulaProgram::Copy
                 }
+                // Only a list has a maximum length.
                 _ if derived.formula.length_max().is_some() => {
                     FormulaProgram::List(CompiledList::new(&derived.formula, &mut inputs))
                 }
@@ -137,6 +142,7 @@ impl DerivedEvaluator {
             rounded: false,
         };
         let mut cells: smallvec::SmallVec<[ExpressionCell<'_>; 8]> = smallvec::SmallVec::new();
+        // The status to report if the result is null.
         let mut null_status = ValueStatus::NullValue;
         for given in &self.inputs {
             let cell = match *given {

@@ -1,4 +1,10 @@
 //! Compiles integer and decimal expressions, using checked arithmetic on unscaled `i128` values.
+//!
+//! A decimal is *unscaled* by dropping its point: 1.50 at scale 2 is 150.
+//!
+//! An expression compiles to a closure that returns its value, or else null or *bad* (invalid, as after an overflow).
+//! `of` is the type of an expression. `unchecked` panics, and marks the cases that the type checker rules out.
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::sync::Arc;
 
@@ -15,6 +21,7 @@ use super::shared::{CompiledOperand, both, bucket, fold, operands, unchecked};
 use super::{Code, ExpressionInputs, float, quotient, shared, text, timestamp};
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<i128> {
+    // Inputs, nulls and conditionals are compiled alike for all types.
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
@@ -65,6 +72,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::Bucketize, [value, bounds @ ..]) => {
             bucket(operand(value, inputs), operands(bounds, inputs, compile))
         }
+        // The time between two timestamps. Microseconds are the unscaled form of seconds at scale 6.
         (ExpressionFunction::Between, [left, right]) => {
             let [left, right] = [left, right].map(|side| CompiledOperand::new(side, inputs, timestamp::compile));
             Arc::new(move |row| {
@@ -117,7 +125,8 @@ fn binary(
     })
 }
 
-/// Rounds to an integer with `of_float` or `of_exact`, depending on the type.
+/// Rounds to an integer. A float uses `of_float`. An exact number uses `of_exact`, which receives the unscaled value
+/// and `10^scale`.
 fn round_to_integer(
     value: &Expression,
     inputs: &mut ExpressionInputs,
@@ -184,6 +193,7 @@ fn calendar(part: DatePart, name: &str, at: &Expression, inputs: &mut Expression
     let zone = zone::find(name)?;
     let at = CompiledOperand::new(at, inputs, timestamp::compile);
     Some(Arc::new(move |row| {
+        // `years` is a correction that is 0 except at the very end of the year 9999.
         let (date, years) = civil::local_parts(at.evaluate(row)?, &zone).ok_or(AbsenceReason::Bad)?;
         Ok(match part {
             DatePart::Hour => date.hour().into(),

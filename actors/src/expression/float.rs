@@ -1,5 +1,8 @@
 //! Compiles float expressions. IEEE 754 and `libm` give the same bits on every platform. A result is never infinite,
 //! `NaN` or negative zero.
+//!
+//! An expression compiles to a closure that returns its value, or else null or *bad* (invalid, as after an overflow).
+//! `of` is the type of an expression. `unchecked` panics, and marks the cases that the type checker rules out.
 
 use std::f64::consts::PI;
 use std::sync::Arc;
@@ -10,12 +13,14 @@ use super::shared::{CompiledOperand, both, fold, operands, unchecked};
 use super::{Code, ExpressionInputs, exact, quotient, shared, text};
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<f64> {
+    // Inputs, nulls and conditionals are compiled alike for all types.
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
 
     let ExpressionKind::Call(function, arguments) = &expression.kind else { unchecked(expression) };
     match (function, arguments.as_slice()) {
+        // Integers and decimals are divided exactly, and rounded only at the end.
         (ExpressionFunction::Divide, [left, right]) if left.of != ValueType::Float => {
             let digits =
                 quotient::OperandScales { left: left.of.scale().unwrap_or(0), right: right.of.scale().unwrap_or(0) };
@@ -97,6 +102,7 @@ fn binary(
     })
 }
 
+/// Converts an exact number, which has a scale, or else a text.
 fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> Code<f64> {
     match value.of.scale() {
         Some(scale) => {

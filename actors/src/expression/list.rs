@@ -1,4 +1,10 @@
 //! Compiles the expressions that yield a list, and runs loops. Stored lists are borrowed.
+//!
+//! An expression compiles to a closure that returns its value, or else null or *bad* (invalid, as after an overflow).
+//! `of` is the type of an expression. `unchecked` panics, and marks the cases that the type checker rules out.
+//!
+//! A *cell* is one typed value. Each read has a budget of *steps*: `row.spend` charges them, and fails when the budget
+//! is exhausted.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -16,7 +22,7 @@ use super::{CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow,
 
 pub(super) type ListCode = Arc<dyn for<'r> Fn(&ExpressionRow<'r>) -> Result<ItemList<'r>, AbsenceReason> + Send + Sync>;
 
-/// A compiled expression that has an [`Expression::length_max`].
+/// A compiled expression whose result is a list.
 pub struct CompiledList {
     code: ListCode,
     of: ValueType,
@@ -77,6 +83,7 @@ impl ListItem<'_> {
 pub(super) enum ItemList<'r> {
     Values(&'r [Value]),
     Vector(&'r [f32]),
+    /// The numbers from 0 up to this length.
     Indexes(usize),
     Computed(Vec<ListItem<'r>>),
 }
@@ -96,6 +103,7 @@ impl<'r> ItemList<'r> {
     pub(super) fn cell(&self, at: usize) -> ExpressionCell<'_> {
         match self {
             Self::Values(items) => of_result(&items[at]),
+            // Adding zero turns -0 into 0.
             Self::Vector(numbers) => ExpressionCell::Float(f64::from(numbers[at]) + 0.0),
             Self::Indexes(_) => ExpressionCell::Number(at as i128),
             Self::Computed(items) => items[at].cell(),
@@ -147,6 +155,7 @@ pub(super) fn text_steps(cell: ExpressionCell<'_>) -> usize {
 pub(super) struct ListLoop {
     list: ListCode,
     body: CompiledExpression,
+    /// The cost of one evaluation of the body.
     steps: usize,
 }
 
@@ -167,6 +176,7 @@ impl ListLoop {
     ) -> Result<(), AbsenceReason> {
         let list = (self.list)(row)?;
         let mut cells = SmallVec::<[ExpressionCell<'_>; 8]>::from_slice(row.cells);
+        // The body may process any text of the row, so long texts make each iteration cost more.
         let outer: usize = cells.iter().copied().map(text_steps).sum();
 
         for (at, item) in list.cells().enumerate() {
@@ -199,6 +209,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
                 _ => Err(AbsenceReason::Null),
             })
         }
+        // A list literal, such as `[a, b]`.
         (Some(ListFunction::Written), items) => {
             let items = all(items, inputs, CompiledExpression::new);
             Arc::new(move |row| Ok(ItemList::Computed(items.iter().map(|item| item.run(row, ListItem::of)).collect())))

@@ -1,4 +1,9 @@
 //! Compiles the expressions that yield one value from lists, histograms or vectors.
+//!
+//! An expression compiles to a closure that returns its value, or else null or *bad* (invalid, as after an overflow).
+//! `of` is the type of an expression. `unchecked` panics, and marks the cases that the type checker rules out.
+//!
+//! Each read has a budget of *steps*: `row.spend` charges them, and fails when the budget is exhausted.
 
 use std::sync::Arc;
 
@@ -75,6 +80,7 @@ fn quantify(each: &ListLoop, decisive: bool, row: &ExpressionRow<'_>) -> Express
     let mut answer = Some(!decisive);
     let ended = each.run(row, |_, _, result| {
         let truth = bool::of(result);
+        // A null result makes the answer null, unless a later item is decisive.
         if truth != Some(!decisive) {
             answer = truth;
         }
@@ -104,6 +110,7 @@ fn count_of(histogram: ExpressionCell<'_>, value: ExpressionCell<'_>, row: &Expr
 
     row.spend(counts.values.len())?;
     match counts.values.iter().find(|(counted, _)| of_result(counted) == value) {
+        // `other` counts the values that did not fit into the histogram, and this value may be among them.
         None if counts.other > 0 => Err(row.overflow()),
         found => Ok(ExpressionCell::Number(found.map_or(0, |(_, count)| (*count).into()))),
     }
@@ -128,6 +135,7 @@ fn aggregate<'r>(
 /// The sum or the mean.
 fn total<'r>(function: ListFunction, numbers: impl Iterator<Item = ExpressionCell<'r>>, of: ValueType) -> CellResult {
     let mut count = 0_u32;
+    // A type without a scale is a float.
     let Some(scale) = of.scale() else {
         let mut sum = 0.0_f64;
         for cell in numbers {
@@ -154,6 +162,7 @@ fn total<'r>(function: ListFunction, numbers: impl Iterator<Item = ExpressionCel
         return Ok(ExpressionCell::Number(sum));
     }
 
+    // The mean of no numbers is a division by zero, which yields null.
     let mean = quotient::nearest(sum, count.into(), OperandScales { left: scale, right: 0 });
     mean.map(ExpressionCell::Float).ok_or(AbsenceReason::Null)
 }

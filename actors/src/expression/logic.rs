@@ -1,4 +1,8 @@
 //! Compiles boolean expressions, with three-valued logic.
+//!
+//! An expression compiles to a closure that returns its value, or else null or *bad* (invalid, as after an overflow).
+//! `of` is the type of an expression. `unchecked` panics, and marks the cases that the type checker rules out.
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -17,6 +21,7 @@ use super::{
 };
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<bool> {
+    // Inputs, nulls and conditionals are compiled alike for all types.
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
@@ -102,6 +107,7 @@ fn texts(
 
 fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut ExpressionInputs) -> Code<bool> {
     match (&left.kind, &right.kind) {
+        // A fast path for comparing a text field with a literal.
         (ExpressionKind::Input(input), ExpressionKind::Literal(ExpressionLiteral::Text(literal))) => {
             let cell = inputs.cell(*input, left.of);
             let literal = literal.clone();
@@ -168,6 +174,7 @@ fn is_in(value: &Expression, list: &[Expression], inputs: &mut ExpressionInputs)
         ValueType::Timestamp => member(value, list, inputs, timestamp::compile),
         ValueType::Text => {
             let value: TextCode = text::compile(value, inputs);
+            // The type checker allows only literals in this list.
             let texts = list.iter().filter_map(|one| match &one.kind {
                 ExpressionKind::Literal(ExpressionLiteral::Text(text)) => Some(text.clone()),
                 _ => None,

@@ -1,6 +1,9 @@
 //! Division of exact numbers with a single rounding: to the nearest float, or half-even to a given scale.
 //!
 //! Most decimal quotients fit in 128 bits; the rest use 256.
+//!
+//! Numbers are integers with a *scale*, their count of decimal places: 1.50 is 150 at scale 2. `Mutation` branches are
+//! deliberate bugs that only tests enable.
 
 use std::cmp::Ordering;
 
@@ -37,7 +40,7 @@ pub(super) fn rounded(left: i128, right: i128, digits: OperandScales, to: u8) ->
         return None;
     }
 
-    // (left / 10^l) / (right / 10^r) x 10^to
+    // The result is `(left / 10^l) / (right / 10^r) x 10^to`, so `to` can be added to the divisor's scale `r`.
     let digits = OperandScales { left: digits.left, right: digits.right + to };
     let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
     let (whole, rest) = match (u128::try_from(numerator), u128::try_from(denominator)) {
@@ -75,6 +78,7 @@ pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
     let bits = value.to_bits();
     let fraction = (bits & ((1 << 52) - 1)) as i128;
     let biased_exponent = (bits >> 52 & 0x7ff) as i32;
+    // A subnormal float has no implicit leading bit.
     let magnitude = if biased_exponent == 0 { fraction } else { fraction | 1 << 52 };
     // Apply the sign first: the magnitude of `i128::MIN` does not fit.
     let mantissa = if value < 0.0 { -magnitude } else { magnitude };
@@ -82,6 +86,7 @@ pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
 
     // At most 53 + 60 bits.
     let scaled = mantissa * 10i128.pow(scale.into());
+    // `Ok` is a non-negative exponent, which multiplies. `Err` is a negative one, which divides.
     Some(match u32::try_from(exponent) {
         Ok(_) if scaled == 0 => 0,
         Ok(up) => scaled.checked_mul(1i128.checked_shl(up).filter(|power| *power > 0)?)?,

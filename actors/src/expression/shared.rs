@@ -2,6 +2,8 @@
 //!
 //! A nested closure call costs more than most operations, so a [`CompiledOperand`] reads fields and constants without
 //! one.
+//!
+//! A *cell* is one typed input of a row. An *absent* value is null or *bad* (invalid, as after an overflow).
 
 use std::sync::Arc;
 
@@ -71,7 +73,8 @@ impl<T: CellScalar> CompiledOperand<T> {
             return Self::Cell(inputs.cell(input, expression.of));
         }
 
-        // Constant folding: an expression that does not depend on the row is evaluated now.
+        // Constant folding: an expression that does not depend on the row is evaluated now. List functions are
+        // excluded, because they can read loop variables from the row.
         let code = compile(expression, inputs);
         let mut is_fixed = true;
         expression.visit(&mut |part| {

@@ -1,5 +1,8 @@
 //! Compiles text expressions, borrowing from the row if possible. Case conversion is ASCII-only, because state must not
 //! depend on the Unicode version.
+//!
+//! An expression compiles to a closure that returns its value, or else null or *bad* (invalid, as after an overflow).
+//! `of` is the type of an expression. `unchecked` panics, and marks the cases that the type checker rules out.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -148,7 +151,7 @@ fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut Ex
     })
 }
 
-/// Packs the fields of one sequence record into a single text.
+/// Packs the fields that a sequence feature stores for one event into a single text.
 fn pack_record(fields: Vec<CompiledExpression>) -> TextCode {
     let push = |packed: &mut String, cell: ExpressionCell<'_>| {
         let text: Option<Cow<'_, str>> = match cell {
@@ -186,6 +189,7 @@ fn cased(
     })
 }
 
+/// Formats a value as text. A bad number becomes null.
 fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
     let owned = |text: String| Cow::Owned(text);
     match value.of {

@@ -21,7 +21,7 @@ pub(super) fn substring(text: &str, start: i128, end: i128) -> Option<&str> {
 
 pub(super) fn split<'t>(text: &'t str, separator: &str) -> Option<Vec<&'t str>> {
     let max_parts = usize::from(LIST_ITEMS_DEFAULT);
-    // An empty separator also matches at both ends.
+    // An empty separator splits into characters, but also yields an empty part at each end. Drop those.
     let parts = bounded(text)?.split(separator).filter(|part| !part.is_empty() || !separator.is_empty());
     let parts: Vec<_> = parts.take(max_parts + 1).collect();
     (parts.len() <= max_parts).then_some(parts)
@@ -38,6 +38,7 @@ pub(super) fn replace_matches(text: &str, pattern: &Regex, replacement: &str) ->
     let mut replaced = Vec::new();
     let mut copied = 0;
     for groups in pattern.captures_iter(text) {
+        // Stop as soon as the output is too long.
         let matched = groups.get(0).filter(|_| replaced.len() <= COMPUTED_TEXT_BYTES_MAX)?;
         // An empty match can lie inside a character.
         if !whole.is_char_boundary(matched.start()) {

@@ -5,6 +5,9 @@
 //!
 //! `histogram`, `texts` and `vectors` count values in bounded memory, `drift` compares two profiles, and `stored`
 //! encodes them.
+//!
+//! Text and vector *details* are stored only from format level 4 on (the cluster-wide version of stored data), so a
+//! merged profile may have them for only some of its values.
 
 mod drift;
 mod histogram;
@@ -108,7 +111,7 @@ impl ProfileMeasure {
 pub struct SampledValue {
     pub measured: MeasuredValue,
     pub status: ValueStatus,
-    /// The bits of a reply's flags.
+    /// Bit 0 is rounded, bit 1 inexact input, and bit 2 partial coverage.
     pub flags: u8,
 }
 
@@ -138,6 +141,7 @@ impl MeasuredValue {
             CompactValue::Large(Value::List(items)) => items.len() as f64,
             CompactValue::Large(Value::Vector(numbers)) => return Self::of_vector(numbers),
             CompactValue::Large(Value::Counts(counts)) => counts.values.len() as f64,
+            // Only the presence of a timestamp is recorded.
             CompactValue::Large(Value::Timestamp(_)) => 0.0,
             CompactValue::Null | CompactValue::Large(_) => return Self::MISSING,
         })
@@ -238,10 +242,11 @@ impl FeatureProfile {
     /// Whether the text or vector details cover all values. False if some values were stored below format level 4.
     #[must_use]
     pub fn has_details(&self) -> bool {
-        [self.details.texts.weight, self.details.vectors.norms.total()].contains(&self.values.total())
+        let total = self.values.total();
+        self.details.texts.weight == total || self.details.vectors.norms.total() == total
     }
 
-    /// The profile of the norms, if all values have one.
+    /// The profile of the vectors' norms, if a norm was recorded for every value.
     #[must_use]
     pub fn of_norms(&self) -> Option<Self> {
         let norms = &self.details.vectors.norms;

@@ -3,6 +3,9 @@
 //!
 //! A joined view has no state, and combines the results of other views at read time. The first round of reads uses the
 //! request's keys. The second round covers the joins whose `key` is computed from the first.
+//!
+//! A *read index* numbers everything that can be read: first the ordinary views, as in `plan.views`, and after them the
+//! joined ones. A *selection* is a read index with the wanted results (features) of that view.
 
 mod evaluator;
 
@@ -28,10 +31,11 @@ pub struct JoinedRead<'p> {
 }
 
 impl<'p> JoinedRead<'p> {
-    /// `requested` has each view once, by read index. All joins of a joined view are read, whichever results are
-    /// requested, so that the tokens of a reply reproduce all of them.
+    /// `requested` has at most one selection per view. All joins of a joined view are read, whichever results are
+    /// requested, so that the offsets in the reply suffice to reproduce any of its results.
     #[must_use]
     pub fn new(plan: &'p Plan, mut requested: Vec<ResultSelection>) -> Self {
+        // Move the joined views out of `requested`.
         let joined = requested.extract_if(.., |selection| selection.view >= plan.views.len());
         let evaluator = |selection: ResultSelection| {
             plan.reads().joined_view(selection.view).map(|view| (selection, JoinedEvaluator::new(plan, view)))
@@ -63,7 +67,8 @@ impl<'p> JoinedRead<'p> {
         }
     }
 
-    /// The views that take request values, by read index: those of `direct`, `keyed` and `joined`, in this order.
+    /// The read indexes of `direct`, `keyed` and `joined`, in this order. Each of these views can take parameters from
+    /// the request.
     #[must_use]
     pub fn views(&self) -> Vec<usize> {
         let joined = self.joined.iter().map(|(selection, _)| selection);

@@ -37,7 +37,8 @@ impl MemoryLoad {
         (self.state + self.limit / 100 * EVICT_PERCENT).saturating_sub(self.used).min(eviction_threshold(self.budget))
     }
 
-    /// A limit under which this load would be below both thresholds of eviction, with the default budget of one half.
+    /// A process limit under which this load would cause no eviction, assuming the default state budget of half the
+    /// limit.
     #[must_use]
     pub fn needed_limit(&self) -> usize {
         let for_state = self.state / STATE_EVICT_PERCENT * 100 * 2;

@@ -3,6 +3,8 @@
 //!
 //! New definitions take effect at the same offsets on all nodes. The barrier keeps the readers from passing these
 //! offsets while the cluster agrees on them.
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +17,7 @@ pub struct BarrierSlot(u64);
 
 #[derive(Debug, Default)]
 pub struct ActivationBarrier {
-    /// While the barrier is closed, the last reader that joined before it closed. `None` while the barrier is open.
+    /// `Some` while the barrier is closed. The value, the last reader to join before that, matters only to a mutation.
     closed_after: Option<BarrierSlot>,
     last: BarrierSlot,
     /// Per reader, while it is stopped: the next offsets after everything that it has read or applied.
@@ -46,6 +48,7 @@ impl ActivationBarrier {
 
     /// Whether the reader must skip this iteration. If so, `reached` is recorded.
     pub fn stops(&mut self, reader: BarrierSlot, reached: impl FnOnce() -> ActivationPoint) -> bool {
+        // A closed barrier stops every reader, including one that joined later.
         let stops = self.closed_after.is_some_and(|last| reader <= last || !enabled(Mutation::B6NewPartition));
         if stops {
             self.readers.entry(reader).or_default().get_or_insert_with(reached);

@@ -2,6 +2,9 @@
 //!
 //! A log can lose its end and be refilled, so an offset alone proves nothing. Every new fetch therefore starts at the
 //! last delivered record, and a new consumer at the last record of its position (PROTOCOLS A6).
+//!
+//! A *fingerprint* summarizes a record, so that a different record at the same offset is noticed. `Mutation` branches
+//! are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -28,6 +31,7 @@ enum StartCheck {
     Pending,
     /// Retention or compaction has removed the record.
     Impossible,
+    /// The check has passed, was not needed, or was reported as impossible.
     Ended,
 }
 
@@ -69,6 +73,7 @@ impl PartitionCursor {
     pub fn advance_to(&mut self, next: Offset) {
         if next >= self.next {
             self.next = next;
+            // The fetch has moved past the start without returning the record to compare.
             if self.start == StartCheck::Pending {
                 self.start = StartCheck::Impossible;
             }
@@ -107,7 +112,7 @@ impl PartitionCursor {
         if end < needed { Err(LogChange::Truncated { end }) } else { Ok(()) }
     }
 
-    /// Checks the bounds after a fetch was out of range. If they fit, a new fetch decides.
+    /// Checks the log's bounds after a fetch was out of range. On `Ok`, the caller should fetch again.
     pub fn check_bounds(&mut self, earliest: Offset, end: Offset) -> Result<(), LogChange> {
         if self.next < earliest {
             return Err(LogChange::Expired { earliest });

@@ -1,5 +1,8 @@
 //! Messages between a log reader, which decodes a partition, and the receivers to which it sends frames of rows. Any
 //! message may be lost, duplicated, delayed or reordered.
+//!
+//! A subscription covers a set of key ranges, and its id is called a *generation*. An *incarnation* is one run of a
+//! node's process. A *replay* reads the log again for a subscriber that is behind.
 
 use featuregrid_protocol::codec::FingerprintList;
 use featuregrid_protocol::frame::{DecodedChunk, Frame};
@@ -44,7 +47,7 @@ pub enum NackReason {
     Resume,
 }
 
-/// Acknowledges frames and returns credit. Cumulative, so the next one replaces a lost one.
+/// Acknowledges frames, which lets the reader send more. Cumulative, so the next one replaces a lost one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameAck {
     pub partition: PartitionId,
@@ -145,7 +148,8 @@ impl FeedMessage {
         if let Self::ToReceiver { message: ToReceiver::Frame(frame), .. } = self { Some(&frame.chunk) } else { None }
     }
 
-    /// The record fingerprints in [`Self::fingerprint_slots`], which the message's own encoding omits.
+    /// The message's record fingerprints, which detect a log whose records were replaced. The message's own encoding
+    /// omits them, so they are transmitted separately.
     #[must_use]
     pub fn fingerprints(&self) -> FingerprintList {
         match self {
@@ -156,6 +160,7 @@ impl FeedMessage {
         }
     }
 
+    /// The fields into which received fingerprints are restored, in the order of `fingerprints`.
     pub fn fingerprint_slots(&mut self) -> Vec<&mut Option<RecordFingerprint>> {
         match self {
             Self::ToReader(

@@ -1,6 +1,7 @@
 //! Bundles the feed messages of one thread by node, and paces the reading of the log (PROTOCOLS A8).
 //!
-//! A message between nodes costs as much as dozens of rows, and every chunk causes a frame for every subscriber.
+//! A message between nodes costs as much as dozens of rows, and every decoded batch of records (a chunk) causes one
+//! message (a frame) for every subscriber. Short pauses between reads make the batches larger and fewer.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +69,8 @@ impl FeedOutbox {
         }
     }
 
-    /// Takes the bundles that must be sent now. Acknowledgements alone wait until half of a sender's credit is used.
+    /// Takes the bundles that must be sent now. Acknowledgements alone wait until they cover half of the frames that a
+    /// sender may have unacknowledged.
     pub fn take_urgent(&mut self, now: Timestamp) -> Vec<FeedBundle> {
         self.take(now, |pending| {
             !pending.others.is_empty() || pending.acks.iter().any(|ack| ack.count >= FRAME_CREDITS / 2)
@@ -90,6 +92,7 @@ impl FeedOutbox {
         let mut bundles = Vec::new();
         let mut fed_nodes = 0;
         for (to, PendingMessages { acks, others }) in self.pending.extract_if(.., |_, pending| is_due(pending)) {
+            // A frame that covers no offsets is only a keepalive, and causes no pause.
             fed_nodes += i64::from(others.iter().filter_map(FeedMessage::chunk).any(|chunk| chunk.from < chunk.to));
 
             let mut messages: Vec<_> =
@@ -97,7 +100,7 @@ impl FeedOutbox {
             let mut bytes = 0;
             for message in others {
                 let added = message.chunk().map_or(0, |chunk| chunk.rows.bytes());
-                if bytes > 0 && bytes + added > BUNDLE_BYTES || messages.len() >= BUNDLE_MESSAGES {
+                if (bytes > 0 && bytes + added > BUNDLE_BYTES) || messages.len() >= BUNDLE_MESSAGES {
                     bundles.push(FeedBundle { to, messages: std::mem::take(&mut messages) });
                     bytes = 0;
                 }
@@ -109,6 +112,7 @@ impl FeedOutbox {
 
         if fed_nodes > 0 {
             let pause = Span(PAUSE_PER_NODE.0 * fed_nodes).min(PAUSE_MAX);
+            // A token bucket: `next_read` may lag by up to `BURST`, and pauses use up that lag first.
             self.next_read = self.next_read.clamp(now - BURST, now) + pause;
         }
         bundles

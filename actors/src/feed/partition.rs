@@ -8,6 +8,11 @@
 //! ```
 //! Local messages between sender and receiver are delivered immediately and in order, so a chunk becomes a frame for
 //! the shards within one call.
+//!
+//! A *chunk* is the decoded rows of consecutive offsets, and a *frame* is a chunk filtered to a subscriber's key
+//! ranges. The sender buffers recent chunks in a *ring*, and serves older offsets by a *replay* of the log. The
+//! receiver groups its ranges by position, and the main group is the *frontier*. `Mutation` branches are deliberate
+//! bugs that only tests enable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -83,6 +88,7 @@ impl PartitionFeed {
     #[must_use]
     pub fn new(me: Incarnation, topic: TopicId, partition: PartitionId, history: Arc<ActivationHistory>) -> Self {
         let mut receiver = FeedReceiver::new(me, topic, partition);
+        // Without ranges there is nothing to subscribe, so the time and the effects are irrelevant.
         receiver.on_reader(Timestamp(0), me.node, &mut Vec::new());
         Self {
             me,
@@ -97,7 +103,8 @@ impl PartitionFeed {
         }
     }
 
-    /// Changes to other log readers after this many ticks, for simulated runs that last only seconds.
+    /// Sets how many ticks must pass before a newly assigned remote reader is used. For simulated runs, which last only
+    /// seconds.
     #[must_use]
     pub fn with_settle_ticks(self, ticks: u32) -> Self {
         Self { selection: ReaderSelection::new(self.me.node, self.origin.partition, ticks), ..self }
@@ -230,6 +237,7 @@ impl PartitionFeed {
             current: current_reader,
             stays: candidates.iter().any(|candidate| candidate.node == current_reader),
             placed: reader_of(self.origin.partition, candidates),
+            // A node without ranges is never behind.
             next: self.receiver.frontier().map_or(Offset::MAX, |position| position.next),
             end,
             is_joined: self.receiver.is_joined(),
@@ -265,6 +273,7 @@ impl PartitionFeed {
             actions.push(FeedAction::Read);
             return false;
         };
+        // The decoder has produced its first chunk, or there is nothing to read.
         local_reader.sender.ring_chunks() > 0 || frontier >= end
     }
 
@@ -281,7 +290,7 @@ impl PartitionFeed {
             }
         }
 
-        // The receiver's frontier is the group that comes first.
+        // If the receiver has no frontier yet, the first group added becomes it. Make that the lowest.
         groups.sort_by_key(|(position, _)| position.next);
         self.with_receiver(now, actions, |receiver, out| {
             for (position, set) in groups {
@@ -401,14 +410,15 @@ impl PartitionFeed {
     }
 
     /// Starts at the remote subscriber's position, or else at the lowest position of the local ranges.
-    fn start_local_reader(&self, other: Option<&SubscribeRequest>) -> Option<LocalReader> {
-        let local_positions = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| other.is_none());
+    fn start_local_reader(&self, remote: Option<&SubscribeRequest>) -> Option<LocalReader> {
+        let local_positions = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| remote.is_none());
         let start =
-            local_positions().min_by_key(|position| position.next).or(other.map(|other| &other.position))?.clone();
+            local_positions().min_by_key(|position| position.next).or(remote.map(|remote| &remote.position))?.clone();
 
         let latest = self.history.latest();
         let FeedOrigin { partition, .. } = self.origin;
         let sender = FeedSender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
+        // End a chunk at each local position, so that the ranges there can join.
         let decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, sender.head().clone())
             .ending_at(local_positions().map(|position| position.next));
         Some(LocalReader { decoder, sender })

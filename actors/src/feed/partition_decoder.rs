@@ -1,5 +1,7 @@
 //! Decodes the records of one partition into chunks (the rows of consecutive offsets), starting at any position. When
 //! the definitions change, the decoder ends its chunk and switches plans at the change's *activation offset*.
+//!
+//! A *plan* is one version of the definitions, and the `history` lists all plans with their activation offsets.
 
 use std::sync::Arc;
 
@@ -21,7 +23,8 @@ pub struct PartitionDecoder {
     partition: PartitionId,
     interpreter: RecordDecoder,
     next_switch: Option<(Offset, ControlIndex)>,
-    /// Offsets of ranges that are ahead, the nearest last. A chunk ends exactly at each, so that they can join there.
+    /// The offsets of key ranges whose state is ahead of this decoder, the nearest last. A chunk ends exactly at each,
+    /// so that those ranges can continue with the next chunk.
     boundaries: Vec<Offset>,
     /// The offset of the next plan switch or boundary, whichever comes first.
     next_end: Offset,
@@ -36,6 +39,7 @@ impl PartitionDecoder {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
         let mut interpreter = RecordDecoder::new(Arc::clone(&plan), partition, start).of_log();
+        // Also produce the rows for sinks and for a running backfill.
         interpreter.chunk.enable_triggers();
         if let Some(backfill) = plan.backfill() {
             interpreter.enable_backfill(backfill);
@@ -59,6 +63,7 @@ impl PartitionDecoder {
         let next = self.next();
         // The last record may have ended at an earlier activation, whose switch is still to come.
         self.pass_ends(next);
+        // The new definitions take effect exactly at the current offset.
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
             self.switch(Arc::clone(history.plan_at(self.partition, next)));
             // The new definitions may contain the schema.
@@ -106,11 +111,12 @@ impl PartitionDecoder {
             return None;
         }
 
-        // A chunk never spans a change of the leader epoch.
+        // A chunk never spans a change of Kafka's leader epoch, so that the epoch of every record in it is known.
         if self.interpreter.leader_epoch().is_some_and(|epoch| Some(epoch) != record.leader_epoch) {
             self.cut();
         }
         let outcome = self.interpreter.record(record);
+        // With sinks, the decoder may have ended a chunk by itself.
         self.interpreter.chunk.take_ended(&mut self.ready);
         if self.interpreter.is_full() {
             self.cut();

@@ -26,6 +26,7 @@ pub struct ReaderSelection {
     assigned: Option<NodeId>,
     /// Ticks since the assignment last changed.
     assigned_ticks: u32,
+    /// The node's next offset at the previous tick.
     next: Offset,
     /// Consecutive ticks without progress while records were available.
     stalled_ticks: u32,
@@ -53,6 +54,7 @@ pub struct SelectionInput {
 impl ReaderSelection {
     #[must_use]
     pub fn new(me: NodeId, partition: PartitionId, settle_ticks: u32) -> Self {
+        // The multiplier only spreads the partitions of one node over different ticks.
         let jitter = me.0.wrapping_add(partition.0.wrapping_mul(17)) % settle_ticks;
         Self {
             me,
@@ -80,11 +82,11 @@ impl ReaderSelection {
             return self.me;
         }
 
-        let is_ready = self.assigned_ticks >= self.settle_ticks
-            && self.backoff_ticks == 0
-            && is_joined
-            && next.saturating_add(LAG_MAX) >= end;
+        let has_waited = self.assigned_ticks >= self.settle_ticks && self.backoff_ticks == 0;
+        let is_caught_up = is_joined && next.saturating_add(LAG_MAX) >= end;
+        let is_ready = has_waited && is_caught_up;
         match placed {
+            // Only a switch to a new remote reader has to wait.
             Some(other) if other == self.me || other == current || is_ready => other,
             Some(_) if stays => current,
             _ => self.me,

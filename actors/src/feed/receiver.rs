@@ -33,7 +33,7 @@ use super::statistics::FeedStatistics;
 use super::throttle::RequestThrottle;
 use crate::ownership::control::ActivationHistory;
 
-/// Looks up the activations known to a node.
+/// Looks up which version of the definitions applies at an offset. A *control index* is the number of such a version.
 pub trait ControlIndexLookup {
     /// The control index in force at `offset` of `partition`.
     fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex;
@@ -63,6 +63,7 @@ pub struct FeedReceiver {
     /// The group that is the node's frontier; `None` only if there are no groups.
     shared: Option<Generation>,
     joining: join::JoinState,
+    /// Limits how often a frame that contradicts the local state is reported.
     mismatch_throttle: RequestThrottle,
     /// The largest end offset of any frame so far. Used only by a mutation (a deliberate bug for tests).
     to_largest: Offset,
@@ -160,6 +161,7 @@ impl FeedReceiver {
         }
     }
 
+    /// Asks the reader to resend from the group's position, which covers any frames that the group has skipped.
     fn nack(&mut self, generation: Generation, reason: NackReason, out: &mut Vec<ReceiverEffect>) {
         let Some(group) = self.groups.get_mut(&generation) else { return };
         group.skipped = false;

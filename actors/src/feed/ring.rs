@@ -1,5 +1,9 @@
 //! A ring buffer of the most recent decoded chunks of a partition. A subscriber whose position is inside the buffer is
 //! served from memory, without a replay of the log.
+//!
+//! A *chunk* holds the rows of the offsets `from..to`. A *position* is an offset with the maximum event time, counters
+//! and last record before it, and `chunk.advance` moves a position past the chunk. `Mutation` branches are deliberate
+//! bugs that only tests enable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +17,8 @@ use featuregrid_protocol::row::RowBatch;
 
 use crate::decode::DecodedChunk;
 
-/// The number of chunks that are retained regardless of size, so that a subscriber waiting for credit needs no replay.
+/// The number of chunks that are retained regardless of size, so that a subscriber with the maximum number of
+/// unacknowledged frames needs no replay.
 const CHUNKS_MIN: usize = 2 * FRAME_CREDITS;
 
 /// Contiguous chunks from `tail` to `head`.
@@ -46,7 +51,7 @@ impl ChunkRing {
     pub(super) fn push(&mut self, chunk: Arc<DecodedChunk>) {
         debug_assert!(chunk.from == self.head.next, "chunks come without a hole");
         self.bytes += chunk.rows.bytes();
-        while (self.chunks.len() == RING_CHUNKS_MAX || self.chunks.len() >= CHUNKS_MIN && self.bytes > self.bytes_max)
+        while (self.chunks.len() == RING_CHUNKS_MAX || (self.chunks.len() >= CHUNKS_MIN && self.bytes > self.bytes_max))
             && let Some(oldest) = self.chunks.pop_front()
         {
             self.bytes -= oldest.rows.bytes();
@@ -75,6 +80,7 @@ impl ChunkRing {
             return None;
         }
 
+        // The remainder's counter increments are the counters at the chunk's end minus those at `position`.
         let mut end = self.tail.clone();
         for buffered in self.chunks.range(..=index) {
             buffered.advance(&mut end);
@@ -121,7 +127,9 @@ impl ChunkRing {
 /// the leader epoch is known, so the rest is taken from the position.
 fn last_before(chunk: &DecodedChunk, position: &PartitionPosition) -> Option<RecordFingerprint> {
     match (chunk.last_after?, position.last?) {
+        // The position is after all records of the chunk.
         (last, _) if last.offset < position.next => Some(last),
+        // The position is before all records of the chunk.
         (_, claimed) if claimed.offset < chunk.from => chunk.last_before,
         (last, claimed) => Some(RecordFingerprint { leader_epoch: last.leader_epoch, ..claimed }),
     }

@@ -1,7 +1,9 @@
-//! The sending side of a partition's feed: subscriptions and their cursors. Rows are filtered by the subscribed set
-//! only, never by placement (trace A6).
+//! The sending side of a partition's feed. Each subscription names a set of key ranges, has an id (its *generation*),
+//! and has a *cursor*: the position after the last frame of rows sent. Rows are filtered by the subscribed set only,
+//! never by the sender's idea of which node holds a range (trace A6).
 //!
-//! The ring buffer holds the rows of all ranges, so it can also serve new or changed sets.
+//! A ring buffer holds the most recent decoded chunks, with the rows of all ranges, so it can also serve new or changed
+//! sets.
 //!
 //! A subscription is *live* while its cursor is in the ring buffer, and *ahead* while it is past the head. Otherwise a
 //! *replay* reads the log again from the subscriber's position, which reproduces lateness, maximum event time and
@@ -56,11 +58,12 @@ pub struct FeedSender {
     ring: ChunkRing,
     subscriptions: BTreeMap<Generation, FeedSubscription>,
     replays: BTreeMap<ReplayId, Generation>,
+    /// The id of the most recently opened replay.
     replay_last: u64,
-    /// The latest known active entry and its activation offset in this partition.
+    /// The latest known version of the definitions, and the offset from which it applies in this partition.
     active: (ControlIndex, Offset),
     statistics: FeedStatistics,
-    /// Empty, unless the mutation of trace A6 is enabled.
+    /// Used only by a mutation (a deliberate bug for tests, trace A6).
     stale_map: BTreeMap<NodeId, HashCoverage>,
 }
 

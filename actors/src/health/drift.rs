@@ -1,5 +1,8 @@
 //! Scores drift by comparing the distribution (profile) of served values with a reference, and prepares both for a bar
 //! chart.
+//!
+//! A profile has a histogram with many fine *buckets*, whose ids sort like their numbers. For scoring, buckets are
+//! grouped into a few *bins*.
 
 use std::collections::BTreeSet;
 
@@ -25,20 +28,22 @@ pub fn stability_index(served: &FeatureProfile, reference: &FeatureProfile, meas
         return Some(index);
     }
 
+    // The finer comparisons of texts and vectors apply only if their statistics cover all values on both sides.
     if both.iter().all(|profile| profile.details.texts.weight == profile.values.total()) {
         index =
             index.max(served.details.texts.stability_index(&reference.details.texts, both.map(FeatureProfile::rows)));
     }
     if let [Some(served_norms), Some(reference_norms)] = both.map(FeatureProfile::of_norms) {
-        let present = 1.0 - served.missing_ratio()?.max(reference.missing_ratio()?);
+        let present_share = 1.0 - served.missing_ratio()?.max(reference.missing_ratio()?);
         index = index.max(index_of_histograms(&served_norms, &reference_norms, ProfileMeasure::Number));
-        index = index.max(present * served.details.vectors.direction_index(&reference.details.vectors));
+        index = index.max(present_share * served.details.vectors.direction_index(&reference.details.vectors));
     }
     Some(index)
 }
 
 /// The PSI of the two histograms. For texts, each hash bucket is a bin. Missing values form one more bin.
 fn index_of_histograms(served: &FeatureProfile, reference: &FeatureProfile, measure: ProfileMeasure) -> f64 {
+    // Bring both histograms to the coarser resolution, so that their bucket ids match.
     let shift = served.values.shift.max(reference.values.shift);
     let edges = bin_edges(reference.values.coarsened(shift));
     index_of_shares([served, reference].map(|profile| {

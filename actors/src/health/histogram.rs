@@ -29,6 +29,7 @@ impl Default for ValueHistogram {
 
 impl ValueHistogram {
     pub(super) fn add(&mut self, number: f64, weight: u64) {
+        // Non-zero magnitudes are offset by one, to keep bucket 0 for zero.
         let magnitude = (number.abs().to_bits() >> self.shift) as i32 + i32::from(number != 0.0);
         *self.buckets.entry(if number < 0.0 { -magnitude } else { magnitude }).or_default() += weight;
         self.bound();
@@ -88,6 +89,7 @@ impl ValueHistogram {
         self.bucket_at(percent).map(|bucket| self.number(bucket))
     }
 
+    /// Whether a decoded histogram is within all limits, and every bucket denotes a finite number.
     pub(super) fn is_consistent(&self) -> bool {
         let fits = |(bucket, weight): (&i32, &u64)| {
             u64::from(bucket.unsigned_abs()) <= (f64::MAX.to_bits() >> self.shift) + 1 && *weight < WEIGHT_MAX

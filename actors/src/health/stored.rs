@@ -1,5 +1,6 @@
-//! Encodes health profiles for the object store. From format level 4 on, the profiles are followed by their text and
-//! vector details, and the record has a different kind.
+//! Encodes health profiles (distributions of feature values) for the object store. From format level 4 on (the
+//! cluster-wide version of stored data), the profiles are followed by extra statistics for texts and vectors. A
+//! record's *kind*, its type tag, shows which of the two layouts it has.
 
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -18,6 +19,7 @@ pub trait ProfileRecord: StoredRecord + Clone {
             return codec::encode(self).ok();
         }
 
+        // A profile's own serialization skips `details`, so they are written as a separate list.
         let mut record = self.clone();
         let details = record.profiles().map(|profile| std::mem::take(&mut profile.details)).collect();
         codec::encode(&DetailedRecord { record, details }).ok()
@@ -27,6 +29,7 @@ pub trait ProfileRecord: StoredRecord + Clone {
     /// Fails if the bytes are not a record of this type at any format level.
     fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let DetailedRecord::<Self> { mut record, details } = match codec::decode(bytes) {
+            // The older layout, without details.
             Err(CodecError::Kind { .. }) => return codec::decode(bytes),
             decoded => decoded?,
         };

@@ -17,6 +17,7 @@ const MARGIN: f64 = 3.0;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TextProfile {
+    /// The total weight of all texts. A sampled value's weight is the number of served rows that it represents.
     pub(super) weight: u64,
     /// A Misra-Gries summary of the frequent texts. Each weight is too low by at most 1/257 of the total.
     frequent: BTreeMap<u32, u64>,
@@ -75,8 +76,8 @@ impl TextProfile {
         self.sample.keys().nth(TEXTS_MAX - 1).copied().unwrap_or(u32::MAX)
     }
 
-    /// The stability index with a bin for each text that is frequent on either side, one for the other texts that the
-    /// reference has, and one for those that it lacks. `rows` are all rows of the two sides, with the missing ones.
+    /// The population stability index of this (served) profile against `reference`. `rows` has the total rows of both,
+    /// including those without a value. Each text that is frequent on either side has its own bin.
     pub(super) fn stability_index(&self, reference: &Self, rows: [u64; 2]) -> f64 {
         let both = [self, reference];
         let is_frequent =
@@ -90,6 +91,7 @@ impl TextProfile {
         index_of_shares([0, 1].map(|side| {
             let mut weights: Vec<f64> = frequent_hashes.iter().map(|hash| both[side].weight_of(*hash) as f64).collect();
             let rare = both[side].weight as f64 - weights.iter().sum::<f64>();
+            // Three more bins: rare texts that the reference lacks, other rare texts, and missing values.
             weights.extend([rare * unseen[side], rare * (1.0 - unseen[side]), (rows[side] - both[side].weight) as f64]);
             weights.into_iter().map(|weight| weight / rows[side] as f64).collect()
         }))
@@ -114,6 +116,7 @@ impl TextProfile {
             (rows > 0).then(|| wilson_bound(counted as f64 / rows as f64, draws as f64, margin))
         };
 
+        // Compare a lower confidence bound of the observed share with an upper bound of the expected one.
         let unseen = share(self, -MARGIN, &|hash| !reference.sample.contains_key(&hash))?;
         let expected = share(reference, MARGIN, &|hash| reference.sample[&hash] == 1)?;
         (unseen > expected).then_some([unseen, expected])

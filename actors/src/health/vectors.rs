@@ -11,7 +11,8 @@ const DIMENSIONS: usize = 64;
 const UNIT: f64 = 4096.0;
 /// A norm is rounded to 10 bits of its mantissa, so that all vectors that were scaled to one length share a bucket.
 const NORM_STEP: u64 = 1 << 42;
-/// Keeps the noise of 1,000 rows below the usual threshold, also for vectors without any common direction.
+/// The smallest divisor of the drift score. Keeps the sampling noise of 1,000 rows below the usual alert threshold,
+/// even for vectors without any common direction.
 const SCALE_MIN: f64 = 0.1;
 
 #[derive(Clone, Debug)]
@@ -31,6 +32,7 @@ impl SampledVector {
             }
         }
 
+        // The lower bound keeps the scale finite for a zero vector.
         let scale = UNIT / libm::sqrt(squares(folded)).max(f64::MIN_POSITIVE * UNIT);
         let norm = libm::sqrt(squares(numbers.iter().copied().map(f64::from))).min(f32::MAX.into());
         Self {
@@ -79,11 +81,13 @@ impl VectorProfile {
         self.directions.iter().map(move |sum| *sum as f64 / scale)
     }
 
-    /// The squared distance of the mean directions, relative to their squared length or to the variance around them,
-    /// whichever is less. For normal distributions, the stability index is such a ratio too.
+    /// A drift score: the squared distance between the two mean directions, divided by their squared length or by the
+    /// variance of the directions, whichever is less. The population stability index of normal distributions has the
+    /// same form.
     pub(super) fn direction_index(&self, reference: &Self) -> f64 {
         let distance = squares(self.mean_direction().zip(reference.mean_direction()).map(|(now, then)| now - then));
-        let length = squares(self.mean_direction().chain(reference.mean_direction())) / 2.0;
-        distance / (SCALE_MIN + length.min(1.0 - length).max(0.0))
+        let squared_length = squares(self.mean_direction().chain(reference.mean_direction())) / 2.0;
+        // For unit vectors, the variance is one minus the squared length of their mean.
+        distance / (SCALE_MIN + squared_length.min(1.0 - squared_length).max(0.0))
     }
 }

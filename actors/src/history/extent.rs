@@ -2,6 +2,9 @@
 //!
 //! The files form a chain, in which each file starts at the `HistoryLink` (offset and times) where the previous one
 //! ends. A listing cannot reveal files missing at either end, so the expected ends come from separate objects.
+//!
+//! History files archive a partition's events. In a link, `next` is the offset, and `max` the maximum event time before
+//! it. *Trimming* deletes the oldest files on purpose.
 
 use featuregrid_protocol::history::{HistoryFileStart, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::Offset;
@@ -18,7 +21,7 @@ pub struct HistoryExtent {
     pub start: Option<HistoryFileStart>,
     /// The last recorded end of the chain.
     pub bookmark: Option<HistoryLink>,
-    /// The first offset that the coverage record does not report as archived.
+    /// The offset up to which the partition is reported as archived, which is recorded separately from the bookmark.
     pub end: Offset,
     /// The history of a table begins at offset 0, and is never trimmed (trace T15).
     pub is_table: bool,
@@ -57,18 +60,22 @@ impl HistoryExtent {
     #[must_use]
     pub fn gap(&self, before: Option<&HistoryLink>, after: Option<&HistoryLink>) -> Option<HistoryGap> {
         let bookmarked = self.bookmark.map(|link| link.next);
+        // The offset at which the gap would end.
         let to = match (before, after) {
             (_, Some(after)) => after.next,
             (Some(before), None) => self.end.max(bookmarked.unwrap_or(0)).max(before.next),
-            // The coverage also has partitions that have never had a record, and so no file.
+            // `end` is also recorded for partitions that never had a file, so it is used only if `start` is known.
             (None, None) => bookmarked.or(self.start.map(|_| self.end))?,
         };
         if before.is_some_and(|before| before.next == to) {
             return None;
         }
 
+        // Overlapping files also break the chain, and are reported as a loss.
         let is_overlap = before.is_some_and(|before| before.next > to);
         let lost = self.file_after(before).filter(|file| file.from < to || is_overlap);
+        // Without a link at the gap's end, the bound is `MAX` (unknown) for a lost file, and otherwise `MIN` (nothing
+        // is missing).
         let newest_missing = match after.or(self.bookmark.as_ref().filter(|link| link.next >= to)) {
             Some(link) => link.max,
             None if lost.is_some() => Timestamp::MAX,
@@ -77,11 +84,13 @@ impl HistoryExtent {
         (lost.is_some() || newest_missing > Timestamp::MIN).then_some(HistoryGap { newest_missing, end: to, lost })
     }
 
-    /// The extent of a derived partition's history, combined with its parent's files before `start`, where the derived
-    /// log begins.
+    /// The extent for a derived source, which enriches the events of a parent source from `start` on. Before `start`,
+    /// the parent's files serve as its history.
     #[must_use]
     pub fn after_parent(&self, parent: &Self, start: LogCursor) -> Self {
         let derived_bookmark = self.bookmark.filter(|link| link.next >= start.next);
+        // Until the derived source has files of its own, its history ends at `start`, provided that the parent had
+        // events.
         let seam = HistoryLink { next: start.next, max: start.max, logged: start.max, applied: Timestamp::MIN };
         Self {
             start: parent.start.filter(|first| first.from < start.next),
@@ -96,7 +105,9 @@ impl HistoryExtent {
     /// The next file that must exist after a link, or else the oldest one, if that is known.
     #[must_use]
     pub fn file_after(&self, before: Option<&HistoryLink>) -> Option<LostHistoryFile> {
+        // A table must have a file at offset 0, so a later recorded start is ignored.
         let start = self.start.filter(|start| !self.is_table || start.from == 0);
+        // If `start` is after the link, the files in between were trimmed.
         let known = before.map(HistoryLink::start).max(start).map(LostHistoryFile::from);
         known.or(self.is_table.then_some(LostHistoryFile { from: 0, day: None }))
     }

@@ -1,5 +1,8 @@
 //! Selects the events of one history file and determines where the file ends. The event history archives accepted
 //! events, and a file never spans two days of log time.
+//!
+//! A `HistoryLink` is the boundary between two files: the next offset, and the latest event time (`max`), log timestamp
+//! (`logged`) and time at which an event became visible to reads (`applied`).
 
 use std::sync::Arc;
 
@@ -21,6 +24,8 @@ pub struct HistorySegment {
     /// The end of the interval so far. The offset and the maximum event time are taken from `interpreter` at the end.
     to: HistoryLink,
     events: u64,
+    /// The bounds of the replayed dead letters (`admit`) whose times an import had already covered, so that the
+    /// imported files may lack them.
     replayed: Option<ReplayedEvents>,
 }
 
@@ -94,7 +99,7 @@ impl HistorySegment {
         &mut self.interpreter
     }
 
-    /// Skips to `next`: no records remain before it.
+    /// Skips to `next`: no records remain before it. `later` is the plan in force from there on.
     pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
         self.interpreter.advance_towards(next, later);
     }
@@ -114,7 +119,7 @@ impl HistorySegment {
     /// Ends the file and returns its metadata.
     #[must_use]
     pub fn end(mut self) -> HistoryFileMetadata {
-        // The counters are updated only by a cut.
+        // The decoder updates its counters only when its current batch is ended.
         self.interpreter.cut();
         let PartitionPosition { next, max, counters, last } = self.interpreter.position();
         let PartitionCounters { records, late, dead_lettered, tombstones, .. } = *counters;

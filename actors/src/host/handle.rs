@@ -2,6 +2,8 @@
 //!
 //! A shard holds the entities of several key ranges. Long operations run in *slices* of one message each, so that reads
 //! and frames of new rows are handled in between.
+//!
+//! A *page* is the state of one entity. Unused entities may be *evicted* to a store on the local disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,6 +39,7 @@ pub struct ShardStopped;
 #[derive(Clone, Debug)]
 pub struct ShardHandle {
     mailbox: Arc<ShardMailbox>,
+    /// One permit for each batch of frames that is not applied yet.
     rows: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     /// The permits for all other requests, so that these do not queue behind reads.
@@ -116,13 +119,13 @@ impl ShardHandle {
         self.call(|reply| ShardMessage::Evaluate(sink, tasks, reply)).await
     }
 
-    /// The canonical pages of one view in a range.
+    /// The pages of one view in a range, encoded as in snapshots.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Result<Option<RangePages>, ShardStopped> {
         self.call_with_permit(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
     }
 
-    /// The rows of an undated table in ascending order, or `None` if the range is absent or behind. The rows are
-    /// fetched in slices.
+    /// The row keys of a table without a timestamp field, in order of their hashes, or `None` if the range is absent or
+    /// has not reached the required offset. The keys are fetched in slices.
     ///
     /// # Errors
     /// [`ShardStopped`].
@@ -163,8 +166,8 @@ impl ShardHandle {
         Ok(pages)
     }
 
-    /// Removes the entities of the erasures up to this one from the eviction store, in slices. Returns `false`
-    /// if it must be called again later.
+    /// Deletes erased entities from the eviction store, for all erasures up to `erasure`. Returns `false` if the call
+    /// must be repeated later.
     pub async fn clean(&self, erasure: ControlIndex) -> Result<bool, ShardStopped> {
         loop {
             let progress = self.call_with_permit(|permit, reply| ShardMessage::Clean(erasure, permit, reply)).await?;
@@ -201,13 +204,15 @@ impl ShardHandle {
                 Err(error) => Err(error),
             };
             if loaded.is_err() {
+                // Discard the partly restored range.
                 return self.remove(range).map(|()| loaded);
             }
         }
         Ok(Ok(()))
     }
 
-    /// Splits the ranges into their children of `bits` bits, one at a time between other messages.
+    /// Splits the ranges until each is identified by a hash prefix of `bits` bits, one range at a time between other
+    /// messages.
     ///
     /// # Errors
     /// [`ShardStopped`].
@@ -279,6 +284,7 @@ impl ShardHandle {
     /// Whether the shard has applied every batch that was sent to it.
     #[must_use]
     pub fn is_idle(&self) -> bool {
+        // A batch that is still being filled holds a permit, but has not been sent.
         self.rows.available_permits() + usize::from(self.mailbox.has_open_batch()) >= SHARD_ROW_BATCHES_MAX
     }
 

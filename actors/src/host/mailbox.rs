@@ -1,4 +1,5 @@
-//! The mailbox of a shard actor, with a write buffer for frames.
+//! The mailbox of a shard actor, with a write buffer for frames. A *frame* holds the rows of an interval of offsets,
+//! and a *share* is the part of it that belongs to this shard.
 //!
 //! Waking a shard costs as much as applying dozens of rows. So frames collect in an open batch, which is sent when it
 //! is full or ahead of any other message. Every message therefore sees all frames before it, as if there were no

@@ -1,5 +1,8 @@
 //! The requests and replies of a shard actor, which holds the entities of several key ranges. A *page* is the state of
 //! one entity, and a *slice* is one step of a long operation. A permit in a message provides backpressure.
+//!
+//! *Canonical* bytes are the encoding that is the same on every node. A view's windows are grouped into *ladders*, and
+//! an entity has one page for each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,13 +53,14 @@ pub struct ShardRead {
     pub index: ControlIndex,
     /// The requested views and results.
     pub selections: Arc<[ResultSelection]>,
-    /// The request values per selection. Missing entries count as empty.
+    /// For each selection, the parameters that the client sent with the request. Missing entries count as empty.
     pub sent: Arc<[TypedRequestColumns]>,
     /// The requested entities, shared by all shards of a read.
     pub entities: Arc<[EntityLookup]>,
     pub items: Arc<[ShardReadItem]>,
     /// The offsets that the state must have reached.
     pub at_least: Arc<OffsetVector>,
+    /// Limits the memory that the answers may take.
     pub meter: Option<Arc<dyn AnswerMeter>>,
 }
 
@@ -65,6 +69,7 @@ pub struct ShardReadReply {
     /// One for each item.
     pub outcomes: Vec<ShardReadOutcome>,
     pub answers: AnswerTable,
+    /// The memory that was reserved from the meter for `answers`.
     pub charge: AnswerCharge,
 }
 
@@ -125,8 +130,9 @@ pub struct ShardStatus {
     pub bytes: usize,
     /// The part of `bytes` that cannot be evicted.
     pub index_bytes: usize,
-    /// How many times reads have merged the collections of a closed tile.
+    /// How many times reads have merged the sketches or lists of a past time slice.
     pub merged_tiles: u64,
+    /// How many times the old version of a changed row was not found in the aggregates, which indicates a bug.
     pub unmatched_retractions: u64,
     /// How many read batches the shard has handled.
     pub reads: u64,
@@ -176,7 +182,7 @@ pub enum ShardMessage {
     Free,
     /// Free the next slice of expired entities.
     Sweep(SweepBudget),
-    /// Split the next range that has fewer bits.
+    /// Split the next range whose hash prefix is shorter than this many bits.
     Split(u8),
     /// Evict entities at this size from now on.
     SetLimit(usize),
@@ -193,7 +199,7 @@ pub enum ShardMessage {
 }
 
 impl ShardMessage {
-    /// The ranges that the message refers to.
+    /// The ranges that the message addresses individually. The shard completes any pending split of these first.
     pub(super) fn ranges(&self) -> impl Iterator<Item = RangeId> {
         let (ranges, tasks): (&[RangeId], &[RangeTask]) = match self {
             Self::Pages(_, range, ..)

@@ -1,6 +1,9 @@
 //! The shard actor, which turns each message into a call on its shard (the entities of several key ranges). Long
 //! operations run in slices: the actor does one step and sends itself a message for the next, so that reads are not
 //! held up.
+//!
+//! A `BoundedShard` wraps the shard, and evicts entities to disk to stay within a memory limit. The wrapper's `with_*`
+//! methods reload the entities that an operation needs, and return the inner shard.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,7 +35,8 @@ use crate::shard::{
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
 pub type ApplyHook = Arc<dyn Fn(&Frame, &mut dyn FnMut()) + Send + Sync>;
 
-/// Wraps each slice of a snapshot or of a switch. It must call the closure once, be fast and not block.
+/// Wraps each slice of a snapshot or of a switch to new definitions. The hook must call the closure once, be fast and
+/// not block.
 pub type SliceHook = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
 
 /// The start arguments of a shard actor. Ranges are installed later.
@@ -60,6 +64,7 @@ pub struct ShardState {
     shard: BoundedShard,
     apply_hook: ApplyHook,
     slice_hook: SliceHook,
+    /// Where to reply for each snapshot scan in progress.
     scans: BTreeMap<RangeId, oneshot::Sender<Option<ScannedRange>>>,
     waiting: Vec<PositionsRequest>,
     reads: u64,
@@ -140,8 +145,8 @@ impl Actor for ShardActor {
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Switch(plan, at) => {
-                let past = state.shard.switch_in_slices(&plan, &at, &*state.slice_hook)?;
-                if let Some(range) = past.first() {
+                let failed_ranges = state.shard.switch_in_slices(&plan, &at, &*state.slice_hook)?;
+                if let Some(range) = failed_ranges.first() {
                     // Fail, so that the restarted shard replays the log and activates the plan at the right offsets.
                     return Err(format!(
                         "range {range} was read past an activation of definitions, or its backfill was not complete"
@@ -318,19 +323,22 @@ impl ShardState {
         let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
         let mut outcomes = Vec::with_capacity(read.items.len());
         let mut charge = AnswerCharge::new(read.meter);
+        // Set when the batch exceeds a limit, and then replaces the outcomes of all items.
         let mut refusal = None;
+        // The shard counts expression steps cumulatively, so the limit is relative to the current count.
         let steps_max = shard.reader().derivation_steps() + READ_STEPS_MAX;
         let mut last = None;
 
         // Most ranges share their positions (a frontier), and callers sort by range. So cache the last frontier, its
         // offsets, and whether these cover `at_least`.
-        let mut token: Option<(usize, Arc<OffsetVector>, bool)> = None;
+        let mut cached_frontier: Option<(usize, Arc<OffsetVector>, bool)> = None;
+        // Returns `None` if the shard lacks the item's range or view.
         let mut answer = |shard: &mut Shard, ShardReadItem { entity, selection, hash }| {
             if refusal.is_some() {
                 return refusal;
             }
             let frontier = shard.frontier_of(hash)?;
-            let (_, reached, is_reached) = match &mut token {
+            let (_, reached, is_reached) = match &mut cached_frontier {
                 Some(known) if known.0 == frontier => known,
                 other => {
                     let reached = offsets(shard.positions(shard.range_of(hash)?)?);
@@ -346,7 +354,8 @@ impl ShardState {
             let EntityLookup { key, as_of } = &read.entities[entity];
             let sent = read.sent.get(selection).map(|sent| sent.row(entity)).unwrap_or_default();
             let first = answers.next_reading();
-            // Consecutive items often read the same entity, as when one user is scored against many candidates.
+            // Consecutive items often read the same entity, as when one user is scored against many candidates. The
+            // shard can then reuse the windows that it has just evaluated.
             let current = Some((hash, selection, *as_of, key));
             let previous = last.take();
             if previous == current {
@@ -368,6 +377,7 @@ impl ShardState {
         shard.for_each_read(&read.items, key_of, |shard, item| {
             outcomes.push(answer(shard, *item).unwrap_or(ShardReadOutcome::NotLocal));
         });
+        // `follow` reserves memory only in large steps, so reserve the exact size now.
         if refusal.is_none() {
             let fits = charge.raise_to(answers.bytes());
             refusal = (!fits).then_some(ShardReadOutcome::NoMemory);

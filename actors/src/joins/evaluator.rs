@@ -1,4 +1,8 @@
 //! Computes the keys and the results of one joined view, which combines the results of other views at read time.
+//!
+//! A *join* reads one view, under the request's key or under a computed `key`. An *input* is one result of a join that
+//! a formula uses. A *reading* is a value with its status and flags. `Mutation` branches are deliberate bugs that only
+//! tests enable.
 
 use std::borrow::{Borrow, Cow};
 use std::sync::Arc;
@@ -29,11 +33,12 @@ pub type JoinReading<'r> = FeatureReading<Cow<'r, Value>>;
 #[derive(Clone, Copy)]
 pub struct JoinedRow<'f, 'r> {
     pub as_of: Timestamp,
-    /// The request values of the joined view.
+    /// The parameters that the request supplies for the joined view.
     pub sent: TypedRequestRow<'f>,
-    /// Returns a result by read index and result index, or `None` if that read was not made. The result is flagged as
-    /// `rounded` if its evaluation time was rounded.
+    /// Takes the number of a read (`join.read`) and the index of a result, and returns `None` if that read was not
+    /// made. The result is flagged as `rounded` if its evaluation time was rounded.
     pub reading: &'f dyn Fn(usize, usize) -> Option<JoinReading<'r>>,
+    /// Limits the work of list operations.
     pub tally: &'f EvaluationTally,
 }
 
@@ -88,6 +93,7 @@ impl<'p> JoinedEvaluator<'p> {
         let parts: Vec<String> = parts.collect::<Option<_>>()?;
 
         let view = &self.plan.views[self.view.joins[join].view];
+        // A key that the view treats as null encodes as empty.
         Some(self.plan.key_encoder().encode_read_key(view, parts.iter().map(String::as_str)))
             .filter(|key| !key.is_empty())
     }
@@ -104,6 +110,7 @@ impl<'p> JoinedEvaluator<'p> {
             }
         }
 
+        // Results are appended after the inputs, so that later formulas can use earlier results.
         for result in self.formulas.results.iter() {
             known.push(evaluate(result, &known, row).map(Cow::Owned));
         }
@@ -140,15 +147,16 @@ fn inherit(
     used: &FeatureReading<impl Borrow<Value>>,
     status: ValueStatus,
 ) {
-    let rank = |status| match status {
+    let severity = |status| match status {
         ValueStatus::Present | ValueStatus::NullValue | ValueStatus::NotFound => 0,
         ValueStatus::OutsideMaxAge => 1,
         ValueStatus::Defaulted => 2,
         ValueStatus::Overflow => 3,
         ValueStatus::OutOfRange => 4,
     };
+    // A null result is never reported as defaulted, even if one of its inputs was.
     let has_no_default = status == ValueStatus::Defaulted && *reading.value.borrow() == Value::Null;
-    if rank(status) > rank(reading.status) && !has_no_default {
+    if severity(status) > severity(reading.status) && !has_no_default {
         reading.status = status;
     }
 

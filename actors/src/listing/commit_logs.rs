@@ -59,6 +59,7 @@ impl CommitLogs {
                 continue;
             }
             if last == STREAM_LOG {
+                // The key is the sink's output folder with its trailing slash, or empty for the listed path itself.
                 batches.entry(&folder[..folder.len() - last.len()]).or_default().push(file.clone());
             } else if !is_hidden_folder(last) {
                 logs.add_marker(tree, folder, file)?;
@@ -70,6 +71,7 @@ impl CommitLogs {
             let found = tree.find(&format!("{}{STREAM_LOG}/", "../".repeat(levels)), usize::MAX)?;
             if !found.is_empty() {
                 logs.is_above = true;
+                // The empty prefix covers all listed files. The nearest log wins.
                 batches.entry("").or_insert(found);
             }
         }
@@ -121,8 +123,11 @@ impl CommitLogs {
     }
 
     fn is_committed(&self, path: &str) -> Result<bool, ListingError> {
+        // An empty path means that the listed path is the file itself.
         let (folder, name) = if path.is_empty() { ("", self.own_name.as_str()) } else { split_name(path) };
+        // The last matching prefix is the innermost sink.
         if let Some((_, committed)) = self.streams.iter().rfind(|(start, _)| path.starts_with(*start)) {
+            // An uncommitted `part-` file is left by a failed task. Any other name was not written by Spark.
             if !committed.contains(name) && !name.starts_with("part-") {
                 return Err(ListingError::Refused(format!(
                     "{name} lies in the folder of a streaming sink of Spark, whose {STREAM_LOG} does not name it; move it elsewhere"

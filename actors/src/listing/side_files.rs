@@ -41,6 +41,7 @@ fn stands_for_folder(file: &SourceFile, names: &BTreeSet<&str>) -> bool {
 /// Athena names its side files after the id of the query or after its result. Redshift writes `PREFIXmanifest` beside
 /// `PREFIX0000_part_00` or `PREFIX000`. A user's `shipping_manifest` has no such neighbour, and is read.
 fn describes_result(path: &str, names: &BTreeSet<&str>) -> bool {
+    // A query id is a UUID, which the schema id parser recognizes.
     let is_query_id = |path: &str| matches!(SchemaId::parse(split_name(path).1), Some(SchemaId::Guid(_)));
     if let Some(result) = path.strip_suffix(".metadata") {
         return names.contains(result) || is_query_id(result);

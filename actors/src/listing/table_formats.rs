@@ -3,6 +3,7 @@
 
 use super::{FileTree, ListingError, SourceFile, is_hidden_folder};
 
+/// The log folder of each format, and the format's name as the error message uses it.
 const LOG_FOLDERS: [(&str, &str); 2] = [("_delta_log", "a Delta"), (".hoodie", "a Hudi")];
 const ICEBERG: &str = "an Iceberg";
 const ICEBERG_LOG: &str = "metadata";
@@ -35,6 +36,7 @@ pub(super) fn refuse(tree: &impl FileTree, files: &[SourceFile]) -> Result<(), L
             }
         }
         let log = format!("{above}{ICEBERG_LOG}");
+        // `metadata` is a common name, so check it only if the path goes through one of Iceberg's two folders.
         if ["data", ICEBERG_LOG].contains(&child)
             && tree.find(&format!("{log}/"), ICEBERG_NAMES)?.iter().any(|file| is_of_iceberg(&file.name))
         {
@@ -64,5 +66,5 @@ fn format_of_log(name: &str) -> Option<(&'static str, &str)> {
 /// Whether the name is Iceberg metadata: a table version, a manifest list, or the first manifest of a commit.
 fn is_of_iceberg(name: &str) -> bool {
     [".metadata.json", ".metadata.json.gz", "-m0.avro"].iter().any(|end| name.ends_with(end))
-        || name.contains("/snap-") && name.ends_with(".avro")
+        || (name.contains("/snap-") && name.ends_with(".avro"))
 }

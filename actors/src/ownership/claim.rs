@@ -5,6 +5,9 @@
 //! derives one from the parent's manifest (PROTOCOLS H2).
 //!
 //! Invariant: epochs increase by one and each has one owner, because the write is conditional on the version read.
+//!
+//! An *epoch* numbers the successive owners of a range. An *incarnation* is one run of a node's process. `Mutation`
+//! branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
@@ -24,6 +27,7 @@ use crate::ports::{
 /// Where the first manifest of a range comes from.
 #[derive(Clone, Debug, Default)]
 pub enum RangeOrigin {
+    /// The range has existed since the cluster was created.
     #[default]
     Genesis,
     /// The range was split from this parent.
@@ -51,9 +55,9 @@ pub struct ClaimRequest {
     pub nonce: Nonce,
     /// The epoch that this incarnation released; it may reclaim the range from an unresponsive transfer target.
     pub released: Option<Epoch>,
-    /// The start offsets from genesis.
+    /// The offsets at which the cluster began to read.
     pub v0: OffsetVector,
-    /// The index in force.
+    /// The version of the definitions in force.
     pub index: ControlIndex,
     pub origin: RangeOrigin,
 }
@@ -80,8 +84,16 @@ pub struct RangeClaim {
 
 #[derive(Clone, Debug)]
 enum ClaimPhase {
-    Reading { range: RangeId, reading: Option<RequestId>, due: MonotonicTime },
-    Writing { write: ConditionalWrite, manifest: Box<Manifest> },
+    /// Reads the manifest of `range`. `reading` is the request in flight, and `due` the time of the next attempt.
+    Reading {
+        range: RangeId,
+        reading: Option<RequestId>,
+        due: MonotonicTime,
+    },
+    Writing {
+        write: ConditionalWrite,
+        manifest: Box<Manifest>,
+    },
     Ended(ClaimOutcome),
 }
 
@@ -198,6 +210,7 @@ impl RangeClaim {
         let (manifest, condition) = match (found, &self.claimant.origin, self.claimant.origin.parent()) {
             (None, RangeOrigin::OwnedParent(parent), _) => (self.next_manifest(parent), PutCondition::Absent),
             (None, _, Some(parent)) => {
+                // The claimed range has no manifest, so read its parent's. If that is the one missing, retry.
                 let reading = ClaimPhase::Reading { range: parent, reading: None, due: MonotonicTime::MIN };
                 return (range == self.range).then_some(reading);
             }
@@ -213,8 +226,8 @@ impl RangeClaim {
                     return Some(ClaimPhase::Ended(refused(&found)));
                 }
 
-                // The last owner may have advanced the range in its lease only, and retention may have deleted earlier
-                // records.
+                // For an idle range, the last owner may have recorded newer offsets only in its lease. Adopt them,
+                // because retention may have deleted the records at the manifest's offsets.
                 if let Some(record) = found.owner.and_then(|owner| fenced.get(&owner))
                     && !enabled(Mutation::C6RecordIgnored)
                     && !(is_parent && enabled(Mutation::H5ChildLacksIdlePositions))
@@ -262,6 +275,7 @@ impl RangeClaim {
             owner: Some(self.claimant.me),
             released_to: None,
             nonce: self.claimant.nonce,
+            // If `found` is this range's own manifest, `for_child` keeps its parts.
             ..found.for_child(self.range)
         }
     }

@@ -6,6 +6,9 @@
 //!
 //! Invariant: committed positions never decrease (trace C7), and each manifest version has one writer. Until the
 //! outcome is known, the owner starts no other write, and the part is not garbage.
+//!
+//! A *control index* is the number of a change in the cluster's control log, such as new definitions or an erasure.
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::io;
 use std::sync::Arc;
@@ -30,8 +33,8 @@ use crate::shard::{RangeSnapshot, ScannedRange};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionedManifest {
-    /// The manifest. For an idle range, the owner also advances the positions through its lease, and every later write
-    /// includes that advance.
+    /// The manifest. The positions may be ahead of the stored ones, because the owner of an idle range records its
+    /// progress in its lease instead.
     pub manifest: Manifest,
     /// The condition for the next write.
     pub etag: ObjectEtag,
@@ -48,7 +51,7 @@ pub struct EncodedSnapshot {
     pub since: Option<OffsetVector>,
     /// Whether `since` holds the offsets of the base, so that the other deltas are no longer needed.
     pub replaces_deltas: bool,
-    /// See [`ScannedRange::erasure`].
+    /// The last erasure that was applied to the snapshot, or 0 if none was.
     pub erasure: ControlIndex,
     pub part: Arc<[u8]>,
 }
@@ -87,9 +90,9 @@ impl EncodedSnapshot {
 pub enum ManifestChange {
     /// A newer state.
     State(EncodedSnapshot),
-    /// A newer state, and the end of the ownership.
+    /// A newer state, and the transfer of the range to this process.
     Release(EncodedSnapshot, Incarnation),
-    /// The index in force and nothing else, so that the next entry can be prepared.
+    /// Only a newer control index. The next change of definitions waits until all manifests have the current one.
     Index(ControlIndex),
 }
 
@@ -137,6 +140,7 @@ pub enum CommitOutcome {
 #[derive(Clone, Debug)]
 pub struct ManifestCommit {
     next: Manifest,
+    /// The upload of the part, until it has finished.
     part: Option<ConditionalWrite>,
     write: ConditionalWrite,
     releases: bool,
@@ -145,7 +149,8 @@ pub struct ManifestCommit {
 }
 
 impl ManifestCommit {
-    /// Validates the change and prepares both writes. `name` becomes the name of the part.
+    /// Validates the change and prepares both writes. `name` becomes the name of the part, and `nonce` distinguishes
+    /// this manifest write from all others.
     pub fn new(
         known: &VersionedManifest,
         change: ManifestChange,
@@ -266,6 +271,7 @@ impl ManifestCommit {
 fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> Result<ConditionalWrite, CommitError> {
     let range = next.range;
     if snapshot.replaces_deltas {
+        // Keep only the base, which is the first part.
         next.parts.truncate(1);
     }
 
@@ -284,8 +290,8 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
     next.positions = snapshot.positions;
     next.index = snapshot.index;
 
-    // A part's name records the latest erasure applied to it, and a delta inherits that of its base. With a lower
-    // index, the delta would block the erasure, and nothing would replace it.
+    // A part's name records the latest erasure applied to it, and an erasure completes only when all parts name it. So
+    // a delta inherits the erasure of its base.
     let of_base = next.base_erasure().filter(|_| snapshot.since.is_some()).unwrap_or(ControlIndex(0));
     let name = SnapshotPart::name_after(ObjectKey::part_name(name), snapshot.erasure.max(of_base));
     let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v: snapshot_offsets };

@@ -2,6 +2,10 @@
 //! where its group of ranges stopped. The group is identified by the frame's generation.
 //!
 //! The checks run in this order: generation, topic, offsets, control index, joins, last record, maximum event time.
+//!
+//! The *control index* is the version of the definitions under which a frame was decoded. In a *join*, a group waits
+//! briefly for a lagging one, so that the two can merge. `reconcile` performs such merges, and requests skipped frames
+//! again. `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::sync::Arc;
 
@@ -21,8 +25,10 @@ use crate::feed::messages::NackReason;
 /// Where a frame lies relative to the next offset of its group.
 enum FrameLocation {
     Behind,
+    /// An empty keepalive frame at the next offset.
     Idle,
     Next,
+    /// The frame begins after the next offset, or spans it.
     Gap,
 }
 
@@ -78,6 +84,7 @@ impl FeedReceiver {
         let Some(group) = self.groups.get_mut(&generation) else {
             return FrameVerdict::Dropped(DropReason::StaleGeneration);
         };
+        // The sender and the group must agree on the preceding record and the maximum event time.
         let replaced = RecordFingerprint::conflict(group.position.last, frame.chunk.last_before);
         if (replaced.is_some() || frame.chunk.max_before != group.position.max)
             && !mutations::enabled(Mutation::MaxOffsetDedup)
@@ -100,8 +107,8 @@ impl FeedReceiver {
         if mutations::enabled(Mutation::A3OldGeneration) { self.shared } else { None }
     }
 
-    /// Drops a frame that contradicts the local position, and reports the mismatch. A single log reader cannot halt the
-    /// partition, because it may have started without the maximum event time (trace A5).
+    /// Drops a frame that contradicts the local position, and reports the mismatch. This does not halt the partition,
+    /// because the sender may be the one that is wrong (trace A5).
     fn mismatch(
         &mut self,
         now: Timestamp,
@@ -155,6 +162,7 @@ impl FeedReceiver {
         let Some(group) = self.groups.get_mut(&generation) else {
             return FrameVerdict::Dropped(DropReason::StaleGeneration);
         };
+        // Repeated reports of the same gap are throttled, but a new gap is reported immediately.
         if group.gap_at != group.position.next {
             group.gap_at = group.position.next;
             group.gap_reported.reset();

@@ -1,9 +1,11 @@
 //! Merges lagging groups of ranges into the *frontier*, the node's main group, so that they share one subscription
 //! (PROTOCOLS A4).
 //!
-//! Groups merge only at equal offsets. Replay chunks and ring buffer chunks end at different offsets, so the leading
-//! group waits once the distance is at most one frame. If the other group overtakes it, that one waits in turn, until
-//! both reach the same chunk boundary of the ring buffer.
+//! A *group* is a set of key ranges at one offset, identified by its generation. `shared` is the frontier's generation.
+//!
+//! Groups merge only at equal offsets, but they advance in frames (batches of rows), which may end at different
+//! offsets. So the leading group waits when the distance is at most one frame. If the other group overtakes it, that
+//! one waits in turn, until both stop at the same offset.
 
 use std::sync::Arc;
 
@@ -93,6 +95,7 @@ impl FeedReceiver {
             self.halt(HaltReason::LogReplaced { partition: self.partition, offset }, out);
             return false;
         }
+        // One range of each disagreeing group, for the error message.
         let one = frontier.set.iter().next();
         let is_equal = |other: &PartitionPosition| other.max == position.max && other.counters == position.counters;
         let differs = |id: &Generation| self.groups.get(id).filter(|group| !is_equal(&group.position));

@@ -2,6 +2,9 @@
 //!
 //! Ranges at the same position form a group with one subscription, whose id is a *generation*. Any change to a group's
 //! set of ranges creates a new generation.
+//!
+//! The node's main group is the *frontier*, and `shared` is its generation. `join_equals` merges the groups at the
+//! frontier's offset, and subscribes for the result. `reconcile` also makes a group wait for one that is close behind.
 
 use std::sync::Arc;
 
@@ -72,13 +75,14 @@ impl FeedReceiver {
         for generation in touched {
             let Some(group) = self.groups.remove(&generation) else { continue };
             let rest = group.set.difference(set);
-            let renamed = if rest.is_empty() { None } else { Some(self.open(now, Arc::new(rest), group.position)) };
-            if let Some(renamed) = renamed {
-                self.subscribe(now, renamed, out);
+            let new_generation =
+                if rest.is_empty() { None } else { Some(self.open(now, Arc::new(rest), group.position)) };
+            if let Some(new_generation) = new_generation {
+                self.subscribe(now, new_generation, out);
             }
             self.unsubscribe(generation, out);
             if self.shared == Some(generation) {
-                self.shared = renamed.or_else(|| self.largest());
+                self.shared = new_generation.or_else(|| self.largest());
             }
         }
     }

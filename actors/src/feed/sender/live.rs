@@ -1,5 +1,9 @@
 //! Appends newly decoded chunks to the ring buffer and sends them to subscribers. Each subscription is identified by
 //! its generation, and has a credit that limits its unacknowledged frames.
+//!
+//! A subscription's *cursor* is the position after its last frame. The subscription is `Live` if the cursor is in the
+//! buffer, `Ahead` if it is past the buffer's head, and otherwise `Queued` for a `Replay` of the log. `Mutation`
+//! branches are deliberate bugs that only tests enable.
 
 use std::sync::Arc;
 
@@ -13,8 +17,8 @@ use super::{FeedSender, SenderEffect};
 use crate::decode::DecodedChunk;
 
 impl FeedSender {
-    /// Handles the next live chunk. A chunk that does not begin at the head predates an [`SenderEffect::Reread`] and is
-    /// ignored. A chunk decoded under an outdated index triggers a reread.
+    /// Handles the next live chunk. A chunk decoded under outdated definitions triggers a [`SenderEffect::Reread`]. A
+    /// chunk that does not begin at the head is left over from before such a reread, and is ignored.
     pub fn on_chunk(&mut self, now: Timestamp, chunk: DecodedChunk, out: &mut Vec<SenderEffect>) {
         if chunk.from != self.ring.head().next || chunk.to <= chunk.from {
             return;
@@ -113,7 +117,7 @@ impl FeedSender {
         out.push(SenderEffect::Send { to: subscription.subscriber, frame });
     }
 
-    /// The generation for a frame: always that of the set that its rows were filtered by (trace A4).
+    /// The generation to put on a frame. Apart from the mutation, this is `generation` itself (trace A4).
     fn tag(&self, generation: Generation) -> Generation {
         let Some(subscription) = self.subscriptions.get(&generation) else { return generation };
         if mutations::enabled(Mutation::A4ReplayShared)

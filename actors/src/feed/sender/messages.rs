@@ -1,5 +1,8 @@
 //! Handles the messages that a feed sender receives: subscriptions, acknowledgements and requests to resend. Messages
 //! may be duplicated or reordered, so a position before the acknowledged offset is ignored.
+//!
+//! A *generation* is the id of a subscription. After a change, `update_stage` decides whether frames come from the ring
+//! buffer or from a replay of the log, `pump` sends what is available, and `open_queued` starts waiting replays.
 
 use featuregrid_protocol::ids::Generation;
 use featuregrid_protocol::limits::SUBSCRIPTIONS_MAX;
@@ -30,8 +33,8 @@ impl FeedSender {
     fn on_subscribe(&mut self, now: Timestamp, message: SubscribeRequest, out: &mut Vec<SenderEffect>) {
         let SubscribeRequest { subscriber, generation, set, position, .. } = message;
 
-        // Only the newest process of a node may subscribe. Ignore an older one, and drop the subscriptions of earlier
-        // ones.
+        // Only the newest process of a node, which has the highest `boot`, may subscribe. Ignore an older one, and drop
+        // the subscriptions of earlier ones.
         let is_same_node = |other: &FeedSubscription| other.subscriber.node == subscriber.node;
         if self.subscriptions.values().any(|other| is_same_node(other) && other.subscriber.boot > subscriber.boot) {
             return;

@@ -1,5 +1,9 @@
 //! Manages replays. A replay reads the log again for one subscriber that is behind the sender's ring buffer. The caller
 //! does the reading, as directed by effects that open, pull and close each replay.
+//!
+//! A *generation* is the id of a subscription, and its *credit* limits its unacknowledged frames. `update_stage` closes
+//! a subscription's replay, and either makes it live or queues it for another. `pump` sends or requests its next
+//! chunks.
 
 use featuregrid_protocol::ids::{Generation, Offset};
 use featuregrid_protocol::limits::REPLAYS_MAX;
@@ -19,10 +23,12 @@ impl FeedSender {
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
         let SubscriptionStage::Replay { until, pulled, .. } = &mut subscription.stage else { return };
         let until = *until;
+        // The requested chunk has arrived, so another may be requested.
         *pulled = false;
 
         let fits = chunk.from == subscription.cursor.next && chunk.to > chunk.from;
         let (active_index, activation_offset) = self.active;
+        // The chunk was decoded under definitions that no longer apply at its offsets.
         let outdated = chunk.index < active_index && chunk.to > activation_offset;
         if !fits || outdated {
             self.update_stage(generation, out);

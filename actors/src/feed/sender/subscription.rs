@@ -33,6 +33,7 @@ pub(super) enum SubscriptionStage {
 pub(super) struct FeedSubscription {
     pub(super) subscriber: Incarnation,
     pub(super) set: RangeSet,
+    /// `set` in the form that is used to filter rows by key hash.
     pub(super) coverage: HashCoverage,
     /// The position after the last frame sent.
     pub(super) cursor: PartitionPosition,
@@ -43,7 +44,7 @@ pub(super) struct FeedSubscription {
     pub(super) acked: Offset,
     pub(super) last_received: Timestamp,
     pub(super) last_sent: Timestamp,
-    /// The last tick at which no reply was due.
+    /// The last tick at which `is_at_rest` held. Silence before this time does not count towards the timeout.
     pub(super) rested: Timestamp,
 }
 

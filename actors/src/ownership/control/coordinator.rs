@@ -1,5 +1,6 @@
-//! The coordinator of a control entry: creates it, collects the offsets that all nodes have sent or applied, and
-//! decides the activation offsets A. Create-if-absent settles which of several concurrent proposals gets the index.
+//! Coordinates a *control entry*: a numbered change, such as new definitions, that all nodes must apply at the same
+//! offsets. The coordinator creates the entry, collects *reports* of the offsets that all nodes have sent or applied,
+//! and decides the activation offsets A. Create-if-absent settles which of several concurrent proposals gets the index.
 //!
 //! Invariant: no node with the right to write has sent or applied an offset at or after A under the old index. Reports
 //! cover live nodes; manifests cover the durable state of failed nodes (trace B5). An owner that neither reported nor
@@ -8,6 +9,10 @@
 //! Ingest pauses on all nodes from the entry to its decision, which is called the *hold*. Leases and manifests are read
 //! before the hold, so that its length does not depend on their number. A report covers all that its node has committed
 //! since, so a manifest is read again only if another node may have written it.
+//!
+//! A *manifest* stores the owner and the snapshot offsets of a key range. An *incarnation* is one run of a node's
+//! process, and may write while it has a *lease*, which another node can end by *fencing* it. The *format level* is the
+//! cluster-wide version of stored data. `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -295,7 +300,8 @@ impl ControlCoordinator {
             self.ready_ranges = manifests.values().filter(|manifest| manifest.index >= self.proposal.active.0).count();
         }
 
-        // A child without a manifest still depends on its parent's, which no further entry may rely on (PROTOCOLS H4).
+        // A split needs an owned manifest for every range. After a split, no entry is created until every child has a
+        // manifest of its own (PROTOCOLS H4).
         let is_missing = |range: &&RangeId| match manifests.as_ref().and_then(|manifests| manifests.get(range)) {
             Some(manifest) => self.is_split() && manifest.owner.is_none(),
             None => self.is_split() || self.proposal.have_parents,
@@ -347,6 +353,7 @@ impl ControlCoordinator {
     fn are_reports_trusted(&self) -> bool {
         let ControlProposal { level, entry, upgraded_nodes, .. } = &self.proposal;
         let is_upgraded = |node: &Incarnation| *node == entry.coordinator || upgraded_nodes.contains(node);
+        // Below that level, rely on the nodes' releases only if rereading all manifests would take too long.
         *level >= FormatLevel::TRUSTED_REPORTS || (self.has_many_ranges() && self.reports.keys().all(is_upgraded))
     }
 
@@ -362,6 +369,7 @@ impl ControlCoordinator {
         matches!(self.proposal.entry.change, ControlChange::Split { .. })
     }
 
+    /// Records which incarnations must report, from the leases listed after the entry was created.
     fn listed(
         &mut self,
         since: MonotonicTime,
@@ -371,6 +379,7 @@ impl ControlCoordinator {
         self.listed = leases.keys().copied().collect();
         self.expected = leases.keys().copied().filter(|holder| !self.proposal.ended_leases.contains(*holder)).collect();
         self.notify_participants(out);
+        // An amendment changes only metadata, so it needs no activation offsets.
         Some(match self.proposal.entry.change.is_amendment() {
             true => CoordinatorPhase::Concluded(ProposalOutcome::Amended),
             false => CoordinatorPhase::Collecting { since },
@@ -383,6 +392,7 @@ impl ControlCoordinator {
         if !self.owners.values().all(held) {
             return ControlDecision::Aborted;
         }
+        // A split needs a report from every range's owner, so that no parent's manifest can still change.
         if self.is_split() && !self.proposal.ranges.iter().all(|range| self.has_owner_reported(range)) {
             return ControlDecision::Aborted;
         }

@@ -23,7 +23,8 @@ use featuregrid_protocol::time::Span;
 pub use key::{ObjectKey, ObjectPrefix};
 pub use monotonic::MonotonicTime;
 
-/// Identifies a version of an object. Otherwise equal bodies need different nonces to be distinguishable.
+/// Identifies a version of an object. Two versions with equal bodies may have the same etag, so writers put a nonce in
+/// the body.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectEtag(pub String);
 
@@ -113,7 +114,8 @@ impl StoreRequest {
         match self {
             Self::Put { key, body, .. } => key.write_deadline(body.len()),
             Self::Get { key, .. } | Self::Delete { key, .. } => key.deadline(),
-            // These listings have thousands of entries, and no lease depends on them.
+            // These listings have thousands of entries, and no lease depends on them, so they get the longer deadline
+            // of snapshot parts.
             Self::List {
                 prefix:
                     ObjectPrefix::All

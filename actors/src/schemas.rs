@@ -24,7 +24,8 @@ pub struct NeededSchema {
     pub subject: SchemaSubject,
     /// The format level in force at the record.
     pub level: FormatLevel,
-    /// The record's log timestamp. `None` for a record that is not in the log: it never makes an id unknown.
+    /// The record's log timestamp, or `None` for a record that is not in the log. Only a logged record can cause an id
+    /// to be stored as having no schema.
     pub logged_at: Option<Timestamp>,
 }
 

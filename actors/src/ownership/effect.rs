@@ -1,7 +1,11 @@
 //! The effects that the ownership engine asks its caller to perform, in the order of a node's lifecycle. The engine
 //! runs the activation of definitions (protocol B) and range ownership (protocol C).
 //!
-//! An *incarnation* is one run of a node's process. A *hold* pauses ingest until a control entry is decided.
+//! An *incarnation* is one run of a node's process, and its *lease* is its time-limited right to write. A *hold* pauses
+//! ingest until an entry of the control log is activated or aborted. A *manifest* stores a range's owner and snapshot.
+//!
+//! The "effects of a range" are not `OwnershipEffect`s, but what the range's owner does outside the node, such as
+//! sending sink records.
 
 use std::sync::Arc;
 
@@ -40,8 +44,8 @@ pub enum OwnershipEffect {
     /// applied and served state is provisional.
     End(LeaseLoss),
 
-    /// Close the activation barrier until the decision, and respond with `OwnershipEngine::on_held` and the next
-    /// offsets after everything sent or applied.
+    /// Pause ingest until the entry is decided, and respond with `OwnershipEngine::on_held` and the next offsets after
+    /// everything sent or applied.
     Hold { index: ControlIndex },
     /// The entry is in force from `at` on: compile it, add it to the
     /// [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch at these offsets. Ends its hold.

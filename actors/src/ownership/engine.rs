@@ -2,6 +2,11 @@
 //! starts an incarnation (one run of the process), renews its lease, follows the control log, and claims, commits and
 //! transfers ranges. Each step is a separate state machine, which the engine only sequences.
 //!
+//! - The *lease* is an incarnation's time-limited right to write. A *takeover* *fences* (ends) the lease of another.
+//! - The *control log* is the numbered list of changes to the cluster. Every node follows it as a *participant*, and
+//!   the node that proposes an entry is its *coordinator*. An undecided entry *holds* (pauses) ingest on all nodes.
+//! - A range's *manifest* names its owner and its snapshot. A *claim* changes the owner, and a *commit* the snapshot.
+//!
 //! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and
 //! calls [`OwnershipEngine::tick`] at least every 50 ms, or at [`OwnershipEngine::rests_until`]. Each effect is
 //! returned once, and late replies are dropped by their id.
@@ -39,10 +44,10 @@ use crate::ownership::{
 use crate::ports::batch_get::BatchGet;
 use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply};
 
-/// The state machines of ranges are numbered from this id on, those of a split after their parents. All other machines
-/// are numbered from [`OTHER_MACHINE_IDS`] on.
+/// Each state machine has an id, by which store replies are routed to it. The machines of ranges use the ids from this
+/// one on. After a split, the new ranges get the next unused ids.
 const RANGE_MACHINE_IDS: u32 = 1 << 16;
-/// See [`RANGE_MACHINE_IDS`].
+/// The ids of all other state machines start here.
 const OTHER_MACHINE_IDS: u32 = 1 << 17;
 /// The most leases that are fenced at a time. A crash loop leaves thousands, whose requests would time out together.
 const TAKEOVERS_MAX: usize = 256;
@@ -70,7 +75,7 @@ pub struct OwnershipEngine {
     boot_progress: BootProgress,
     /// The pending read of the leases of earlier incarnations.
     previous_leases: Option<(BatchGet, RequestIdAllocator)>,
-    /// The pending check that the node has no later incarnation, whose start could have let this lease be deleted.
+    /// The pending check that the node has no later incarnation. If it has one, this incarnation must stop.
     later_leases: Option<(LeaseListing, RequestIdAllocator)>,
     ended_leases: EndedLeases,
     /// The furthest positions that this incarnation has tried to make durable.
@@ -116,10 +121,11 @@ struct PendingProposal {
     change: ControlChange,
     /// The active entry or amendment that the change is based on.
     after: ControlIndex,
+    /// Whether an operator has waived the check that all manifests have the control index in force.
     overridden: bool,
     upgrade: Option<LevelUpgrade>,
     due: MonotonicTime,
-    /// The most manifests that an attempt has found ready.
+    /// The most manifests that an attempt has found ready, which means at the control index in force.
     ready_ranges: usize,
     /// When `ready_ranges` last rose.
     progressed: MonotonicTime,
@@ -230,13 +236,14 @@ impl OwnershipEngine {
         now < self.leased_until()
     }
 
-    /// When the lease ends unless it is renewed.
+    /// When the lease ends unless it is renewed, or `MonotonicTime::MIN` if there is no lease.
     #[must_use]
     pub fn leased_until(&self) -> MonotonicTime {
         self.lease.as_ref().filter(|_| self.lease_loss.is_none()).map_or(MonotonicTime::MIN, LeaseHolder::valid_until)
     }
 
-    /// Whether effects for this range are allowed at `now`. Check it immediately before each effect.
+    /// Whether external effects of this range, such as sending sink records, are allowed at `now`. Check it immediately
+    /// before each effect.
     #[must_use]
     pub fn may_have_effects(&self, now: MonotonicTime, range: RangeId) -> bool {
         self.is_running() && self.is_leased(now) && self.ownership(range).is_some_and(RangeOwnership::may_act)
@@ -259,6 +266,7 @@ impl OwnershipEngine {
         self.ownership(range)?.hint()
     }
 
+    /// The state machine of a range. Returns `None` if the range belongs to another range count, as after a split.
     #[must_use]
     pub fn ownership(&self, range: RangeId) -> Option<&RangeOwnership> {
         self.ownerships.get(range.index()).filter(|_| self.ownerships.len() == 1 << range.bits)
@@ -379,7 +387,8 @@ impl OwnershipEngine {
     }
 
     /// Proposes a change and retries until it is activated, withdrawn or superseded. A change is valid only for the
-    /// definitions that it is based on.
+    /// definitions that it is based on. `overridden` waives the check that all manifests have the control index in
+    /// force.
     pub fn propose(
         &mut self,
         now: MonotonicTime,
@@ -490,6 +499,7 @@ impl OwnershipEngine {
     /// Reads the newest durable state of a range; answered by [`OwnershipEffect::Restored`], unless the range is split.
     pub fn restore(&mut self, now: MonotonicTime, range: RangeId) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, _| {
+            // A range with fewer hash bits than the current ranges has been split.
             if range.bits < RangeId::bits_of(engine.ownerships.len()) {
                 return;
             }

@@ -1,4 +1,5 @@
-//! Deletes unreferenced snapshot parts (PROTOCOLS C4).
+//! Deletes unreferenced snapshot parts (PROTOCOLS C4). A *part* is an object with a base or a delta of a range's state.
+//! The range's *manifest* names its owner and the parts in use.
 //!
 //! Only the owner of a range collects its parts. No referenced part is deleted, because:
 //! - The owner lists the parts before it reads the manifest. A part of a manifest written in between was uploaded after
@@ -12,6 +13,8 @@
 //! and none names them. No later manifest can name them again (PROTOCOLS H3).
 //!
 //! The minimum age, measured by the store's clock, protects nodes that still read the parts of an older manifest.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -130,6 +133,8 @@ impl GarbageCollector {
                         let mut old: BTreeMap<RangeId, Vec<String>> = BTreeMap::new();
                         let bits = references.bits();
                         for listed in objects.iter().filter(|listed| listed.age >= self.settings.age) {
+                            // A part with fewer `bits` than the cluster belongs to a range that was split. `with_bits`
+                            // then gives its first child, and otherwise the range itself.
                             if let ObjectKey::Part(range, name) = &listed.key
                                 && references.owns(range.with_bits(bits.max(range.bits)))
                                 && !references.may_refer_to(*range, name)
@@ -138,6 +143,7 @@ impl GarbageCollector {
                             }
                         }
 
+                        // `split` yields the children of a split range, or else the range itself.
                         let gather =
                             BatchGet::keys(old.keys().flat_map(|range| range.split(bits)).map(ObjectKey::Manifest));
                         self.phase = CollectorPhase::Reading { old, bits, gather };
@@ -171,6 +177,7 @@ impl GarbageCollector {
                     let keys = keys.take(if enabled(Mutation::H3DeletesPartsOfSibling) { 1 } else { usize::MAX });
                     let manifests = keys.map(|key| decode_or_report::<Manifest>(&key, read.get(&key)?.as_ref()?, out));
                     let Some(manifests) = manifests.collect::<Option<Vec<_>>>() else { continue };
+                    // The first manifest is that of the range or of its first child, which must still be owned here.
                     if manifests[0].owner != Some(self.me) || !references.owns(manifests[0].range) {
                         continue;
                     }

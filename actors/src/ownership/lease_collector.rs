@@ -1,10 +1,16 @@
 //! Deletes the leases of past starts (PROTOCOLS C R8). The owner of the first range runs the collector.
 //!
+//! Each *incarnation* (run of a node's process) holds one lease, its right to write. A lease is *open* until it has
+//! *ended*: released by its holder, or *fenced* by another incarnation. A fenced holder may write until the lease
+//! expires, and has then *stopped*.
+//!
 //! A lease is retained while any of these is true:
 //! - The lease is the newest of its node, because the next start derives its incarnation number from it.
 //! - The holder may still write.
 //! - A manifest names the holder, because the lease may contain the newest positions of that range (trace C13).
 //! - The lease is younger than the garbage age.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,16 +40,19 @@ pub(super) struct LeaseCollector {
     abandoned: Vec<Incarnation>,
 }
 
+/// The steps of one collection, in order. `old` has the holders whose leases are candidates for deletion.
 #[derive(Clone, Debug)]
 enum LeasePhase {
     Idle {
         until: MonotonicTime,
     },
+    /// Lists the leases and finds those that have ended.
     Surveying(LeaseSurvey),
     /// Waits until no holder of an ended lease can claim a range any more.
     Expiring {
         old: BTreeSet<Incarnation>,
     },
+    /// Reads all manifests, to retain the leases that they name.
     Reading {
         old: BTreeSet<Incarnation>,
         manifests: BatchGet,
@@ -66,7 +75,7 @@ impl LeaseCollector {
         &self.abandoned
     }
 
-    /// Issues due requests. `ranges` is the number of ranges, which no undecided split may be about to change.
+    /// Issues due requests. `ranges` is the number of ranges. Do not call this while a range split is undecided.
     pub(super) fn advance(
         &mut self,
         now: MonotonicTime,
@@ -147,6 +156,7 @@ impl LeaseCollector {
 
 /// The leases of at least this age whose node has a newer one.
 fn superseded(listed: &ListedLeases, age_min: Span) -> BTreeSet<Incarnation> {
+    // The keys ascend, so the last incarnation of each node overwrites the earlier ones.
     let newest: BTreeMap<NodeId, Incarnation> = listed.keys().map(|holder| (holder.node, *holder)).collect();
     let old = listed.iter().filter(|(holder, age)| **age >= age_min && newest[&holder.node] != **holder);
     old.map(|(holder, _)| *holder).collect()

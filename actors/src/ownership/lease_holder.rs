@@ -1,5 +1,9 @@
 //! Creates and renews a node's own lease, which grants the right to write and proves that the node is alive.
 //!
+//! Each *incarnation* (run of a node's process) has one lease in the object store. A *successor* is an incarnation that
+//! wants to take over the holder's ranges, and *fences* the lease by marking it as ended. The lease also carries the
+//! *node record*: the durable offsets of the holder's idle ranges.
+//!
 //! Invariant: the holder treats the lease as valid for [`LEASE_HOLDER`] after *sending* a successful renewal; a
 //! successor waits [`LEASE_SUCCESSOR`] after the last change that it observed. Each uses its own clock. The change is
 //! observed after it was sent, so with 5 % clock drift the holder stops (2.11 s) before the successor acts (2.85 s):
@@ -7,6 +11,8 @@
 //!
 //! From format level 3 on, a renewal is a read that returns the holder's own version. A successor must then change the
 //! lease before it starts to wait, so no read that is sent after that change renews it.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
@@ -130,7 +136,7 @@ impl LeaseHolder {
         }
     }
 
-    /// Continues the lease of the previous process: the mutation of trace C9.
+    /// Continues the lease of the previous process. Used only by the deliberate bug of trace C9.
     #[must_use]
     pub fn adopt(lease: Lease, etag: ObjectEtag, requests: RequestIdAllocator, nonces: NonceGenerator) -> Self {
         let state = HolderState::Held { etag, renewed: MonotonicTime::MIN, renewing: None };
@@ -159,12 +165,13 @@ impl LeaseHolder {
         matches!(self.state, HolderState::Held { .. })
     }
 
-    /// Whether effects are allowed at `now`. Check it immediately before each effect.
+    /// Whether external effects, such as writes, are allowed at `now`. Check it immediately before each effect.
     #[must_use]
     pub fn is_valid(&self, now: MonotonicTime) -> bool {
         now < self.valid_until()
     }
 
+    /// When the lease expires, or `MonotonicTime::MIN` if it is not held or is being released.
     #[must_use]
     pub fn valid_until(&self) -> MonotonicTime {
         let length = if enabled(Mutation::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
@@ -220,7 +227,7 @@ impl LeaseHolder {
         self.advance(now, out);
     }
 
-    /// Ends the lease after a duplicate process of this incarnation was detected.
+    /// Ends the lease after a duplicate process or a later incarnation of this node was detected.
     pub fn end(&mut self, loss: LeaseLoss) {
         self.state = HolderState::Lost(loss);
     }
@@ -254,14 +261,14 @@ impl LeaseHolder {
     /// Starts a renewal or the release if one is due, and issues the pending store request.
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let HolderState::Held { renewing, .. } = &mut self.state {
-            let is_unchanged = self.lease.renewal == LeaseRenewal::Read && self.lease.record == self.record;
+            let may_renew_by_reading = self.lease.renewal == LeaseRenewal::Read && self.lease.record == self.record;
             match renewing {
                 Some(PendingRenewal::Write(..)) => {}
                 _ if self.leaving => self.write(LeaseState::Released, out),
                 // A node with a stalled data path must not keep renewing its lease.
                 None if now - self.last_attempt >= LEASE_RENEW_EVERY && self.fresh == [true; 3] => {
                     self.fresh = [false; 3];
-                    match is_unchanged {
+                    match may_renew_by_reading {
                         true => *renewing = Some(PendingRenewal::ReadDue { due: now }),
                         false => self.write(LeaseState::Active, out),
                     }
@@ -345,8 +352,8 @@ impl LeaseHolder {
     fn on_foreign_version(&mut self, object: Option<&StoredObject>, out: &mut Vec<OwnershipEffect>) {
         let key = ObjectKey::Lease(self.lease.holder);
         let state = object.and_then(|object| decode_or_report::<Lease>(&key, object, out)).map(|lease| lease.state);
-        let is_question =
-            state == Some(LeaseState::Asked) || state == Some(LeaseState::Fenced) && enabled(Mutation::C10AnswersFence);
+        let is_question = state == Some(LeaseState::Asked)
+            || (state == Some(LeaseState::Fenced) && enabled(Mutation::C10AnswersFence));
 
         match (&mut self.state, object) {
             (HolderState::Held { renewing, .. }, _) if is_question && enabled(Mutation::C11IgnoresQuestion) => {

@@ -1,4 +1,6 @@
-//! Lists leases, and finds those that are open. A lease that has ended never opens again, so it is read only once.
+//! Lists leases, and finds those that are open. A lease is a process's time-limited right to write, and is *open* until
+//! its holder releases it or another process *fences* (revokes) it. A lease that has ended never opens again, so it is
+//! read only once.
 
 use std::collections::BTreeMap;
 
@@ -34,6 +36,7 @@ impl EndedLeases {
         self.0.values().all(|stopped| *stopped <= now)
     }
 
+    /// Records a holder that has already stopped, with a time that is always in the past.
     pub(super) fn add_stopped(&mut self, holder: Incarnation) {
         self.0.insert(holder, MonotonicTime::MIN);
     }
@@ -51,10 +54,11 @@ impl EndedLeases {
             let state = object.as_ref().map(|object| codec::decode::<Lease>(&object.bytes).map(|lease| lease.state));
             match state {
                 Some(Ok(LeaseState::Released)) => self.add_stopped(holder),
-                // The holder may still trust its last renewal.
+                // Fenced or deleted. The holder may trust its last renewal for up to `LEASE_SUCCESSOR`.
                 Some(Ok(LeaseState::Fenced)) | None => {
                     self.0.entry(holder).or_insert(now + LEASE_SUCCESSOR);
                 }
+                // Still open. `Asked` means that another node is checking whether the holder is alive.
                 Some(Ok(LeaseState::Active | LeaseState::Asked)) => {}
                 Some(Err(error)) => out.push(OwnershipEffect::Damaged { key: key.clone(), error }),
             }
@@ -142,7 +146,7 @@ impl LeaseSurvey {
         Some(listed.clone())
     }
 
-    /// The requests that are due. Call [`Self::finish`] first.
+    /// The requests that are due. Call [`Self::finish`] first, which creates the reads when the listing has arrived.
     pub(super) fn poll(&mut self, now: MonotonicTime, requests: &mut RequestIdAllocator) -> Vec<StoreRequest> {
         match &mut self.reads {
             Some(reads) => reads.poll(now, requests),

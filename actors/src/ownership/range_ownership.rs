@@ -5,8 +5,18 @@
 //! *commit* adds a snapshot, and a transfer ends with a final snapshot (the *cut*) and a *release*. An idle range
 //! stores its positions in the *node record*, which is part of the node's lease.
 //!
+//! An *incarnation* is one run of a node's process. The *epoch* rises with each claim. The *control index* numbers the
+//! definitions in force. An owner's *effects* are its actions outside the node, such as sending sink records.
+//!
+//! ```text
+//! phases of an outgoing transfer: Preparing -> Cutting -> Releasing -> Released -> Moved
+//! if the target does not claim:   Released -> Reclaiming
+//! ```
+//!
 //! Invariant: at most one manifest write is pending, and no other starts until its outcome is known. An owner stops its
 //! effects before it sends a release, and then resumes them only after a new claim.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -45,7 +55,7 @@ pub struct OwnershipContext<'a> {
     pub leased: bool,
     /// Incarnations that are known to have stopped.
     pub fenced: &'a FencedNodes,
-    /// The start offsets from genesis.
+    /// The offsets at which the cluster began to read.
     pub v0: &'a OffsetVector,
     /// The active control index.
     pub index: ControlIndex,
@@ -351,6 +361,7 @@ impl RangeOwnership {
             (OwnershipMessage::CatchingUp { epoch, v, .. }, Some(ActiveTransfer::Outgoing(source))) => {
                 source.catching_up(from, *epoch, v.clone());
             }
+            // The range was released to this node. Claim it, or repeat the confirmation if that is already done.
             (OwnershipMessage::Released { epoch, .. }, _) => match &self.known {
                 Some(known) if known.manifest.epoch > *epoch => {
                     let message = OwnershipMessage::Claimed { range: self.range, epoch: known.manifest.epoch };
@@ -392,6 +403,7 @@ impl RangeOwnership {
         self.complete_write(context, out);
         self.advance_transfer(context, out);
 
+        // Bring the manifest of an owned range up to the active control index.
         if context.may_reconcile
             && self.has_index_below(context.index)
             && self.pending_write.is_none()
@@ -490,6 +502,7 @@ impl RangeOwnership {
         let range = self.range;
         self.claim_due = context.now + RECONCILE_EVERY;
         self.blocked_by = None;
+        // The range now has a manifest of its own, so drop the copy of the parent's.
         self.origin = self.parent().map_or(RangeOrigin::Genesis, RangeOrigin::Parent);
 
         match outcome {
@@ -516,6 +529,7 @@ impl RangeOwnership {
                         }
                         None => {}
                     },
+                    // The range was claimed again since this transfer began, so the transfer is obsolete.
                     Some(ActiveTransfer::Incoming(target)) if epoch > target.epoch() => self.leave_standby(out),
                     _ => {}
                 }
@@ -545,6 +559,7 @@ impl RangeOwnership {
                     self.adopt_manifest(known);
                 }
             }
+            // The conditional write failed because another process changed the manifest, so ownership has ended.
             CommitOutcome::Lost(found) => {
                 let is_old =
                     |found: &VersionedManifest| self.known.as_ref().is_some_and(|known| known.etag == found.etag);
@@ -556,6 +571,7 @@ impl RangeOwnership {
                 let epoch = self.known.take().map(|known| known.manifest.epoch).unwrap_or_default();
                 self.active_transfer = None;
                 let found = found.map(|known| known.manifest);
+                // Only a second process of this incarnation can have written a version that still names it as owner.
                 self.duplicate_process = found.as_ref().is_some_and(|found| found.owner == Some(self.me));
                 out.push(OwnershipEffect::Demote { range, epoch, to: found.and_then(|found| found.owner) });
             }
@@ -615,6 +631,7 @@ impl RangeOwnership {
                 if target.is_overdue(now) && self.pending_write.is_none() {
                     self.leave_standby(out);
                 } else if target.should_poll_manifest(now) && self.claim_due <= now {
+                    // The `Released` message may have been lost. The claim reads the manifest to find out.
                     self.claim(context, None);
                 }
             }

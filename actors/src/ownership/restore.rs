@@ -1,5 +1,8 @@
 //! Reads the latest durable state of a range: its manifest, then its owner's lease, which may have later positions, and
 //! then its snapshot parts.
+//!
+//! The manifest names the owner, the log positions and the parts. While a range receives no rows, its owner advances
+//! the positions in the `record` of its lease instead of rewriting the manifest.
 
 use std::sync::Arc;
 
@@ -92,8 +95,10 @@ impl RangeRestore {
         match &self.phase {
             RestorePhase::Due(due) => (*due <= now).then(|| read_manifest(range)),
             RestorePhase::Manifest(requested, gather) => match gather.done()?.get(&ObjectKey::Manifest(*requested))? {
+                // The parent's manifest is missing too, so retry later.
                 None if *requested != range => Some(RestorePhase::Due(now + RECONCILE_EVERY)),
                 None if self.parent.is_some() => self.parent.map(read_manifest),
+                // The range has never had an owner, so it starts empty.
                 None => {
                     out.push(OwnershipEffect::Restored { range, manifest: None, parts: Vec::new() });
                     Some(RestorePhase::Ended)
@@ -119,7 +124,8 @@ impl RangeRestore {
                     };
                     record.raise(&mut manifest);
                 } else if self.missing_lease.as_ref() != Some(key) {
-                    // A lease is deleted after a claim has moved its positions to a newer manifest.
+                    // A lease is deleted after a claim has moved its positions to a newer manifest, so read the
+                    // manifest again. If the same lease is missing a second time, continue without it.
                     self.missing_lease = Some(key.clone());
                     return Some(read_manifest(range));
                 }
@@ -155,6 +161,7 @@ impl RangeRestore {
     }
 }
 
+/// The phase that reads the parts of `manifest`.
 fn parts_of(manifest: Manifest) -> RestorePhase {
     let parts = BatchGet::keys(manifest.parts.iter().map(|part| ObjectKey::of_part(&manifest, part)));
     RestorePhase::Parts(Arc::new(manifest), parts)

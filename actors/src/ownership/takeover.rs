@@ -1,6 +1,9 @@
 //! Fences the lease of a failed incarnation, the *victim*, and waits until the lease has expired. The victim's ranges
 //! can then be claimed.
 //!
+//! An incarnation is one run of a node's process. To *fence* its lease is to overwrite the lease with the state FENCED.
+//! The node that does so is the *successor*. A lease also carries a *node record*: the offsets of its idle ranges.
+//!
 //! A node that gossip reports as down is not fenced while it renews its lease; otherwise the two sides of a network
 //! partition would fence each other. A node fences only its own earlier incarnations immediately.
 //!
@@ -9,6 +12,8 @@
 //!
 //! Invariant: once [`LeaseTakeover::is_complete`], the victim has stopped all effects and can never renew its lease.
 //! The victim's last renewal was sent before a version that was first observed at least [`LEASE_SUCCESSOR`] ago.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +40,7 @@ pub struct LeaseTakeover {
     victim: Incarnation,
     requests: RequestIdAllocator,
     nonces: NonceGenerator,
+    /// Measures for how long the lease has had its current version.
     observer: LeaseObserver,
     /// The node record in the last observed version of the victim's lease.
     record: Option<NodeRecord>,
@@ -42,7 +48,7 @@ pub struct LeaseTakeover {
     question: Option<Nonce>,
     /// When the victim was last suspected.
     suspected: MonotonicTime,
-    /// When the victim was last reported as down.
+    /// When the victim was last reported as down, or `MonotonicTime::MIN` if never.
     down: MonotonicTime,
     /// Whether the node has a newer incarnation; the victim is then fenced even if it is alive.
     is_replaced: bool,
@@ -107,6 +113,7 @@ impl LeaseTakeover {
     /// Records that the failure detector reports the victim as down. Repeat the call while it does.
     pub fn down(&mut self, now: MonotonicTime) {
         self.down = now;
+        // Poll immediately if the lease has not been read yet.
         if let (TakeoverPhase::Polling { due, .. }, None) = (&mut self.phase, self.observer.last()) {
             *due = MonotonicTime::MIN;
         }
@@ -197,12 +204,15 @@ impl LeaseTakeover {
             // A holder stops before it releases its lease.
             (LeaseState::Released, _) => self.phase = TakeoverPhase::Complete,
             _ if self.is_replaced => self.fence(now, Some((lease, object)), out),
+            // Renewals by reading are invisible, so ask whether the holder is alive.
             (LeaseState::Active, true) if is_first || is_unchanged_for(LEASE_STALE_AFTER) => {
                 self.ask(lease, object, out)
             }
+            // The holder renews by writing, and has stopped doing so.
             (LeaseState::Active, false) if is_unchanged_for(LEASE_STALE_AFTER) => {
                 self.fence(now, Some((lease, object)), out);
             }
+            // The question was not answered in time.
             (LeaseState::Asked, _) if is_unchanged_for(LEASE_HOLDER) => self.fence(now, Some((lease, object)), out),
             (LeaseState::Active | LeaseState::Asked, _) => {}
         }
@@ -229,6 +239,8 @@ impl LeaseTakeover {
         }
     }
 
+    /// Starts to write FENCED over `found`, or to create a fenced lease if there is none. Does nothing while the victim
+    /// is only suspected.
     fn fence(&mut self, now: MonotonicTime, found: Option<(Lease, &StoredObject)>, out: &mut Vec<OwnershipEffect>) {
         if !self.is_down(now) {
             return;
@@ -266,6 +278,7 @@ impl LeaseTakeover {
                 }
                 TakeoverPhase::Waiting
             }
+            // Another write came first, and the stored state decides what follows.
             (WriteVerdict::Lost { found }, phase) => {
                 let was_asking = matches!(phase, TakeoverPhase::Asking(..));
                 match found.and_then(|object| self.observe(now, &object, out)).map(|lease| lease.state) {

@@ -15,9 +15,10 @@ pub type FetchedObjects = BTreeMap<ObjectKey, Option<StoredObject>>;
 
 #[derive(Clone, Debug)]
 pub struct BatchGet {
-    /// The listing that comes first, if any.
+    /// The prefix that is still to be listed before the reads, if any.
     prefix: Option<ObjectPrefix>,
     listing: Option<RequestId>,
+    /// The keys that are still to be requested, the next one last.
     queued: Vec<ObjectKey>,
     reading: BTreeMap<RequestId, ObjectKey>,
     read: FetchedObjects,

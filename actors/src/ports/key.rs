@@ -33,6 +33,9 @@
 //! copy/record                             in a copy of a store: whether it is complete
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
+//!
+//! An *incarnation* is one run of a node's process. A *derived source* adds looked-up fields to the events of another
+//! source, and a *fill* computes those lookups for past events.
 
 use std::fmt;
 
@@ -291,6 +294,7 @@ impl ObjectKey {
             "import" => {
                 let (source, rest) = name.strip_prefix("source=")?.split_once('/')?;
                 let (id, file) = rest.split_once('/')?;
+                // The file name `index` is not a number, and so becomes `None`.
                 Self::Import(source.to_owned(), ImportId(u64::from_str_radix(id, 16).ok()?), file.parse().ok())
             }
             "table" => {
@@ -339,6 +343,7 @@ fn range(path: &str) -> Option<RangeId> {
     let (index, bits) = path.split_once('/')?;
     let index = u64::from_str_radix(index, 16).ok()?;
     let bits = bits.parse::<u8>().ok()?;
+    // The prefix is the index in the top `bits` bits of a 64-bit hash. A shift by 64 would overflow.
     let prefix = if bits == 0 { 0 } else { index.checked_shl(64_u32.checked_sub(bits.into())?)? };
     Some(RangeId { prefix, bits })
 }

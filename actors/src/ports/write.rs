@@ -4,11 +4,13 @@
 //! | outcome | action |
 //! |---|---|
 //! | done | finished |
-//! | 412 | read back: equal bytes mean that an earlier attempt landed; anything else means lost |
-//! | 409 | retry later |
+//! | 412 (`Lost`) | read back: equal bytes mean that an earlier attempt landed; anything else means lost |
+//! | 409 (`Retry`) | retry later |
 //! | unknown | retry later; reading back would prove nothing, because the attempt may still land |
 //!
 //! The caller must assume neither outcome until [`ConditionalWrite::verdict`] returns one.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -43,7 +45,7 @@ pub struct ConditionalWrite {
     state: WriteState,
     /// When the first attempt was sent: the earliest time at which the write can have landed.
     first_sent: Option<MonotonicTime>,
-    /// Whether to read back after an unknown outcome instead of retrying: the mutation of trace C1.
+    /// Whether to read back after an unknown outcome instead of retrying. Set only by the deliberate bug of trace C1.
     reads_back_unknown: bool,
 }
 
@@ -82,7 +84,7 @@ impl ConditionalWrite {
         }
     }
 
-    /// Like [`Self::new`], for the release of a range, to which the mutation of trace C1 applies.
+    /// The write that releases a range. Equal to [`Self::new`], unless the deliberate bug of trace C1 is enabled.
     #[must_use]
     pub fn release(key: ObjectKey, body: Arc<[u8]>, condition: PutCondition) -> Self {
         Self { reads_back_unknown: enabled(Mutation::C1UnknownRelease), ..Self::new(key, body, condition) }

@@ -32,7 +32,8 @@ pub enum ReplicaCommand {
     Split(u8),
     /// Ask the shard for the offsets of a range in transfer. The reply, [`ReplicaEvent::Offsets`], may be lost.
     ReportOffsets(RangeId),
-    /// Take the final snapshot of a transfer: the changes after `since`, or a base. Reply: [`ReplicaEvent::Cut`].
+    /// Take the final snapshot of a transfer: the changes after `since`, or the whole state for `None`. Reply:
+    /// [`ReplicaEvent::Cut`].
     Cut { range: RangeId, since: Option<OffsetVector> },
 }
 

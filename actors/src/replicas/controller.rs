@@ -1,8 +1,12 @@
 //! Connects the three components that decide about a node's ranges: the ownership engine, the rebalancer and the
 //! replica table.
 //!
+//! The engine decides which ranges this node owns, the rebalancer where ranges should be placed, and the table which
+//! local replicas to restore or drop. The *view* is an immutable copy of the table for other threads.
+//!
 //! After each input, the caller performs [`RangeController::next_effect`] until there is none. A new view precedes the
-//! effects that depend on it. `handover` implements the local replica's part in a transfer.
+//! effects that depend on it. `handover` implements the local replica's part in a transfer, which ends with a final
+//! snapshot, the *cut*.
 
 mod handover;
 
@@ -28,8 +32,8 @@ pub enum ControllerEffect {
     /// table.
     Ownership(OwnershipEffect),
     Replica(ReplicaCommand),
-    /// A transfer has ended. `to` is the new owner, or `None` after a failure. `paused` is how long the range had no
-    /// effects.
+    /// A transfer has ended. `to` is the new owner, or `None` after a failure. `paused` is how long the range's
+    /// external output, such as sink records, was stopped.
     TransferEnded {
         range: RangeId,
         to: Option<Incarnation>,
@@ -85,6 +89,7 @@ impl RangeController {
     pub fn next_effect(&mut self) -> Option<ControllerEffect> {
         let leased_until = self.engine.leased_until();
         let has_changed = self.table.take_change();
+        // The view includes the end of the lease, so each renewal needs a new view too.
         if has_changed || leased_until != self.view.rights.until {
             self.view = Arc::new(self.table.view(leased_until));
             return Some(ControllerEffect::Publish(Arc::clone(&self.view)));
@@ -161,6 +166,8 @@ impl RangeController {
     pub fn receive(&mut self, now: MonotonicTime, from: Incarnation, to: Incarnation, message: &OwnershipMessage) {
         if self.engine.incarnation() == Some(to) {
             self.drive(now, |engine, now| engine.receive(now, from, message));
+            // If the message prepares a transfer to this node, fetch the replica's offsets, provided that it is
+            // serving.
             self.request_offsets(message, ReplicaState::Serving);
         }
     }
@@ -184,10 +191,13 @@ impl RangeController {
             let is_served =
                 |holders: Vec<NodeId>| !placed.is_empty() && placed.iter().all(|node| holders.contains(node));
             if placed.contains(&self.me) {
+                // Restore a replica if there is none.
                 ReplicaDemand::Hold
             } else if stays && self.view.serves_reads(range) && is_served(holders(range)) {
+                // Drop the replica, because all nodes on which the range is placed serve it.
                 ReplicaDemand::Release
             } else {
+                // Keep an existing replica, but do not restore one.
                 ReplicaDemand::Retain
             }
         });
@@ -215,6 +225,8 @@ impl RangeController {
                     self.handovers.clear();
                     self.table.split(now, *bits);
                 }
+                // If the message prepares a transfer from this node, fetch the replica's offsets, provided that it is
+                // catching up or serving.
                 OwnershipEffect::Send { message, .. } => self.request_offsets(message, ReplicaState::CatchingUp),
                 OwnershipEffect::StandBy { range }
                 | OwnershipEffect::LeaveStandby { range }
@@ -230,12 +242,14 @@ impl RangeController {
             self.effects.push_back(ControllerEffect::Ownership(effect));
         }
 
-        // A controller has one incarnation, so there is no earlier state to drop.
+        // `Restore` asks to drop state from before the lease. A controller lives for only one lease and has no such
+        // state, so it confirms immediately.
         if is_booting {
             self.drive(now, OwnershipEngine::on_restored);
         }
     }
 
+    /// Passes the engine's role for `range` on to the table. An owner that may not act is releasing the range.
     fn update_role(&mut self, now: MonotonicTime, range: RangeId) {
         let acting =
             self.engine.ownership(range).filter(|ownership| ownership.may_act()).and_then(RangeOwnership::manifest);

@@ -1,4 +1,7 @@
-//! The entry of one range in the replica table.
+//! The entry of one range in the replica table, which tracks the local copy (replica) of each range's state. *Effects*
+//! are an owner's actions outside the node, such as sending sink records.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::ids::Epoch;
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -28,12 +31,14 @@ pub enum ReplicaDemand {
     Release,
 }
 
+/// The progress of a replica. Other threads see the coarser `ReplicaState`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicaStage {
     Absent,
     Restoring(RestoreId),
     CatchingUp(RestoreId),
     Serving,
+    /// The replica will be dropped, once the log readers have stopped feeding it.
     Draining,
     /// The replica must be restored again, once the log readers have stopped feeding it.
     Detaching,
@@ -45,8 +50,9 @@ pub(super) struct ReplicaEntry {
     pub(super) stage: ReplicaStage,
     pub(super) role: ReplicaRole,
     pub(super) demand: ReplicaDemand,
+    /// False from the loss of the range's shard until its replacement has started.
     pub(super) has_shard: bool,
-    /// See [`ReplicaView::recovering`](super::ReplicaView::recovering).
+    /// Whether the range is needed here, but has not served since the start of the node or the loss of its shard.
     pub(super) is_recovering: bool,
 }
 
@@ -72,6 +78,7 @@ impl ReplicaEntry {
         }
     }
 
+    /// Whether the log readers send rows to the replica.
     pub(super) fn is_fed(&self) -> bool {
         matches!(self.stage, ReplicaStage::CatchingUp(_) | ReplicaStage::Serving)
     }

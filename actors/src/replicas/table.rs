@@ -1,7 +1,17 @@
 //! The state machine of all replicas of a node (PROTOCOLS F).
 //!
+//! ```text
+//! Absent -> Restoring -> CatchingUp -> Serving -> Draining (no longer needed) -> Absent
+//!                                              -> Detaching (to be restored again) -> Absent
+//! ```
+//! A replica is *attached*, or *fed*, while log readers send it rows. A range's *role* is what the ownership protocol
+//! requires of this node, and its *demand* is what placement requires: `Hold` means that the range is placed here. A
+//! range is *recovering* from the start of the node, or the loss of its shard, until it serves.
+//!
 //! Inputs only record facts; [`ReplicaTable::advance`] starts what follows from them. A restore is never cancelled, and
 //! a range gets no other until it has ended, so that only one task at a time changes a range.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,6 +37,7 @@ pub struct ReplicaTable {
     /// The running restores. There is at most one per cause, which bounds their memory.
     restores: BTreeMap<RestoreId, RunningRestore>,
     last_restore: RestoreId,
+    /// Whether a restore has ever succeeded.
     has_started: bool,
     /// The time from which placement is considered stable.
     settled_at: MonotonicTime,
@@ -130,6 +141,7 @@ impl ReplicaTable {
         self.is_at_rest = false;
 
         let is_part = |entry: &ReplicaEntry| entry.stage == ReplicaStage::Restoring(id);
+        // The restore has succeeded if it returned positions for exactly its ranges.
         if !restore.is_void && self.ranges_where(is_part).iter().eq(positions.keys().copied()) {
             self.change(is_part, |entry| entry.stage = ReplicaStage::CatchingUp(id));
             self.has_started = true;
@@ -206,6 +218,7 @@ impl ReplicaTable {
             self.restore(RestoreCause::Recovery, |entry| entry.is_recovering);
         }
         if now >= self.retry_at && self.has_started {
+            // Ranges with a role come first. Ranges that are only placed here wait until placement is stable.
             self.restore(RestoreCause::Assignment, |entry| !entry.is_recovering && entry.role != ReplicaRole::None);
             self.restore(RestoreCause::Assignment, |entry| {
                 !entry.is_recovering && is_settled && entry.demand == ReplicaDemand::Hold

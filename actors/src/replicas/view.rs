@@ -1,4 +1,7 @@
-//! An immutable copy of the replica table, for any thread.
+//! An immutable copy of the replica table, for any thread. The table has the state of this node's copy (replica) of
+//! each key range.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::ids::Epoch;
 use featuregrid_protocol::key::KeyHash;
@@ -20,12 +23,13 @@ pub enum ReplicaState {
     Draining,
 }
 
-/// The right to have effects outside the node. Check it immediately before each effect, with a clock that counts
-/// suspended time: an outdated copy then allows nothing.
+/// The right to have effects outside the node, such as sending sink records. Check it immediately before each effect,
+/// with a clock that counts suspended time: an outdated copy then allows nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectRights {
+    /// When the node's lease expires.
     pub(super) until: MonotonicTime,
-    /// For each range index, the epoch in which the range may have effects, if any.
+    /// For each range index, the epoch (the number of this ownership) in which the range may have effects, if any.
     pub(super) epochs: Vec<Option<Epoch>>,
 }
 
@@ -47,6 +51,7 @@ impl EffectRights {
         self.epoch_if_leased(range).filter(|_| self.is_leased(now))
     }
 
+    /// Like `epoch`, but does not check the lease. Returns `None` for a range of another range count, as after a split.
     #[must_use]
     pub fn epoch_if_leased(&self, range: RangeId) -> Option<Epoch> {
         self.epochs.get(range.index()).copied().flatten().filter(|_| range.bits == RangeId::bits_of(self.epochs.len()))
@@ -80,7 +85,8 @@ impl ReplicaView {
 
     #[must_use]
     pub fn state(&self, range: RangeId) -> ReplicaState {
-        // A shard may have split its ranges earlier or later than the table.
+        // A shard may have split its ranges earlier or later than the table, so use the lowest state among the table's
+        // ranges that overlap `range`.
         let [first, last] = [range.prefix, range.last()].map(|hash| self.range_of(KeyHash(hash)).index());
         let states = self.states.get(first..=last).unwrap_or_default();
         states.iter().map(|(_, state)| *state).min().unwrap_or(ReplicaState::Absent)

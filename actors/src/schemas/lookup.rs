@@ -7,6 +7,11 @@
 //!                   does it still have the source's latest schema (the witness)? -> ask again
 //! ```
 //! Every failure leads back to the first step, because another node may have stored an answer meanwhile.
+//!
+//! "Not found" (a `KnownSchema` without a `document`) is stored permanently too. The witness guards against storing
+//! that answer from an empty or wrong registry.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -25,11 +30,14 @@ use crate::ports::{
 #[derive(Debug)]
 pub struct SchemaLookup {
     needed: NeededSchema,
+    /// Which object is read or written: `First` is shared by all topics, and `Own` is this topic's, which is used if
+    /// the first belongs to another topic.
     place: SchemaPlace,
     step: LookupStep,
     /// When the request of the step is sent; `None` while it is in flight.
     due: Option<MonotonicTime>,
     result: Option<Arc<ParsedSchema>>,
+    /// The reason for the latest retry.
     delay: Option<LookupDelay>,
     was_absent: bool,
 }
@@ -166,8 +174,10 @@ impl SchemaLookup {
         self.advance(now, next);
     }
 
+    /// Retries if the record is recent or has no log timestamp, and otherwise starts to check the registry.
     fn after_not_found(&self, wall: Timestamp) -> Result<LookupStep, LookupDelay> {
-        // A replica of the registry may lag behind the producer. Records without a timestamp are at the end of time.
+        // A replica of the registry may lag behind the producer. The upper bound is needed because a logged record that
+        // lacks a timestamp is given the maximum one, and must not count as recent forever.
         let recent = wall - SCHEMA_PATIENCE..=wall + SCHEMA_PATIENCE;
         if self.needed.logged_at.is_none_or(|at| recent.contains(&at)) {
             return Err(LookupDelay::NotFound);

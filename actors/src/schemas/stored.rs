@@ -41,6 +41,7 @@ impl StoredSchema {
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         match codec::decode(bytes) {
             Ok(SubjectSchema { subject, known }) => Ok(Self { subject: Some(subject), known }),
+            // The object is of the kind that names no topic.
             Err(CodecError::Kind { .. }) => codec::decode(bytes).map(|known| Self { subject: None, known }),
             Err(error) => Err(error),
         }

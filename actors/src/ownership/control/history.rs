@@ -1,8 +1,12 @@
 //! The history of activations, which tells which definitions apply to each record. Each change of the definitions has a
 //! number, its control index, and takes effect in every partition at an activation offset.
 //!
+//! The changes are the *entries* of the control log, and *genesis* is entry 0. A *plan* is the compiled definitions.
+//!
 //! Invariant: activation offsets never fall from one activation to the next (trace B9), so the index in force rises
 //! along every partition.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -46,10 +50,11 @@ impl ActivationHistory {
             return;
         }
 
-        // A derived partition and its parent are aligned to switch at the greater of their offsets.
+        // A derived source repeats the events of another source, its parent, with looked-up fields. A derived partition
+        // and its parent partition must switch together, at the greater of their offsets.
         let mut at = latest.plan.derivations().aligned(&at.into()).offsets;
-        // The decision includes the previous activation's offsets only as they were before alignment, so raise them
-        // again.
+        // The caller's `at` is at least the previous activation's unaligned offsets. Raise each derived partition and
+        // its parent to the aligned ones too, so that no offset falls.
         for (partition, next) in latest.at.0.iter().filter(|(id, _)| latest.plan.sources.is_derived(id.source())) {
             at.raise(&OffsetVector(
                 [*partition, latest.plan.sources.root_partition(*partition)].map(|id| (id, *next)).into(),
@@ -102,7 +107,7 @@ impl ActivationHistory {
         changes.collect()
     }
 
-    /// A plan of this cluster that reads each record up to its activation with the format of that record's time.
+    /// A copy of `plan` that also has the earlier formats of each source, so that it can decode old records.
     #[must_use]
     pub fn with_earlier_formats(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
@@ -157,6 +162,7 @@ impl ActivationHistory {
         self.activations.iter_from(before).map(|activation| &**activation)
     }
 
+    /// The activation in force for the record at `offset`.
     fn at(&self, partition: PartitionId, offset: Offset) -> &PlanActivation {
         &self.activations[self.count_up_to(partition, offset) - 1]
     }

@@ -1,10 +1,14 @@
 //! Follows the control log on every node: polls for the next entry, holds while it is undecided, and applies its
 //! decision. The caller stops the data path and switches plans.
 //!
-//! During a *hold*, the node pauses ingest and reports its offsets to the entry's coordinator. *Genesis* is entry 0,
-//! and an *amendment* changes only metadata. Neither needs a decision.
+//! The control log is the numbered list of changes to the cluster. An entry's *coordinator*, the node that proposed it,
+//! writes a *decision* that activates or aborts the entry. Until then every node is in a *hold*: it pauses ingest and
+//! reports its offsets to the coordinator. *Genesis* is entry 0, and an *amendment* changes only metadata. Neither
+//! needs a decision. A *split* is an entry that divides every key range.
 //!
 //! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
@@ -26,7 +30,7 @@ use crate::ports::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeLayout {
     pub ranges: u32,
-    /// The bits of the ranges before the last split.
+    /// Before the last split, there were `1 << parent_bits` ranges. `None` if there was no split.
     pub parent_bits: Option<u8>,
     /// The start offsets from genesis.
     pub v0: OffsetVector,
@@ -52,6 +56,7 @@ pub struct ControlParticipant {
     requests: RequestIdAllocator,
     /// The entry to create if the control log is empty.
     genesis: Option<ControlEntry>,
+    /// The pending write of `genesis`.
     creating: Option<ConditionalWrite>,
     /// The first entry without a known decision.
     next: ControlIndex,
@@ -62,7 +67,9 @@ pub struct ControlParticipant {
     layout: Option<RangeLayout>,
     state: ParticipantState,
     caught_up: bool,
+    /// The poll that is in flight.
     reading: Option<RequestId>,
+    /// When the next poll is sent.
     due: MonotonicTime,
 }
 
@@ -85,10 +92,11 @@ struct Hold {
     /// The offsets reported to the coordinator.
     report: ActivationPoint,
     report_due: MonotonicTime,
+    /// The pending write of an `Aborted` decision, after the hold has lasted too long.
     abort: Option<ConditionalWrite>,
     /// Whether the report waits for [`ControlParticipant::on_writes_ended`].
     awaits_writes: bool,
-    /// Whether the node ignores the hold: the mutations of traces B1 and B4.
+    /// Whether the node ignores the hold. Set only by deliberate bugs (traces B1 and B4).
     ignored: bool,
 }
 
@@ -230,6 +238,7 @@ impl ControlParticipant {
             if hold.frontier.is_some() && !hold.awaits_writes && hold.report_due <= now {
                 hold.report_due = now + REPORT_EVERY;
                 let index = hold.entry.index;
+                // At format level 1, a report has only offsets. Later levels add the maximum event times.
                 let message = match self.level {
                     FormatLevel::ONE => OwnershipMessage::Report { index, frontier: hold.report.offsets.clone() },
                     _ => OwnershipMessage::ReportAt { index, frontier: hold.report.clone() },
@@ -237,6 +246,7 @@ impl ControlParticipant {
                 out.push(OwnershipEffect::Send { to: hold.entry.coordinator, message });
             }
 
+            // Any node may abort an overdue entry, because the coordinator may have failed.
             if !hold.ignored && now - hold.since >= HOLD_MAX {
                 if enabled(Mutation::B1HoldTimesOut) {
                     hold.ignored = true;
@@ -303,6 +313,7 @@ impl ControlParticipant {
         {
             let decision = match abort.verdict() {
                 Some(WriteVerdict::Done { .. }) => Some(ControlDecision::Aborted),
+                // Another node wrote a decision first, and that decision applies.
                 Some(WriteVerdict::Lost { found: Some(object) }) => {
                     decode_or_report(&ObjectKey::Decision(entry.index), object, out)
                 }
@@ -352,6 +363,7 @@ impl ControlParticipant {
         }
     }
 
+    /// Handles the absence of entry `next`: the node has caught up, or the log is empty and needs genesis.
     fn reached_end(&mut self, out: &mut Vec<OwnershipEffect>) {
         if self.next > ControlIndex(0) {
             self.caught_up = true;

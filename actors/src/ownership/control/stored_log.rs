@@ -1,6 +1,10 @@
 //! Replays the control log from an object store into plans, and checks the log against the ranges' manifests (PROTOCOLS
 //! B9).
 //!
+//! The control log is the numbered list of changes to the cluster. Each *entry* is followed by a *decision* that
+//! activates or aborts it, except for entry 0 (*genesis*) and *amendments*, which change only metadata. A *manifest*
+//! describes the latest snapshot of a key range. A *split* replaces each range, the parent, by several children.
+//!
 //! A lost object is detected through a *witness*, an object that must have been written after it. In the middle of the
 //! log, that is a later entry. At the end, the only witnesses are objects such as manifests that refer to the lost
 //! entry.
@@ -149,6 +153,7 @@ pub struct StoredControlLog {
 #[derive(Clone, Copy, Debug)]
 struct LastSplit {
     index: ControlIndex,
+    /// Before the split, there were `1 << parent_bits` ranges.
     parent_bits: u8,
 }
 
@@ -238,6 +243,7 @@ impl StoredControlLog {
         RangeId::split_evenly(self.ranges).into_iter().filter_map(|range| self.loss(range, manifests)).collect()
     }
 
+    /// Applies the entries of `objects` in order, up to the first absent entry or decision.
     fn follow(&mut self, objects: &ControlObjects) -> Result<(), ControlLogDamage> {
         while let Some(entry) = decode::<ControlEntry>(objects, &ObjectKey::Control(self.undecided))? {
             if entry.change.is_amendment() {
@@ -252,6 +258,7 @@ impl StoredControlLog {
             self.decide(entry, &decision)?;
         }
 
+        // Any object after the absent one proves that the log has a gap.
         let is_later = |key: &&ObjectKey| match key {
             ObjectKey::Control(index) => *index > self.undecided,
             ObjectKey::Decision(index) => *index >= self.undecided,
@@ -317,6 +324,7 @@ impl StoredControlLog {
         self.next_object = ObjectKey::Control(self.undecided);
     }
 
+    /// The error for a log that lacks `next_object`, although `witness` was written later.
     fn ends_before(&self, witness: &ObjectKey) -> ControlLogDamage {
         ControlLogDamage::Missing { key: self.next_object.clone(), witness: witness.clone() }
     }
@@ -327,6 +335,8 @@ impl StoredControlLog {
         let key = ObjectKey::Manifest(manifest.range);
         self.plan_of(manifest.index, &key)?;
 
+        // Backfilled rows arrive through partitions of their own. With no backfill running, an offset past those of all
+        // ended backfills must come from a backfill whose entry is lost.
         let backfills = &self.served().backfills;
         let has_later_backfill = backfills.running.is_none()
             && manifest
@@ -345,21 +355,26 @@ impl StoredControlLog {
         })
     }
 
+    /// Why `range` has no usable snapshot. Returns `None` if it has one, or if its manifest is undecodable.
     fn loss(&self, range: RangeId, manifests: &StoredManifests) -> Option<SnapshotLoss> {
         let key = ObjectKey::Manifest(range);
+        // `backfills.required` has the offsets that a snapshot must have reached to contain all backfilled rows.
         let backfills = &self.served().backfills;
         let Some(origin) = self.origin(range, manifests) else {
-            let is_rebuilt = self.split.is_none() && backfills.required.0.is_empty();
-            return Some(if is_rebuilt { SnapshotLoss::Unclaimed(key) } else { SnapshotLoss::Missing(key) });
+            let can_rebuild_from_log = self.split.is_none() && backfills.required.0.is_empty();
+            return Some(if can_rebuild_from_log { SnapshotLoss::Unclaimed(key) } else { SnapshotLoss::Missing(key) });
         };
 
         let manifest = manifests.readable.get(&origin)?;
         if all_offsets(&manifest.positions).covers(&backfills.required) {
-            // No entry follows a split until all children have manifests (PROTOCOLS H4).
+            // No entry follows a split until all children have manifests (PROTOCOLS H4). So if one has followed, a
+            // child that has only its parent's manifest has lost its own.
             let was_claimed = self.split.is_some_and(|split| split.index < self.history.latest().index);
             return (origin != range && was_claimed).then_some(SnapshotLoss::Unclaimed(key));
         }
 
+        // The snapshot lacks backfilled rows. Either the child's own manifest is lost, or the lease with the newer
+        // offsets is lost, or the manifest is too old.
         Some(match manifest.owner.filter(|owner| manifests.without_lease.contains(owner)) {
             _ if origin != range => SnapshotLoss::Missing(key),
             Some(owner) => SnapshotLoss::Lease { lease: ObjectKey::Lease(owner), manifest: key },

@@ -2,6 +2,11 @@
 //! control log, restores, takeovers, proposals, ranges and garbage collection.
 //!
 //! The state machines do no I/O. Each appends effects, such as store requests and messages, to `out`.
+//!
+//! An *incarnation* is one run of a node's process, and its *lease* is its time-limited right to write. A *takeover*
+//! *fences* (ends) the lease of a failed incarnation. The `participant` follows the control log, and the `coordinator`
+//! tries to add this node's proposal to it. A range is *reconciling* while it is being claimed, or its manifest is
+//! being updated to the active control index.
 
 use std::collections::BTreeSet;
 
@@ -50,6 +55,7 @@ impl OwnershipEngine {
         if self.ownerships.len() <= RECONCILING_RANGES_MAX {
             return RangeSweep::Now;
         }
+        // Only replies to ranges count towards the next sweep.
         if reply.id().machine_id >= OTHER_MACHINE_IDS {
             return RangeSweep::Later;
         }
@@ -205,6 +211,7 @@ impl OwnershipEngine {
     pub(super) fn route(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) {
         let machine_id = reply.id().machine_id;
         if (RANGE_MACHINE_IDS..OTHER_MACHINE_IDS).contains(&machine_id) {
+            // A lower id belongs to a range that has since been split, so its reply is dropped.
             if let Some(at) = machine_id.checked_sub(self.first_range_machine_id) {
                 self.with_range_at(now, at as usize, |ownership, context| ownership.reply(context, reply, out));
             }
@@ -272,6 +279,7 @@ impl OwnershipEngine {
     fn advance(&mut self, now: MonotonicTime, sweep: RangeSweep, out: &mut Vec<OwnershipEffect>) {
         self.advance_boot(now, out);
         if let Some(lease) = &mut self.lease {
+            // From this format level on, a read of the lease renews it. The level is known when an entry is active.
             if self.participant.as_ref().is_some_and(|participant| {
                 participant.active().is_some() && participant.level() >= FormatLevel::NODE_RECORDS
             }) {
@@ -302,6 +310,8 @@ impl OwnershipEngine {
             self.collect_leases(now, out);
         }
 
+        // Stop if a manifest has shown that a second process runs as this incarnation. The check visits every range, so
+        // it runs only with a sweep.
         if sweep == RangeSweep::Now
             && !self.are_ranges_at_rest()
             && self.ownerships.iter().any(RangeOwnership::has_duplicate_process)
@@ -330,6 +340,7 @@ impl OwnershipEngine {
             let nonces = self.fork_nonces();
             self.predecessors = plan.predecessors;
             self.lease = Some(match plan.adopt {
+                // Only a deliberate bug of the simulator adopts an old lease.
                 Some((lease, etag)) => LeaseHolder::adopt(lease, etag, requests, nonces),
                 None => LeaseHolder::new(plan.me, requests, nonces, out),
             });
@@ -355,6 +366,7 @@ impl OwnershipEngine {
         }
     }
 
+    /// Announces the new lease, and starts to follow the control log and to check for later leases.
     fn read_control(&mut self, out: &mut Vec<OwnershipEffect>) {
         let Some(me) = self.incarnation() else { return };
         out.push(OwnershipEffect::Leased(me));
@@ -488,8 +500,8 @@ impl OwnershipEngine {
         ));
     }
 
-    /// Advances every range, with limits on how many cut over a transfer or reconcile their manifests at the same time.
-    /// Then starts the takeovers of the owners that block claims.
+    /// Advances every range, with limits on how many take the final snapshot of a transfer (the *cut*) or reconcile at
+    /// the same time. Then starts the takeovers of the owners that block claims.
     fn advance_ranges(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let leased = self.may_write(now);
         let index = self.index();
@@ -500,6 +512,7 @@ impl OwnershipEngine {
         let mut reconciling = self.ownerships.iter().filter(|ownership| ownership.is_reconciling(index)).count();
 
         for ownership in &mut self.ownerships {
+            // Count only the other ranges against the limit, and add this one back in its new state.
             reconciling -= usize::from(ownership.is_reconciling(index));
             let may_reconcile = reconciling < RECONCILING_RANGES_MAX;
             let context =
@@ -509,6 +522,7 @@ impl OwnershipEngine {
             may_cut = may_cut && !delays(ownership);
         }
 
+        // Sweep again when about half of the reconciling ranges have had a reply.
         self.replies_until_sweep = reconciling / 2;
         let Some(me) = self.incarnation() else { return };
         self.ranges_at_rest = self.ownerships.iter().all(|ownership| ownership.is_at_rest(index)).then_some(index);
@@ -534,6 +548,7 @@ impl OwnershipEngine {
         }
     }
 
+    /// Deletes old leases. One node does so for the cluster: the owner of the first range.
     fn collect_leases(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let owns_first_range = self.ownerships.first().and_then(RangeOwnership::manifest).is_some();
         if !owns_first_range || self.garbage_settings == GarbageSettings::NEVER {

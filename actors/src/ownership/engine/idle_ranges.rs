@@ -26,7 +26,7 @@ pub enum IdleAdvanceError {
 }
 
 impl OwnershipEngine {
-    /// Advances ranges that have no new rows since their last part, with the next lease renewal; confirmed by
+    /// Advances ranges that have no new rows since their last snapshot, with the next lease renewal; confirmed by
     /// [`OwnershipEffect::Recorded`]. `current` lists their current positions.
     ///
     /// The ranges advance to the positions that all of them have reached, so that one offset vector describes them. A
@@ -40,7 +40,8 @@ impl OwnershipEngine {
         if !self.is_running() || !self.is_leased(now) {
             return Err(IdleAdvanceError::NotLeased);
         }
-        // The stored record has the positions of the parents until their children have manifests (PROTOCOLS H2).
+        // After a split, the stored record must retain the positions of the parent ranges while any child is still
+        // inheriting, that is, has no manifest of its own (PROTOCOLS H2).
         if self.pending_idle.is_some() || self.ownerships.iter().any(RangeOwnership::is_inheriting) {
             return Err(IdleAdvanceError::Undecided);
         }
@@ -53,8 +54,8 @@ impl OwnershipEngine {
         for manifest in eligible.iter().filter_map(|(range, _)| self.manifest(*range)) {
             durable.raise(&all_offsets(&manifest.positions));
         }
-        eligible.retain(|(_, current)| all_offsets(current).covers(&durable));
-        let positions = common(eligible.iter().map(|(_, current)| current));
+        eligible.retain(|(_, reached)| all_offsets(reached).covers(&durable));
+        let positions = common(eligible.iter().map(|(_, reached)| reached));
         let ranges: Vec<RangeId> = eligible.into_iter().map(|(range, _)| *range).collect();
 
         // The new record replaces the stored one, so it must repeat the entries of the ranges that do not advance.
@@ -62,6 +63,7 @@ impl OwnershipEngine {
         if !ranges.is_empty() {
             record.add(&positions, ranges.iter().filter_map(|range| self.manifest(*range)));
         }
+        // `recorded` selects the ranges whose positions are stored only in the node record.
         let others = self.ownerships.iter().filter_map(RangeOwnership::recorded);
         for manifest in others.filter(|manifest| !ranges.contains(&manifest.range)) {
             record.add(&manifest.positions, [manifest]);

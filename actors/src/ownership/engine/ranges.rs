@@ -1,5 +1,7 @@
-//! Creates the state machines of the ranges at genesis, and replaces them by those of their children at a split
-//! (PROTOCOLS H).
+//! Creates the state machines of the ranges when the first control entry is known. At a *split*, which divides each
+//! range (the parent) into several children, replaces them by those of the children (PROTOCOLS H).
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::mutations::{Mutation, enabled};
 use featuregrid_protocol::range::RangeId;
@@ -47,6 +49,7 @@ impl OwnershipEngine {
             self.ownerships.push(ownership);
         }
 
+        // There are no parents when the engine creates its first state machines.
         if !parents.is_empty() {
             self.restores.clear();
             out.push(OwnershipEffect::Split { bits: RangeId::bits_of(self.ownerships.len()) });

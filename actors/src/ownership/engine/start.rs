@@ -1,11 +1,13 @@
-//! The boot sequence of an incarnation.
+//! The boot sequence of an incarnation, which is one run of a node's process.
 //!
 //! ```text
 //! FindBoot -> Lease -> ReadControl -> RestoreManifests -> Running
 //! ```
-//! The order matters. The lease is created before the control log is read, so that a coordinator either waits for this
-//! node or has already created its entry (PROTOCOLS B3, trace B4). State built without a lease is dropped before the
-//! node sends, applies or claims anything (PROTOCOLS B6, trace B7).
+//! The order matters. The lease is created before the control log is read, so that a node that proposes a control entry
+//! either sees the lease and waits for this node, or has already created the entry (PROTOCOLS B3, trace B4). State
+//! built without a lease is dropped before the node sends, applies or claims anything (PROTOCOLS B6, trace B7).
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +66,7 @@ impl BootStep {
 pub struct BootPlan {
     /// The new incarnation, which is greater than all earlier ones of the node.
     pub me: Incarnation,
-    /// Earlier incarnations that still have to be fenced.
+    /// Earlier incarnations whose leases still have to be fenced (ended by force).
     pub predecessors: Vec<Incarnation>,
     /// An existing lease to continue. Set only by the deliberate bug of trace C9.
     pub adopt: Option<(Lease, ObjectEtag)>,

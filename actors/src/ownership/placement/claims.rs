@@ -1,4 +1,8 @@
-//! The range ownership that nodes announce. It is only a hint; the manifests are authoritative.
+//! The range ownership that nodes announce. An announcement is only a hint; the manifests in the object store are
+//! authoritative.
+//!
+//! A range's *epoch* rises with each new owner. A range is identified by the first `bits` bits of a key hash, so a
+//! *split* replaces each range by children with more bits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +39,8 @@ impl AnnouncedClaims {
                 split_keys(Arc::make_mut(&mut self.0), range.bits);
             }
 
+            // A sender that has not seen the latest split announces a parent. The claim then applies to all children,
+            // but is not current.
             let claim = AnnouncedClaim { epoch, incarnation: from, is_current: self.bits() <= range.bits };
             for range in range.split(self.bits()) {
                 let known = Arc::make_mut(&mut self.0).entry(range).or_insert(claim);
@@ -45,6 +51,7 @@ impl AnnouncedClaims {
         }
     }
 
+    /// The number of bits that all ranges in the map share.
     fn bits(&self) -> u8 {
         self.0.keys().next().map_or(0, |range| range.bits)
     }

@@ -20,8 +20,9 @@ impl AwaitedMembers {
     /// Selects the nodes that ran shortly before `me` stopped, or later, judging by the ages of their leases. `leases`
     /// must be listed before `me` creates its new lease.
     ///
-    /// If `me` has never run, the newest lease of any node gives its stop time. The `open` leases are treated as
-    /// equally new, because their holders renew them by reading, which does not reset their age.
+    /// A lease's age is the time since its last write, which approximates how long ago its holder stopped. If `me` has
+    /// never run, the newest lease of any node is used instead of its own. The `open` leases, which have not ended, are
+    /// given the age of the newest lease, because their holders renew them by reading, which does not reset their age.
     #[must_use]
     pub fn of(me: NodeId, leases: &[ListedObject], open: &BTreeSet<Incarnation>) -> Self {
         let newest = leases.iter().map(|lease| lease.age).min().unwrap_or_default();

@@ -15,6 +15,7 @@ pub enum HeartbeatChange {
     None,
     /// Only the durable offsets have changed, which is frequent, and harmless to learn late.
     Offsets,
+    /// Something other than the offsets has changed, such as the ranges that the node owns or serves.
     Role,
 }
 
@@ -53,6 +54,7 @@ impl HeartbeatSchedule {
 
         let living = self.peers.iter().filter(|(peer, liveness)| peer.node != me && *liveness < MemberLiveness::Down);
         let living = living.map(|(peer, _)| peer.node);
+        // New offsets are broadcast in this round only, without repetition.
         if self.broadcasts_left > 0 || change == HeartbeatChange::Offsets {
             return living.collect();
         }

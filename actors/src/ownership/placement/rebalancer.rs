@@ -1,5 +1,9 @@
 //! The rebalancer turns the membership view into inputs for the ownership engine: suspected nodes, desired ranges and
 //! transfers.
+//!
+//! The *placement* names the nodes that should hold each range. A node *claims* a range that has no live owner, and
+//! receives any other by *transfer*. `claims` are the owners that nodes have announced. An *incarnation* is one run of
+//! a node's process. `engine.manifest(range)` is `Some` exactly if this node owns the range.
 
 use std::collections::BTreeMap;
 
@@ -74,6 +78,7 @@ impl Rebalancer {
             .members
             .iter()
             .filter(|member| member.liveness < MemberLiveness::Down && member.intent != MemberIntent::Leave);
+        // The argument of `candidate` is `is_absent`: the node's placement is reserved, but it owns nothing meanwhile.
         let absent = self.absent.values().map(|(member, _)| member.candidate(true));
         present.map(|member| member.candidate(member.intent == MemberIntent::Pause)).chain(absent).collect()
     }
@@ -141,7 +146,8 @@ impl Rebalancer {
         owns: impl Fn(RangeId) -> bool,
     ) -> RangeSet {
         let candidates = self.candidates();
-        // New nodes never receive the claims of an earlier incarnation, so these count only while its node is absent.
+        // Ignore the claims of an incarnation whose node has restarted. Nodes that joined later never receive these
+        // claims, and would compute a different placement.
         let is_back = |incarnation: &Incarnation| {
             self.member(incarnation.node).is_some_and(|member| member.incarnation > *incarnation)
         };
@@ -162,11 +168,13 @@ impl Rebalancer {
         let is_orphan = |range: &RangeId| !owns(*range) && (is_free(range) || claims.is_released(*range));
         let orphans: BTreeMap<RangeId, MonotonicTime> = ranges.iter().copied().filter(is_orphan).map(since).collect();
 
+        // If a range stays ownerless for too long, its fallback owner claims it regardless of the placement.
         let inherits = |range: RangeId| {
             let is_due = orphans.get(&range).is_some_and(|since| now - *since >= ORPHANED_AFTER);
             is_due && fallback_owner(range, &candidates) == Some(self.me)
         };
-        let is_mine = |range: &RangeId| is_free(range) && placement.owner(*range) == Some(self.me) || inherits(*range);
+        let is_mine =
+            |range: &RangeId| (is_free(range) && placement.owner(*range) == Some(self.me)) || inherits(*range);
         let desired = ranges.iter().copied().filter(is_mine).collect();
 
         self.orphans = orphans;
@@ -205,8 +213,8 @@ impl Rebalancer {
         self.absent.retain(|node, (_, since)| now - *since < ABSENCE_GRACE && is_awaited(*node));
     }
 
-    /// Reports suspected and failed nodes to the engine. A renewed lease is never fenced, so a false report only costs
-    /// a few requests.
+    /// Reports suspected and failed nodes to the engine. The engine never revokes a lease that is still being renewed,
+    /// so a false report only costs a few requests.
     fn report_failures(&mut self, now: MonotonicTime, engine: &mut OwnershipEngine) -> Vec<OwnershipEffect> {
         let mut effects = Vec::new();
         for member in self.members.iter().filter(|member| member.node() != self.me) {
@@ -253,9 +261,9 @@ impl Rebalancer {
 
         let mut effects = Vec::new();
         for range in ranges {
-            let is_free = engine.manifest(*range).is_some()
+            let may_transfer = engine.manifest(*range).is_some()
                 && engine.ownership(*range).is_some_and(|ownership| ownership.outgoing_transfer().is_none());
-            let to = self.placement.owner(*range).filter(|to| is_free && *to != self.me);
+            let to = self.placement.owner(*range).filter(|to| may_transfer && *to != self.me);
             let Some(to) = to.and_then(|to| self.member(to)).filter(|to| to.liveness == MemberLiveness::Alive) else {
                 continue;
             };

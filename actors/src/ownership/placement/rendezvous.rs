@@ -17,7 +17,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const OVERLOAD_PERCENT: u64 = 110;
 /// A node below this percentage of its share receives more ranges.
 const UNDERLOAD_PERCENT: u64 = 90;
-/// Separates the hash seeds of partitions from those of ranges, which are left-aligned.
+/// Added to a partition id to form its hash seed. The seed of a range uses only the highest and the lowest bits, so the
+/// two kinds of seeds differ.
 const READERS: u64 = 1 << 32;
 
 /// A node that may hold replicas.
@@ -54,14 +55,15 @@ impl Placement {
             return Self(vec![Vec::new(); ranges.len()]);
         }
 
+        // From now on, a candidate is identified by its index in `candidates`, which is called `at`.
         let orders: Vec<Vec<usize>> = ranges.iter().map(|range| order(&candidates, range_seed(*range))).collect();
-        let owned = ranges.iter().zip(&orders).map(|(range, order)| {
+        let current_owners = ranges.iter().zip(&orders).map(|(range, order)| {
             let owner = owner(*range)?;
             let at = candidates.iter().position(|candidate| candidate.node == owner)?;
             // If the owner is absent, the next replica replaces it.
             replicas_of(&candidates, order, at, replicas).into_iter().find(|at| !candidates[*at].is_absent)
         });
-        let owners = Shares::new(&candidates, ranges.len()).owners(&orders, owned.collect());
+        let owners = Shares::new(&candidates, ranges.len()).owners(&orders, current_owners.collect());
 
         let present =
             |at: usize| Some(candidates[at]).filter(|candidate| !candidate.is_absent).map(|candidate| candidate.node);
@@ -78,6 +80,7 @@ impl Placement {
     /// The nodes that should hold a range, the owner first.
     #[must_use]
     pub fn replicas(&self, range: RangeId) -> &[NodeId] {
+        // Around a split, `range` may belong to another range count. Use its parent or its first child then.
         self.0.get(range.with_bits(RangeId::bits_of(self.0.len())).index()).map_or(&[], Vec::as_slice)
     }
 
@@ -154,8 +157,9 @@ impl<'c> Shares<'c> {
         for owner in owners.iter().flatten() {
             self.counts[*owner] += 1;
         }
-        let is_settled = !self.candidates.iter().any(|candidate| candidate.is_absent);
-        if is_settled {
+        // Shares are not enforced while a node is absent, so that no other range moves.
+        let are_all_present = !self.candidates.iter().any(|candidate| candidate.is_absent);
+        if are_all_present {
             self.shed(orders, &mut owners);
         }
 
@@ -166,7 +170,7 @@ impl<'c> Shares<'c> {
                 continue;
             }
             let present = || order.iter().copied().filter(|at| !self.candidates[*at].is_absent);
-            let has_room = |at: &usize| !is_settled || self.counts[*at] < self.share(*at, 100);
+            let has_room = |at: &usize| !are_all_present || self.counts[*at] < self.share(*at, 100);
             let owner = present().find(has_room).or_else(|| present().next()).unwrap_or_default();
             self.counts[owner] += 1;
             assigned.push(owner);
@@ -177,6 +181,7 @@ impl<'c> Shares<'c> {
     /// Unassigns the surplus ranges of overloaded owners, starting with those for which they rank lowest.
     fn shed(&mut self, orders: &[Vec<usize>], owners: &mut [Option<usize>]) {
         let is_underloaded = |at: usize| self.counts[at] * 100 < self.share(at, 100) * UNDERLOAD_PERCENT;
+        // Tolerate no overload while another node has too few ranges.
         let limit_percent = if (0..self.counts.len()).any(is_underloaded) { 100 } else { OVERLOAD_PERCENT };
 
         for at in 0..self.counts.len() {

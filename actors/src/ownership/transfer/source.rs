@@ -113,6 +113,7 @@ impl TransferSource {
         })
     }
 
+    /// Whether other transfers must postpone their final snapshots (cuts), because this one has just begun its own.
     #[must_use]
     pub fn delays_other_cuts(&self, now: MonotonicTime) -> bool {
         self.phase != TransferPhase::Moved && now < self.next_cut

@@ -16,14 +16,15 @@ use crate::snapshot::compaction::next_delta_start;
 pub(super) enum RangeHandover {
     /// When to request the final snapshot.
     CutDue(MonotonicTime),
+    /// The final snapshot has been requested.
     Cutting,
-    /// The effects of the range were stopped at this time.
+    /// The range's external output, such as sink records, was stopped at this time.
     Stopped(MonotonicTime),
 }
 
 impl RangeController {
-    /// Asks the shard for its offsets if `message` is a `Prepare` and the replica has reached the state `least`. The
-    /// source does so when it sends the message, and the target when it receives it.
+    /// Asks the shard for its offsets if `message` is a `Prepare`, which starts a transfer, and the replica's state is
+    /// from `least` to `Serving`. The source does so when it sends the message, and the target when it receives it.
     pub(super) fn request_offsets(&mut self, message: &OwnershipMessage, least: ReplicaState) {
         if let OwnershipMessage::Prepare { range, .. } = *message
             && (least..=ReplicaState::Serving).contains(&self.view.state(range))
@@ -32,6 +33,7 @@ impl RangeController {
         }
     }
 
+    /// Makes the handover of `range` follow the phase of the engine's outgoing transfer.
     pub(super) fn update_handover(&mut self, now: MonotonicTime, range: RangeId) {
         let source = self.engine.ownership(range).and_then(RangeOwnership::outgoing_transfer);
         match source.map(|source| source.phase()) {
@@ -42,9 +44,11 @@ impl RangeController {
             Some(TransferPhase::Releasing) => {
                 self.handovers.insert(range, RangeHandover::Stopped(now));
             }
+            // The range has no new owner yet, so its output stays stopped.
             Some(TransferPhase::Released | TransferPhase::Reclaiming) => {}
             Some(TransferPhase::Moved | TransferPhase::Preparing) | None => {
                 if let Some(RangeHandover::Stopped(since)) = self.handovers.remove(&range) {
+                    // The new owner, or `None` if the transfer failed.
                     let to = self.engine.hint(range);
                     self.effects.push_back(ControllerEffect::TransferEnded { range, to, paused: now - since });
                 }
@@ -52,6 +56,7 @@ impl RangeController {
         }
     }
 
+    /// Requests the final snapshots that are due, for the ranges that are restored and still owned.
     pub(super) fn request_cuts(&mut self, now: MonotonicTime) {
         for (&range, handover) in &mut self.handovers {
             if self.view.state(range) >= ReplicaState::CatchingUp

@@ -4,8 +4,8 @@
 //! and old). Rows arrive in *frames*, each of which covers an interval of offsets. The *frontier* of a range is its
 //! position in each partition.
 //!
-//! Frames are applied unchecked, because `feed::FeedReceiver` has admitted them. Each range has its own plan and
-//! frontier, because a replaying range may lag behind.
+//! Frames are applied unchecked, because `feed::FeedReceiver` has already checked their order. Each range has its own
+//! *plan* (compiled definitions) and frontier, because a replaying range may lag behind.
 //!
 //! [`Shard`] owns the state, and adds, removes and converts whole ranges. Other jobs belong to types that borrow only
 //! the fields that they need, such as [`ShardReader`], [`RangeScanner`] and [`ShardStatistics`].
@@ -106,14 +106,18 @@ pub use crate::entity::{LastApplied, LevelFacts, PageFacts};
 /// The entities of a set of ranges that do not overlap.
 #[derive(Debug)]
 pub struct Shard {
+    /// The newest plan, prepared for execution.
     layout: Arc<PlanLayout>,
     plans: KnownPlans,
     ranges: ShardRanges,
     frontiers: FrontierTable,
+    /// The memory of all pages.
     slab: PageSlab,
     /// The pages of dropped ranges that are still to be freed.
     dropped: Vec<hashbrown::hash_table::IntoIter<PageEntry>>,
+    /// The bookkeeping for the records of evicted entities.
     records: EvictionState,
+    /// Where the search for expired entities continues.
     sweep: SweepCursor,
     scratch: WriteBuffers,
     read_buffers: ReadBuffers,
@@ -156,10 +160,12 @@ impl Shard {
     /// Adds an empty range at `positions` under the newest plan, replacing any existing one.
     pub fn add_range(&mut self, range: RangeId, mut positions: PartitionPositions) {
         self.remove_range(range);
+        // Backfills have positions too. Move these to the end of each backfill that is already over.
         lookup_marks::pass_ended_backfills(&self.layout.plan, &mut positions);
-        let marks = GenerationStarts::at(&positions);
+        // Incremental snapshots track changes from these positions on.
+        let generation_starts = GenerationStarts::at(&positions);
         let frontier = self.frontiers.join(positions);
-        self.ranges.insert(RangeState::new(range, Arc::clone(&self.layout), frontier, marks));
+        self.ranges.insert(RangeState::new(range, Arc::clone(&self.layout), frontier, generation_starts));
     }
 
     /// Removes a range and returns whether it was present.

@@ -24,7 +24,9 @@ pub struct AnswerTable {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct AnswerRow {
     context: ReadingContext,
+    /// Indexes into the table's `readings`.
     readings: Range<u32>,
+    /// An index into the table's `tokens`.
     token: u32,
 }
 
@@ -65,7 +67,7 @@ impl AnswerTable {
     pub fn push_answer(&mut self, ViewAnswer { context, readings, token }: ViewAnswer<'_>) {
         let first = self.next_reading();
         self.readings.extend_from(readings);
-        // Adjacent rows are usually of the same range.
+        // Search from the end: adjacent rows are usually of the same key range, and so have the same token.
         let known = self.tokens.iter().rposition(|known| known == token);
         let token = known.map_or_else(|| self.token_index(token), |at| at as u32);
         self.rows.push(AnswerRow { context: *context, readings: first..self.next_reading(), token });
@@ -83,6 +85,7 @@ impl AnswerTable {
         size_of_val(&*self.rows) + self.readings.bytes()
     }
 
+    /// The index that the next reading will get.
     pub(crate) fn next_reading(&self) -> u32 {
         self.readings.len() as u32
     }

@@ -1,8 +1,15 @@
 //! Applies a frame (the rows of an interval of offsets): advances the frontier (the partition positions) of the
 //! affected ranges, and adds the rows to their entities' pages.
 //!
-//! T is the maximum event time of a source at the frontier, and determines which rows are merged into tiles. A prepared
-//! view is a hidden view that a backfill is building.
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. T is the
+//! maximum event time of a source at the frontier. T determines the ladder's *bounds*: the times before which rows are
+//! merged into tiles.
+//!
+//! A *prepared* view is a hidden view that a backfill is building. Hidden views are numbered after the *served* views
+//! in `plan.views`. The `columns` of an `IncomingRow` are a bit mask of the ladder columns to update; `u64::MAX` means
+//! all.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -100,7 +107,8 @@ impl FrameApplier<'_> {
         for (state, _) in self.ranges.iter().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             self.frontiers.mark(state.frontier);
         }
-        // Advancing T first is safe: any row that it tiles is also tiled in the canonical page at the new offsets.
+        // Advancing T before the rows is safe: a row that T merges into a tile would be merged by the end of the frame
+        // anyway.
         self.frontiers.advance(frame);
         let mut last_frontier = None;
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
@@ -120,8 +128,8 @@ impl FrameApplier<'_> {
         AppliedFrame { rows }
     }
 
-    /// Sets `scratch.moving` for the shard's ranges that are in `ranges`. If `ranges` has a child of one of them, stops
-    /// and returns that child: the shard must split first.
+    /// Sets `scratch.moving` for the shard's ranges that are in `ranges`, and returns `None`. If `ranges` has a child
+    /// (a part after a split) of one of them, stops and returns that child: the shard must split first.
     fn find_moving(&mut self, ranges: &RangeSet) -> Option<RangeId> {
         let moving = &mut self.scratch.moving;
         moving.clear();
@@ -149,8 +157,8 @@ impl FrameApplier<'_> {
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
         let heads = frame.chunk.rows.heads();
         let key_of = |at: usize| (usize::from(heads[at].view), heads[at].hash);
-        let is_cached = self.slab.used_bytes() < CACHED_BYTES;
-        let mut lookahead = (!is_cached).then(|| PageLookahead::new(PageAccess::APPEND, heads.len()));
+        let fits_cpu_cache = self.slab.used_bytes() < CACHED_BYTES;
+        let mut lookahead = (!fits_cpu_cache).then(|| PageLookahead::new(PageAccess::APPEND, heads.len()));
         for (index, row) in frame.chunk.rows.iter().enumerate() {
             let location = match &mut lookahead {
                 Some(lookahead) => lookahead.locate(self.ranges, self.slab, index, key_of),
@@ -163,6 +171,7 @@ impl FrameApplier<'_> {
             };
 
             let state = &mut self.ranges[range];
+            // Note that the range has changed since its last snapshot began.
             state.changed = state.generation;
             self.scratch.rows_since_sample += 1;
             if self.scratch.rows_since_sample == SAMPLE_INTERVAL {
@@ -196,6 +205,7 @@ impl FrameApplier<'_> {
         rows
     }
 
+    /// If the frontier `moved` now equals another, lets their ranges share one.
     fn merge_frontiers(&mut self, moved: Option<usize>) {
         let Some((from, to)) = moved.and_then(|moved| self.frontiers.merge_equal(moved)) else { return };
         for state in self.ranges.iter_mut() {
@@ -211,6 +221,7 @@ impl FrameApplier<'_> {
 fn defer_row(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, positions: &PartitionPositions) -> bool {
     let Some(backfill) = state.layout.plan.backfill() else { return false };
     let is_prepared = (backfill.first_view..state.layout.views.len()).contains(&usize::from(row.head.view));
+    // The backfill has a cursor only until it has caught up with the live frames.
     let is_deferred = is_prepared && backfill.cursor(partition, positions).is_some();
     if is_deferred && let Some(tail) = state.tails.get_mut(&partition) {
         tail.rows.copy(row);
@@ -219,7 +230,7 @@ fn defer_row(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, posi
 }
 
 /// Records the event id of a row under `view`. Returns whether to aggregate the row: `false` if it is a duplicate or an
-/// import has replaced it.
+/// import has replaced it. An import supplies the events of an interval of time from files.
 #[inline(always)]
 pub(super) fn admit(
     ids: &mut KnownIds,
@@ -230,7 +241,8 @@ pub(super) fn admit(
     row: &Row<'_>,
 ) -> bool {
     let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
-    // The import of the next interval may have the same record, in which this row counts.
+    // An imported row outside its import's interval must not record its id, because the import of the next interval may
+    // contain the same event.
     if is_replaced && partition.is_import() {
         return false;
     }
@@ -286,6 +298,7 @@ fn apply_older(
     let Some((old, source)) = plan.view_of_rows(usize::from(row.head.view)) else { return false };
     let is_served = usize::from(row.head.view) < plan.views.len();
     let is_prepared = plan.backfill().is_some_and(|backfill| usize::from(row.head.view) >= backfill.first_view);
+    // Drop the rows of a backfill that was cancelled instead of being switched to.
     if is_prepared && !state.layout.plan.backfills.has_switched(plan.index) {
         return false;
     }

@@ -7,6 +7,7 @@ use featuregrid_protocol::row::{Row, RowBatch};
 /// Each shard has an equal, contiguous share of all ranges. After a split, it has their children.
 #[derive(Clone, Copy, Debug)]
 pub struct ShardAssignment {
+    /// There are `1 << bits` ranges.
     bits: u8,
     shards: usize,
 }
@@ -45,6 +46,7 @@ impl ShardAssignment {
     #[must_use]
     #[inline]
     pub fn shard_of(self, range: RangeId) -> usize {
+        // `index * shards / ranges`. `with_bits` maps the child of a later split back to its parent.
         (range.with_bits(self.bits).index() * self.shards) >> self.bits
     }
 
@@ -62,7 +64,8 @@ impl ShardAssignment {
     #[must_use]
     pub fn group(self, batch: &RowBatch) -> GroupedRows<'_> {
         let shard_of = |hash| self.shard_of(self.range_of(hash));
-        // The counts are shifted by two, so that after summing, `starts[shard + 1]` is the write cursor of `shard`.
+        // Count shard s in `starts[s + 2]`. After summing, `starts[s + 1]` is where shard s begins, and serves as its
+        // write cursor. For counts 2 and 3: [0, 0, 2, 3], summed [0, 0, 2, 5], and after writing [0, 2, 5, 5].
         let mut starts = vec![0; self.shards + 2];
         for head in batch.heads() {
             starts[shard_of(head.hash) + 2] += 1;
@@ -71,6 +74,7 @@ impl ShardAssignment {
             starts[shard] += starts[shard - 1];
         }
 
+        // The first row is only a placeholder, which the loop overwrites.
         let mut rows = batch.iter().next().map_or_else(Vec::new, |first| vec![first; batch.len()]);
         // Each cursor ends where the next shard begins.
         for row in batch {

@@ -4,6 +4,12 @@
 //! A backfill never passes the live offset of a range, and on a busy topic it would never reach it. So a range whose
 //! backfill is close buffers the live rows that it cannot apply yet in a *tail*, and applies them when the backfill
 //! arrives.
+//!
+//! A *frame* has the rows of an interval of offsets. The backfill's progress in a partition is stored under a second
+//! id, `partition.backfill()`, and `live()` maps that id back. A range's *frontier* is its position in all partitions.
+//! `backfill.cursor` is where the backfill continues, or `None` if it has caught up.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,6 +40,7 @@ struct BackfillStep {
     offsets: Range<Offset>,
     /// Whether the backfill catches up with this frame, so that live frames feed the prepared views afterwards.
     joins: bool,
+    /// The range's new position in the backfill partition.
     position: PartitionPosition,
 }
 
@@ -45,7 +52,8 @@ impl RangeState {
         };
         match backfill.cursor(*partition, positions) {
             Some(cursor) if chunk.to.saturating_sub(cursor.next) <= BACKFILL_TAIL_OFFSETS_MAX => {
-                // The first frame of a new derived partition passes the records that only the parent's history has.
+                // Start no earlier than the backfill's activation. The first frame of a new derived source also spans
+                // older offsets, but without their rows.
                 let from = chunk.from.max(backfill.at.offsets.get(*partition));
                 self.tails.entry(*partition).or_insert_with(|| LiveTail { from, rows: RowBatch::default() });
             }
@@ -68,13 +76,16 @@ impl RangeState {
         let next = backfill.cursor(partition, positions)?.next;
         let end = backfill.end(partition, positions)?;
 
+        // The backfill has caught up if the chunk reaches the live offset or the start of the tail.
         let joins = chunk.to >= end || self.tails.get(&partition).is_some_and(|tail| tail.from <= chunk.to);
+        // The chunk is usable if it leaves no gap, and either brings new offsets or catches up.
         let continues = (chunk.from <= next || enabled(Mutation::G4FrameAfterGap)) && (next < chunk.to || joins);
         let until = if enabled(Mutation::G3PassesLive) { chunk.to } else { chunk.to.min(end) };
 
         let mut position = backfill.position((!joins).then_some(LogCursor { next: chunk.to, max: chunk.max_after }));
-        // These counters are doubts: events that an approximate lookup may have assigned to the wrong entity. Frames
-        // may overlap, so each counter is only set to 1 instead of being summed.
+        // In a backfill partition, `counters.views` does not count views but *doubts*: events that an approximate
+        // lookup may have assigned to the wrong entity. Frames may overlap, so each counter is only set to 1 instead of
+        // being summed.
         let earlier =
             positions.get(&partition.backfill()).into_iter().flat_map(|previous| previous.counters.views.keys());
         for doubt in earlier.chain(chunk.deltas.views.keys()) {
@@ -120,6 +131,7 @@ impl FrameApplier<'_> {
         for (at, step) in steps.iter().enumerate() {
             let Some(BackfillStep { offsets, joins: true, .. }) = step else { continue };
             let Some(tail) = self.ranges[at].tails.remove(&partition) else { continue };
+            // `offsets.start` is the greater one if the range was already past the end of the chunk.
             for row in tail.rows.iter().filter(|row| row.head.place.offset() >= offsets.end.max(offsets.start)) {
                 rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
             }
@@ -147,8 +159,10 @@ impl FrameApplier<'_> {
         }
 
         let state = &mut self.ranges[at];
+        // Note that the range has changed since its last snapshot began.
         state.changed = state.generation;
         let plan = &state.layout.plan;
+        // An appending import also reads the rows that are already served, but only to record their event ids.
         if plan.backfill().is_some_and(|backfill| row.head.place.offset() < backfill.first_counted()) {
             if let Some((view, source)) = plan.view_of_rows(row.head.view.into()) {
                 admit(&mut state.ids, plan, source, view.ids(), partition, row);
@@ -158,6 +172,7 @@ impl FrameApplier<'_> {
         usize::from(apply_row(state, self.slab, self.scratch, partition, row, None))
     }
 
+    /// Stores the new backfill position of each range that has a step. Ranges with equal positions share a frontier.
     fn move_frontiers(&mut self, partition: PartitionId, steps: Vec<Option<BackfillStep>>) {
         // The previous range's ((old frontier, joins), new frontier). Most ranges make the same move.
         let mut last: Option<((usize, bool), usize)> = None;

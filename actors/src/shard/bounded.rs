@@ -1,5 +1,8 @@
 //! A shard with a memory limit. Idle entities are evicted to a store and reloaded before a row or read needs them.
 //! Eviction never affects values. `cleanup` removes erased entities from the store.
+//!
+//! The state of an entity consists of *pages*, which are *resident* while in memory. An evicted entity is one numbered
+//! *record* in the store. Long jobs run in *slices*, between which the shard handles rows and reads.
 
 mod cleanup;
 
@@ -168,8 +171,9 @@ impl BoundedShard {
         self.scanned_evicted
     }
 
-    /// The rows of an undated table that have these hashes, in ascending order. Evicted rows stay evicted. Returns
-    /// `None` unless the shard has the range, and the range has reached the end of the section.
+    /// The current rows of a table that have these hashes, in ascending order. The table must be undated (without a
+    /// time column). Evicted rows stay evicted. Returns `None` unless the shard has `section.range`, and that range has
+    /// reached the offset `section.end`.
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].
@@ -241,6 +245,7 @@ impl BoundedShard {
         let mut bytes = self.shard.statistics().bytes();
         let Some(limit) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
 
+        // First free the pages of dropped ranges, which needs no I/O.
         while bytes > limit {
             let has_freed = self.shard.free_dropped(SLICE_WORDS);
             if !has_freed {
@@ -266,7 +271,8 @@ impl BoundedShard {
             self.shard.set_caching(false);
             return Ok(self.shard.statistics().bytes());
         }
-        // Without a margin, the caches would be built and dropped in turns.
+        // Enable the caches if eviction was enough, or if memory is well below the limit. Without that margin, the
+        // caches would be built and dropped in turns.
         if was_above || bytes < limit - limit / 16 {
             self.shard.set_caching(true);
         }
@@ -285,6 +291,7 @@ impl BoundedShard {
 
         self.shard.evictor().compact_next();
         let records = self.shard.evictor().evict(bytes);
+        // Sealing encodes the pages with a checksum.
         let sealed: Vec<_> = records.iter().map(|record| (record.number, seal_pages(&record.pages))).collect();
         store.write(&sealed, &self.shard.evictor().take_obsolete_records())?;
         Ok(true)
@@ -305,12 +312,14 @@ impl BoundedShard {
 
         Ok(match progress {
             SweepProgress::PassEnded => None,
+            // Only slices that free little use up the budget.
             SweepProgress::FreedMany => Some(budget),
             SweepProgress::FreedFew => budget.0.checked_sub(1).map(SweepBudget),
         })
     }
 
-    /// Like [`Shard::switch`]. The entities whose pages change are reloaded, one range at a time.
+    /// Activates `plan` like [`Shard::switch`], and returns the ranges that were removed because they cannot switch.
+    /// The entities whose pages change are reloaded, one range at a time.
     ///
     /// # Errors
     /// As [`BoundedShard::enforce_limit`].
@@ -325,11 +334,12 @@ impl BoundedShard {
         at: &OffsetVector,
         run: &dyn Fn(&mut dyn FnMut()),
     ) -> io::Result<Vec<RangeId>> {
-        let past = self.shard.begin_switch(Arc::clone(plan), at);
+        let removed = self.shard.begin_switch(Arc::clone(plan), at);
         let is_older = |range: &RangeId| self.shard.index(*range).is_some_and(|index| index < plan.index);
         let ranges: Vec<RangeId> = self.shard.ranges().filter(is_older).collect();
 
         for range in ranges {
+            // If the served views keep their pages, only the pages that a backfill has prepared need converting.
             let changing = match self.shard.keeps_pages(range, plan) {
                 true => self.shard.records.prepared_records_in(&self.shard.ranges, range),
                 false => self.shard.ranges.evicted_records_in(range),
@@ -338,10 +348,10 @@ impl BoundedShard {
             run(&mut || self.shard.switch_range(range, Arc::clone(plan)));
             self.enforce_limit()?;
         }
-        Ok(past)
+        Ok(removed)
     }
 
-    /// As [`super::RangeScanner::scan`].
+    /// Continues a snapshot like [`super::RangeScanner::scan`], but first adds the evicted entities that it needs.
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].

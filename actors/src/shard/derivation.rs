@@ -1,5 +1,7 @@
 //! Computes the derived results (formulas over other results) of the entity that is being read. Dependencies are
 //! memoized, so each is computed only once.
+//!
+//! The results of a view are numbered with its aggregates (`features`) first, followed by the derived results.
 
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::value::FeatureReading;
@@ -43,12 +45,13 @@ impl ShardReader<'_> {
         tally: &EvaluationTally,
         of_feature: impl Fn(&Self, &FeatureLayout) -> FeatureReading,
     ) -> Option<FeatureReading> {
+        // The list is in evaluation order, and ends with `result` itself.
         let dependencies = view.dependencies.get(result)?;
         let mut state = std::mem::take(&mut self.scratch.derivation);
         state.readings.resize(view.dependencies.len(), FeatureReading::NOT_FOUND);
         state.is_known.resize(view.dependencies.len(), false);
 
-        let steps = tally.steps();
+        let steps_before = tally.steps();
         for needed in dependencies {
             if !state.is_known[*needed] {
                 state.is_known[*needed] = true;
@@ -59,7 +62,7 @@ impl ShardReader<'_> {
             }
         }
 
-        state.steps += tally.steps() - steps;
+        state.steps += tally.steps() - steps_before;
         self.scratch.derivation = state;
         Some(self.scratch.derivation.readings[result].clone())
     }

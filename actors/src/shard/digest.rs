@@ -2,7 +2,11 @@
 //! the number of ranges, their placement and the consumption order. It excludes the offsets, which callers must compare
 //! separately.
 //!
-//! The event ids of a key hash form a pseudo-page before its other pages, with an empty key and ladder [`IDS`].
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. The
+//! *canonical* encoding of a page is the same on all replicas.
+//!
+//! The event ids that are retained for deduplication are included too. The ids of a key hash form a pseudo-page before
+//! its other pages, with an empty key and ladder [`IDS`].
 
 use std::collections::BTreeMap;
 

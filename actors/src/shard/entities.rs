@@ -1,4 +1,8 @@
 //! Queries beyond feature reads, mainly for sinks: lists the entities of a range, and checks which events they contain.
+//!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A range
+//! has one hash table of pages per ladder, keyed by `spread(hash)`. An entity is either *resident* in these tables or
+//! evicted to disk.
 
 use std::ops::Range;
 
@@ -31,7 +35,7 @@ impl Shard {
         EntityDirectory { ranges: &self.ranges, slab: &self.slab }
     }
 
-    /// The canonical pages in memory with this hash.
+    /// The resident pages with this hash, encoded as in a snapshot. Empty pages are left out.
     pub(super) fn resident_pages(&mut self, hash: KeyHash) -> Vec<SnapshotPage> {
         let mut pages = Vec::new();
         let Some(state) = self.ranges.find(hash).map(|at| &mut self.ranges[at]) else { return pages };
@@ -40,6 +44,7 @@ impl Shard {
 
         for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {
             for entry in table.iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
+                // `canonical` compacts the page, so a running snapshot scan must capture it first.
                 if let Some(scan) = &mut state.scan {
                     scan.before_change(ladder, &state.layout, entry, slab);
                 }
@@ -61,8 +66,8 @@ impl EntityDirectory<'_> {
         let mut hashes: Vec<_> =
             resident.chain(state.evicted.hashes()).map(KeyHash).filter(|hash| *hash >= from).collect();
 
-        // Avoid a full sort. Unless keys collide, a hash occurs at most once per ladder, so `enough` has `count`
-        // distinct ones.
+        // Avoid a full sort. Unless keys collide, a hash occurs at most once per ladder and once among the evicted
+        // entities, so the smallest `enough` hashes include `count` distinct ones.
         let enough = count * (ladders.count() + 1);
         if hashes.len() > enough {
             hashes.select_nth_unstable(enough);
@@ -93,15 +98,16 @@ impl EntityDirectory<'_> {
         state.layout.views[view].ladders.clone().flat_map(of_ladder).collect()
     }
 
-    /// Whether a row that the range has passed was a duplicate. For a row from before its snapshot, that is known only
-    /// while the id is retained (trace S12).
+    /// Whether a row that the range has already processed was a duplicate. For a row from before the snapshot that the
+    /// range was restored from, that is known only while the id is retained (trace S12).
     pub(crate) fn was_duplicate(&self, partition: PartitionId, view: ViewId, head: &RowHead, id: EventId) -> bool {
         let Some(state) = self.ranges.find(head.hash).map(|at| &self.ranges[at]) else { return false };
         let horizon = DedupHorizon::of(id.max_before, head.place.offset(), id_rules(&state.layout.plan, partition));
-        let ids = state.layout.view(view).map_or(view, |at| state.layout.views[at].ids);
+        // A view may store its event ids under another view id.
+        let ids_view = state.layout.view(view).map_or(view, |at| state.layout.views[at].ids);
         let known = KnownId { key: head.hash, ts: head.ts, place: head.place, hash: id.hash };
         state.duplicates.contains((partition, view, head.place))
-            || state.ids.has_earlier(partition, ids, &known, horizon)
+            || state.ids.has_earlier(partition, ids_view, &known, horizon)
     }
 }
 

@@ -1,11 +1,18 @@
 //! Eviction: the index of evicted entities, victim selection (clock algorithm) and reloading. [`super::BoundedShard`]
 //! does the I/O.
 //!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A *scan*
+//! takes a snapshot of a range while rows still arrive, and each scan starts a new *generation*. A page's *mark* has
+//! the generation of its last change, whether the running scan has *visited* it, and whether it was *used* since the
+//! clock hand last passed.
+//!
 //! All pages with the same key hash are evicted and reloaded together, as one immutable record. An evicted entity must
 //! be reloaded before a row or read accesses it.
 //!
 //! An erasure does not rewrite records. Instead, the erased pages are skipped whenever a record from before the erasure
 //! is read (trace X2).
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 mod origins;
 
@@ -45,6 +52,7 @@ struct EvictedEntity {
     mark: PageMark,
     /// The number of keys with this hash, counted once for each view.
     keys: u16,
+    /// Which sources the pages come from, and whether a backfill is building one of them.
     origins: OriginsId,
 }
 
@@ -53,8 +61,7 @@ struct EvictedEntity {
 pub(crate) struct EvictedIndex {
     entities: HashTable<EvictedEntity>,
     keys: usize,
-    /// Maps a record number to the range's latest erasure at the time when that record and the following ones were
-    /// evicted.
+    /// An entry `n -> e` means that the records from number `n` on were evicted after erasure `e`.
     erasures: BTreeMap<u64, ControlIndex>,
 }
 
@@ -63,7 +70,7 @@ pub(crate) struct EvictedIndex {
 pub struct EvictedRecord {
     /// Unique within a shard instance, and increasing.
     pub number: u64,
-    /// The pages, folded to the maximum event time at their eviction.
+    /// The pages as of their eviction, so they may contain data that has expired since.
     pub pages: Vec<SnapshotPage>,
 }
 
@@ -129,6 +136,7 @@ impl EvictedIndex {
         numbers
     }
 
+    /// The latest erasure before record `number` was evicted, or index 0 if there was none.
     fn erasure_at(&self, number: u64) -> ControlIndex {
         self.erasures.range(..=number).next_back().map_or(ControlIndex(0), |(_, erasure)| *erasure)
     }
@@ -149,7 +157,7 @@ impl EvictedIndex {
         record.pages
     }
 
-    /// Moves each entity to the child that has its hash, with a new mark.
+    /// For a split of the range: moves each entity to the child range that has its hash, with a new mark.
     pub(super) fn distribute(self, children: &mut [RangeState], child_of: impl Fn(u64) -> usize, mark: PageMark) {
         for child in children.iter_mut() {
             child.evicted.erasures.clone_from(&self.erasures);
@@ -196,7 +204,8 @@ impl EvictionState {
         self.obsolete.extend(evicted.entities.iter().map(|evicted| evicted.number));
     }
 
-    /// Drops the expired entities in some buckets of a range's eviction index, and returns their number.
+    /// Drops the expired entities in some buckets of a range's eviction index, and returns their number. `clocks` has
+    /// the maximum event time of each source.
     pub(super) fn discard_expired(
         &mut self,
         state: &mut RangeState,
@@ -239,6 +248,7 @@ impl ShardRanges {
 
     /// The record numbers of all evicted entities of a range, ascending.
     pub(super) fn evicted_records_in(&self, range: RangeId) -> Vec<u64> {
+        // Every entity has changed in or after generation 0.
         self.find_range(range).map(|at| self[at].evicted.changed_since(0)).unwrap_or_default()
     }
 
@@ -283,6 +293,7 @@ pub(super) struct EntityEvictor<'s> {
     frontiers: &'s FrontierTable,
     slab: &'s mut PageSlab,
     records: &'s mut EvictionState,
+    /// Working space for merging a page's old rows into tiles.
     leaving: &'s mut Vec<u64>,
 }
 
@@ -307,7 +318,8 @@ impl EntityEvictor<'_> {
         let buckets = self.ranges.iter().flat_map(|state| &state.tables).map(HashTable::num_buckets).sum::<usize>();
         // Two rounds, because the first only clears the bit of recently used pages.
         let mut left = 2 * buckets;
-        // `bounds` is computed once for each range that the hand enters.
+        // `bounds`, the times at which rows become tiles and tiles expire, is computed for each range that the hand
+        // enters.
         let mut bounds_range = None;
         let mut bounds: Vec<LadderBounds> = Vec::new();
 
@@ -364,6 +376,7 @@ impl EntityEvictor<'_> {
     fn take_entity(&mut self, at: usize, hash: u64, bounds: &[LadderBounds]) -> Option<EvictedRecord> {
         let state = &mut self.ranges[at];
         let layout = Arc::clone(&state.layout);
+        // `expires_at` and `mark` start at their lowest values, and each page raises them.
         let mut evicted = EvictedEntity {
             hash,
             number: self.records.next,
@@ -378,11 +391,13 @@ impl EntityEvictor<'_> {
         for (ladder, shape) in layout.shapes.iter().enumerate() {
             while let Ok(found) = state.tables[ladder].find_entry(spread(hash), |entry| entry.hash == hash) {
                 let (mut entry, _) = found.remove();
+                // A running scan must capture the page before it disappears.
                 if let Some(scan) = &mut state.scan {
                     scan.before_change(ladder, &layout, &mut entry, self.slab);
                 }
 
                 let slab = &mut *self.slab;
+                // `canonical` drops the expired data and encodes the rest, or returns `None` if nothing is left.
                 if let Some(page) = canonical(&layout, ladder, &bounds[ladder], &mut entry.slot, slab, self.leaving) {
                     let expires_at = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).expires_at();
                     evicted.expires_at = evicted.expires_at.max(expires_at);
@@ -421,7 +436,8 @@ impl EntityEvictor<'_> {
             let Some(evicted) = state.evicted.remove(hash, number) else { continue };
             self.records.obsolete.push(number);
 
-            // A scan that started after the eviction reads the record instead.
+            // Mark the pages as visited, because a scan that started after the eviction reads the record instead. Mark
+            // them as used, so that they are not evicted again immediately.
             let mark = evicted.mark.visited(state.generation).used();
             let pages = state.evicted.live_pages(&state.layout.plan, EvictedRecord { number, pages });
             for page in &pages {

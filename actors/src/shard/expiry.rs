@@ -1,5 +1,9 @@
 //! The expiry sweep, with which every replica frees its expired entities, both resident and evicted.
 //!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A range
+//! has one hash index for its evicted entities and one per ladder. A *pass* visits the buckets of all these indexes, in
+//! short *slices*. A *run* is a series of slices within a budget. A *clock* is the maximum event time of a source.
+//!
 //! An entity expires by the event time of its own sources. Reads, snapshots and digests already treat an expired page
 //! as absent, so replicas may sweep at different times (law 1).
 
@@ -60,6 +64,7 @@ pub(super) struct ExpirySweeper<'s> {
     frontiers: &'s FrontierTable,
     slab: &'s mut PageSlab,
     records: &'s mut EvictionState,
+    /// Working space for `fold`.
     leaving: &'s mut Vec<u64>,
 }
 
@@ -95,6 +100,7 @@ impl ExpirySweeper<'_> {
             // afterwards.
             let (end, next) = match index {
                 _ if state.is_loading => (0, next_range),
+                // No clock has advanced since the last visit, so nothing more has expired.
                 SweptIndex::NotBegun if state.swept_at == clocks => (0, next_range),
                 SweptIndex::NotBegun => {
                     clocks.clone_into(&mut state.swept_at);
@@ -152,6 +158,7 @@ impl ExpirySweeper<'_> {
                 scan.before_change(ladder, &state.layout, entry, self.slab);
             }
 
+            // Folding drops the expired rows and tiles, which must leave nothing.
             let is_empty = {
                 let mut memory = self.slab.lend(&mut entry.slot);
                 let mut page = EntityPage::open(shape, &mut memory);

@@ -1,5 +1,8 @@
 //! Explains how a feature value came about: lists its windows and their tiles (the aggregates of slices of time), or
 //! the version of a table's row.
+//!
+//! A *page* is the state of one entity in one *ladder*, which is a series of tiles. The *results* of a view are its
+//! aggregates (`features`), followed by formulas over them. `t_max` is the maximum event time of the view's source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -62,6 +65,7 @@ pub struct EntityExplanation {
 pub struct FeatureWindows {
     /// The feature's main window, as opposed to its baseline.
     pub own: Range<Timestamp>,
+    /// The window that an anomaly feature compares its main window with.
     pub baseline: Option<Range<Timestamp>>,
     /// No earlier event affects these bounds.
     pub needed_from: Timestamp,
@@ -99,6 +103,7 @@ impl ShardReader<'_> {
         let source = layout.plan.source_of(plan);
 
         let t_max = view.t_max(self.frontiers.clocks(self.ranges[at].frontier));
+        // Finds the entity's newest event times, and leaves the location of each of its pages in `scratch.buckets`.
         let seen = self.fold_entity(at, &layout, view, t_max, hash, &query.key);
         let requested = requested_time(query.as_of, seen, source.max_skew);
         let is_in_range = |time| resolve(time, seen, t_max, source.slack).is_some();
@@ -106,6 +111,7 @@ impl ShardReader<'_> {
         // The read has left the bounds of all windows in the scratch buffers.
         let windows_of = |result: &usize| {
             let feature = view.features.get(*result)?;
+            // `Current` excludes the current event, by evaluating one tick earlier.
             let time = if feature.shift == WindowShift::Current { requested - Span::TICK } else { requested };
             let shape = &layout.shapes[view.ladders.start + feature.ladder];
             let bounds = |WindowAccess { group, target, .. }: &WindowAccess| {
@@ -143,6 +149,7 @@ impl ShardReader<'_> {
             reading,
         };
 
+        // Add what the pages contain: the version of a table's row, or the partitions and the tiles of an aggregate.
         let aggregate = query.result.and_then(|result| view.features.get(result).zip(plan.features.get(result)));
         for (nth, (ladder, bucket)) in view.ladders.clone().zip(&self.scratch.buckets).enumerate() {
             let shape = &layout.shapes[ladder];
@@ -173,6 +180,7 @@ impl ShardReader<'_> {
                 is_lifetime: feature_plan.window.tail().is_none(),
                 is_session: matches!(feature_plan.window, Window::Session { .. }),
             };
+            // The callback chooses the interval under which the data at `time` is listed, or `None` to omit it.
             let parts =
                 page.parts(&LadderBounds::at(shape, t_max), part_view, |time, tile_times| match &query.interval {
                     Some(interval) => interval.contains(&time).then(|| interval.clone()),

@@ -1,5 +1,6 @@
-//! Collects one shard's part of several frames. Consecutive frames of a partition merge into one, which changes no
-//! value (law 1), so the work of a shard depends on its rows and not on the number of frames or shards.
+//! Collects one shard's part of several frames. A *frame* has the rows of an interval of offsets in one partition.
+//! Consecutive frames of a partition merge into one, which changes no value (law 1), so the work of a shard depends on
+//! its rows and not on the number of frames or shards.
 
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ impl FrameBatch {
     pub fn push(&mut self, FrameShare { frame, ranges, rows }: FrameShare<'_>) {
         let next = &frame.chunk;
         let previous = self.frames.iter().rposition(|(other, _)| other.partition == frame.partition);
+        // Merge only if the offsets are adjacent, and the definitions (`index`) and the ranges are the same.
         let continued = previous.filter(|at| {
             let (Frame { chunk, .. }, other) = &self.frames[*at];
             chunk.to == next.from && chunk.index == next.index && Arc::ptr_eq(other, ranges)
@@ -42,6 +44,7 @@ impl FrameBatch {
             }
         };
 
+        // The merged chunk ends in the state of the new one, and sums the counter increments (`deltas`).
         let chunk = &mut self.frames[at].0.chunk;
         chunk.to = next.to;
         chunk.max_after = next.max_after;

@@ -1,5 +1,8 @@
 //! A frontier is the position of a range in every partition. Ranges at equal positions share one frontier, so the cost
 //! of a frame does not grow with ranges x partitions. A frontier forks when a frame advances only some of its ranges.
+//!
+//! A *frame* has the rows of an interval of offsets. To apply one, call `mark` for each of its ranges, then `advance`,
+//! and then `moved` for each range.
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::SourceId;
@@ -11,11 +14,13 @@ use smallvec::SmallVec;
 type Clocks = SmallVec<[Timestamp; 2]>;
 
 fn clocks(positions: &PartitionPositions) -> Clocks {
-    let last = positions.keys().rfind(|partition| !partition.is_backfill()).map(|partition| partition.source().0);
-    (0..last.map_or(0, |last| last + 1)).map(|source| t_max(positions, SourceId(source))).collect()
+    // Partitions sort by source, so the last one has the highest source id. The ids that track backfills do not count.
+    let last_source =
+        positions.keys().rfind(|partition| !partition.is_backfill()).map(|partition| partition.source().0);
+    (0..last_source.map_or(0, |last_source| last_source + 1)).map(|source| t_max(positions, SourceId(source))).collect()
 }
 
-/// The maximum event time of one source.
+/// The maximum event time of one source, or `Timestamp::MIN` if it has had no event.
 pub(crate) fn max_event_time(clocks: &[Timestamp], source: SourceId) -> Timestamp {
     clocks.get(usize::from(source.0)).copied().unwrap_or(Timestamp::MIN)
 }

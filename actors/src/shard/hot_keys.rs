@@ -34,6 +34,7 @@ struct KeyCounter {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HotKeyTracker {
     counters: Vec<KeyCounter>,
+    /// The number of sampled rows, which is halved together with the counts.
     rows: u32,
 }
 

@@ -1,4 +1,8 @@
-//! Restores a range from its snapshot parts: a base, then the deltas in order.
+//! Restores a range from its snapshot parts: a base (the full state), then the deltas (the changes) in order.
+//!
+//! A part has a *head*, with the log positions and the event ids for deduplication, and pages. A *page* is the state of
+//! one entity in one *ladder*, a series of tiles that each aggregate a slice of time. The *control index* identifies
+//! the plan (the compiled definitions) under which a part was written.
 
 use std::sync::Arc;
 
@@ -90,10 +94,12 @@ impl Shard {
         let Some(at) = self.ranges.find_range(range) else { return };
         let state = &mut self.ranges[at];
         let mut positions = positions.clone();
+        // Backfills have positions too, under partition ids of their own, which `live` maps back to the log's.
         pass_ended_backfills(&state.layout.plan, &mut positions);
         for partition in positions.keys() {
             state.expire_ids(partition.live(), &positions);
         }
+        // Ranges with equal positions share them as one frontier.
         let frontier = self.frontiers.join(positions);
         self.frontiers.leave(std::mem::replace(&mut state.frontier, frontier));
     }
@@ -115,6 +121,7 @@ impl Shard {
         self.register_plan(Arc::clone(&plan));
         let layout = self.layout_of(Arc::clone(&plan));
 
+        // Each event id must belong to this range, and must not have expired at the part's positions.
         for list in &head.ids {
             let horizon = horizon_of(&layout.plan, list.partition, list.view, &head.positions);
             if list.known.iter().any(|known| !range.contains(known.key)) {
@@ -127,6 +134,7 @@ impl Shard {
         }
 
         if number == 0 {
+            // `add_range` uses the newest plan, so replace the new state by one with the part's layout.
             self.add_range(range, head.positions.clone());
             let Some(at) = self.ranges.find_range(range) else { return Ok(()) };
             let frontier = self.ranges[at].frontier;
@@ -137,6 +145,7 @@ impl Shard {
 
         let Some(at) = self.ranges.find_range(range) else { return Ok(()) };
         let state = &mut self.ranges[at];
+        // Restored pages are marked as unchanged, so the next delta omits them.
         let mark = PageMark::restored(FIRST_GENERATION);
         for page in &part.pages {
             insert_page(state, &mut self.slab, page, mark)?;
@@ -150,6 +159,7 @@ impl Shard {
         }
 
         state.set_rows(head.rows.clone());
+        // The next delta has the changes from these positions on.
         state.marks = GenerationStarts::at(&head.positions);
         self.advance_to(range, &head.positions);
         Ok(())
@@ -187,6 +197,7 @@ pub(super) fn insert_page(
     let (ladder, page) = decode_page(range, layout, stored)?;
     let shape = &layout.shapes[ladder];
     let table = &mut tables[ladder];
+    // The raw rows at the end of a page must stay at the end of its slot, which may be larger.
     let tail = tail_words(shape, &page.words);
     let slot = slab.store(page, tail);
 

@@ -1,8 +1,14 @@
 //! A plan prepared for execution in a shard: the shapes of all ladders, and how each feature is computed.
 //!
-//! A ladder is a series of time tiles, from fine and recent to coarse and old, and its shape describes how a page
-//! stores them. T is the maximum event time of a view's source, which determines the boundaries between the levels of a
-//! ladder.
+//! A *ladder* is a series of time tiles, from fine and recent to coarse and old. A *page* has the tiles of one entity,
+//! and the ladder's *shape* describes its memory layout. T is the maximum event time of a view's source, which
+//! determines the boundaries between the levels of a ladder, and so which rows are *folded* (merged) into tiles.
+//!
+//! A tile has a *cell* of numeric accumulators for each column, and may have *collections* such as sketches and lists.
+//! A *group* is a set of windows that are evaluated in one pass. The *results* of a view are its features, followed by
+//! the formulas that are derived from them.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -67,6 +73,7 @@ pub(crate) struct FeatureLayout {
     pub(crate) basic: Option<BasicSlots>,
     /// Values at earlier evaluation times have partial coverage.
     pub(crate) whole_from: Timestamp,
+    /// How far back the feature's windows extend; `None` if that is unbounded.
     pub(crate) reach: Option<LadderLevel>,
     /// How to detect approximate lookups, if the feature uses looked-up values.
     pub(crate) marks: Option<FeatureMarks>,
@@ -98,6 +105,7 @@ struct ViewBounds {
 impl ViewBoundsCache {
     /// The boundaries of a view's ladders, in order.
     pub(crate) fn get(&mut self, layout: &PlanLayout, view: &ViewLayout, t_max: Timestamp) -> &[LadderBounds] {
+        // The index of the view's first ladder serves as its slot in the cache.
         if self.0.len() <= view.ladders.start {
             self.0.resize_with(view.ladders.start + 1, ViewBounds::default);
         }
@@ -198,6 +206,7 @@ fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
             FormulaInput::Request(_) => None,
         });
         inputs.extend(results.flatten());
+        // Add the result's own index. Inputs have lower indexes, so sorting gives the evaluation order.
         inputs.push(dependencies.len());
         inputs.sort_unstable();
         inputs.dedup();
@@ -224,12 +233,13 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
         let baseline = feature.operator.baseline();
         let answer = AnswerSpec::of(view, feature);
         let main_window = access(feature.window, answer.collection());
-        let is_of_cells = main_window.gather.is_none() && main_window.last_n.is_none();
+        let needs_only_cells = main_window.gather.is_none() && main_window.last_n.is_none();
         let group = &shape.groups[main_window.target.group];
-        // The lifetime aggregate is stored in the row after those of the windows.
+        // A pass yields one row of cells per window. The lifetime aggregate, whose `window` is `None`, follows them.
         let row = main_window.target.window.unwrap_or(group.windows.len());
         let marks = FeatureMarks::new(view, feature, shape, groups_before);
-        let is_plain = is_of_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
+        // The fast path supports no collections, no decay, and no exclusion of the current event.
+        let is_plain = needs_only_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
 
         FeatureLayout {
             ladder: feature.ladder,

@@ -2,6 +2,12 @@
 //!
 //! A [`RangeAssembler`] runs outside the shard: it validates and converts the pages. Until the last slice, the range is
 //! *loading*: its entities may be evicted, but it counts as absent.
+//!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A
+//! snapshot consists of *parts*, in which later pages replace earlier ones. Parts may have been written under different
+//! *plans* (compiled definitions), so each entity is converted from plan to plan. Sizes are in 64-bit *words*.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -77,7 +83,8 @@ struct RestoreStage {
 }
 
 impl RestoreStage {
-    /// Converts the pages of an entity from the layout of the stage before.
+    /// Converts the pages of an entity from the layout of the stage before. Drops the pages of removed ladders and of
+    /// erased keys.
     fn convert(&self, before: &PlanLayout, entity: &mut Vec<DecodedPage>) {
         let Some(moves) = &self.moves else { return };
         for mut decoded in std::mem::take(entity) {
@@ -97,6 +104,7 @@ impl RestoreStage {
             if !columns.is_identity(old, new) {
                 decoded.page = remap(&EntityPage::open(old, &mut decoded.page), new, columns);
             }
+            // After an appending import, two old ladders map to one new ladder, and their pages are merged.
             match entity.iter_mut().find(|other| other.ladder == *to && other.key == decoded.key) {
                 Some(other) => {
                     let added = &mut EntityPage::open(new, &mut decoded.page);
@@ -114,7 +122,9 @@ pub struct RangeAssembler {
     start: Option<Box<RangeStart>>,
     /// One stage for each snapshot part, then one for each later plan.
     stages: Vec<RestoreStage>,
+    /// The pages of the entity that is being converted.
     entity: Vec<DecodedPage>,
+    /// The finished pages of the next slice, whose size is `words`.
     pages: Vec<DecodedPage>,
     words: usize,
     /// The offsets of the snapshot, if the shard is to check them.
@@ -130,6 +140,7 @@ impl RangeAssembler {
         let mut stages: Vec<RestoreStage> = Vec::new();
         for plan in plans {
             let (layout, moves) = match stages.last().map(|stage| &stage.layout) {
+                // The plan is not newer than the previous stage's, so nothing needs converting.
                 Some(before) if plan.index <= before.plan.index => (Arc::clone(before), None),
                 before => {
                     let layout = shard.layout_of(plan);
@@ -219,8 +230,10 @@ impl Shard {
         };
 
         let state = &mut self.ranges[at];
+        // Restored pages are marked as unchanged, so the next incremental snapshot omits them.
         let mark = PageMark::restored(FIRST_GENERATION);
         for DecodedPage { ladder, hash: KeyHash(hash), page, .. } in pages {
+            // The raw rows at the end of a page must stay at the end of its slot, which may be larger.
             let tail = tail_words(&state.layout.shapes[ladder], &page.words);
             let entry = PageEntry { hash, slot: self.slab.store(page, tail), mark };
             state.tables[ladder].insert_unique(spread(hash), entry, |entry| spread(entry.hash));
@@ -241,6 +254,7 @@ impl Shard {
 
     /// Like [`Shard::remove_range`], but leaves its pages to [`Shard::free_dropped`].
     pub fn drop_range(&mut self, range: RangeId) -> bool {
+        // If the shard still has the larger range that `range` was split from, split that one first.
         self.split_for(range);
         let removed = self.ranges.remove_overlapping(range);
         let was_present = !removed.is_empty();

@@ -1,5 +1,8 @@
 //! Prefetches the pages of upcoming rows or reads while earlier ones are processed.
 //!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A page
+//! starts with a header, and its raw rows grow backwards from its end. An *item* is one row to apply or one read.
+//!
 //! A page is three dependent loads away: the entry of the index, the header, and the raw rows that the header locates.
 //! Each is prefetched one block of items before the next is loaded. The small tables on the way cannot be prefetched;
 //! a loop over a whole block lets their cache misses overlap.
@@ -16,7 +19,9 @@ use crate::window::LadderShape;
 /// The number of items that pass a prefetch stage together.
 const BLOCK: usize = 8;
 const STAGES: usize = 3;
+/// The number of remembered locations: one block for each stage, and the block in use.
 const RING: usize = (STAGES + 1) * BLOCK;
+/// The number of 64-bit words in a cache line.
 const LINE_WORDS: usize = 8;
 /// Pages up to this total size stay in the CPU cache and need no prefetching, like the one entity that training
 /// replays.
@@ -74,6 +79,7 @@ impl PageLookahead {
         item: usize,
         key_of: impl Fn(usize) -> (usize, KeyHash),
     ) -> Option<PageLocation> {
+        // Run ahead until the item's block has passed all stages.
         while self.steps <= item / BLOCK + STAGES {
             self.step(ranges, slab, &key_of);
         }
@@ -94,6 +100,7 @@ impl PageLookahead {
 
         let page = |at: usize| ranges.page_at(slab, self.ring[at % RING]?);
         for (shape, words) in row_block.filter_map(page) {
+            // The existing raw rows are the last `tail_words` words, and the next row goes just before them.
             let next_row = (words.len() - tail_words(shape, words)).saturating_sub(shape.row_words());
             prefetch(&words[next_row..], self.access.back);
         }
@@ -112,11 +119,13 @@ fn prefetch(words: &[u64], lines: usize) {
 }
 
 impl ShardRanges {
+    /// Finds the likely index entry of a key's page, and prefetches that entry.
     #[inline(always)]
     pub(super) fn locate(&self, view: usize, hash: KeyHash) -> Option<PageLocation> {
         let range = self.find(hash)?;
         let state = &self[range];
         let Some(view) = state.layout.views.get(view) else {
+            // The range's plan has no such view. Without a hint, `ladder` is never used.
             return Some(PageLocation { range, ladder: 0, hint: None });
         };
 

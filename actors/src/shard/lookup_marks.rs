@@ -1,10 +1,12 @@
 //! Finds the results that include an approximate lookup (PROTOCOLS L R8).
 //!
-//! A looked-up value is *marked* if it could not be read for the time of its event. Each ladder has a hidden column
-//! that counts the rows with a marked value, so a read can flag the windows that contain one.
+//! A *lookup* adds a value from a table or a view to an event. The value is *marked* if it could not be read for the
+//! time of its event. Each ladder (the time tiles of a view) has a hidden column that counts the rows with a marked
+//! value, so a read can flag the windows that contain one.
 //!
-//! The column fails if the value determines the entity, because the correct entity may then lack the row. Such an
-//! event is a *doubt*. Doubts are counted in the partition positions, which all ranges have, and flag all entities.
+//! The column fails if the value determines the entity, because the correct entity may then lack the row. Such an event
+//! is a *doubt*, and flags all entities. Doubts are counted in the partition positions, which all ranges have: in
+//! `counters.views`, under ids that belong to no real view.
 
 use std::cell::Cell;
 
@@ -31,6 +33,7 @@ pub(crate) struct FeatureMarks {
 pub(super) struct MarkedWindow {
     /// The index of the window's group among all groups of the view.
     pub(super) group: usize,
+    /// The index of the window in its group, or `None` for the lifetime window.
     window: Option<usize>,
 }
 
@@ -43,7 +46,7 @@ impl FeatureMarks {
         let windows = [feature.window].into_iter().chain(baseline).map(|window| {
             let target = shape.target(window, feature.shift);
             match window.decay() {
-                // The pass of a half-life computes only the columns that decay.
+                // A decaying window does not compute the hidden column, so use the ladder's longest window instead.
                 Some(_) => MarkedWindow { group: first_group, window: shape.longest },
                 None => MarkedWindow { group: first_group + target.group, window: target.window },
             }
@@ -64,6 +67,7 @@ impl FeatureMarks {
 pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositions) {
     for (partition, last) in &plan.backfills.ended.0 {
         let position = positions.entry(*partition).or_insert_with(|| PartitionPosition::start(0));
+        // A later backfill has already advanced this position.
         if position.next > *last {
             continue;
         }
@@ -106,6 +110,7 @@ impl<'r> RangeDoubts<'r> {
     pub(super) fn affect(&self, feature: &FeatureLayout, time: Timestamp) -> bool {
         let Some(marks) = &feature.marks else { return false };
         let Some(counters) = marks.doubt_counters else { return false };
+        // From `whole_after` on, the newest doubt has left the feature's windows.
         self.newest_event(counters).is_some_and(|newest| time < marks.feature.whole_after(newest))
     }
 

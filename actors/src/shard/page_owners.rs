@@ -1,4 +1,7 @@
-//! Tells whether stored pages belong to some keys, for the verification of an erasure.
+//! Tells whether stored pages belong to some keys, for the verification of an erasure. A *page* is a unit of one
+//! entity's state.
+//!
+//! The search uses a copy of the plan in which the keys are erased, so "is erased" means "belongs to one of the keys".
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,6 +46,7 @@ impl PageOwners {
         let plan = &self.layout.plan;
         let view = plan.all_views().find(|view| view.id == page.view);
         let view = view.ok_or(InstallError::Unknown { range, view: page.view, ladder: page.ladder })?;
+        // Index 0 includes every erasure of the plan.
         let has_key = plan.erasure_rules().erases_entity(view, &page.key, ControlIndex(0));
         if has_key || !view.is_row_view() {
             return Ok(has_key);
@@ -50,6 +54,7 @@ impl PageOwners {
 
         let (ladder, mut memory) = decode_page(range, &self.layout, page)?;
         let row = EntityPage::open(&self.layout.shapes[ladder], &mut memory);
+        // A version without words is a deletion, which has no record.
         let Some(current) = row.versions().last().filter(|version| !version.words.is_empty()) else { return Ok(false) };
         let version = RecordVersion::decode(&packed_bytes(current.words));
         let version = version.map_err(|damaged| InstallError::Damaged { range, damaged })?;

@@ -1,5 +1,11 @@
 //! The state of one range in a shard: event ids, row counts, and a page index for each ladder. A ladder is a series of
 //! time tiles, and a page is the state of one entity in one ladder.
+//!
+//! To *fold* a page is to merge its old rows into tiles and drop what has expired. `leaving` is working space for that.
+//! A *scan* takes a snapshot while rows still arrive, and each scan starts a new *generation*. Event ids are retained
+//! for deduplication until they fall behind a *horizon* of time and offset.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +41,7 @@ use crate::window::{LadderBounds, LadderShape};
 pub(crate) struct PageEntry {
     pub(crate) hash: u64,
     pub(crate) slot: SlabSlot,
+    /// The generation of the page's last change, and flags for scans and eviction.
     pub(crate) mark: PageMark,
 }
 
@@ -47,7 +54,7 @@ pub(crate) struct RangeState {
     /// Whether the range is still being restored, slice by slice.
     pub(crate) is_loading: bool,
     pub(crate) layout: Arc<PlanLayout>,
-    /// Index into the shard's frontiers.
+    /// Index into the shard's frontiers, which store the positions in all partitions.
     pub(crate) frontier: usize,
     /// Parallel to [`PlanLayout::shapes`].
     pub(crate) tables: Vec<PageTable>,
@@ -65,6 +72,7 @@ pub(crate) struct RangeState {
     pub(crate) generation: u32,
     /// The generation in which the last row arrived.
     pub(crate) changed: u32,
+    /// The offsets at which the recent generations began.
     pub(crate) marks: GenerationStarts,
     /// Where the last full snapshot began, as long as one delta can describe all changes since then.
     pub(crate) base: Option<BaseStart>,
@@ -73,7 +81,8 @@ pub(crate) struct RangeState {
     pub(crate) hot_keys: HotKeyTracker,
     /// Live rows that are buffered until a backfill catches up. Not part of the canonical state.
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
-    /// By generation and table, the event time at which the first deletion of that generation is dropped (PROTOCOLS T
+    /// By generation and table, the event time at which the first tombstone of that generation expires. An incremental
+    /// snapshot cannot remove a page, so if none has stored the tombstone by then, a full one is needed (PROTOCOLS T
     /// R9).
     pub(crate) deletions: BTreeMap<(u32, SourceId), Timestamp>,
     /// The source clocks when the expiry sweep last entered the range. Nothing more expires until one advances.
@@ -83,7 +92,7 @@ pub(crate) struct RangeState {
 /// Mixes lower bits into the leading ones, which the table compares first but all keys of a range share.
 #[inline]
 pub(crate) fn spread(hash: u64) -> u64 {
-    hash ^ hash << 24
+    hash ^ (hash << 24)
 }
 
 impl RangeState {
@@ -173,6 +182,7 @@ impl RangeState {
         self.tables.iter().map(PageTable::allocation_size).sum::<usize>() + self.evicted.bytes() + self.ids.bytes()
     }
 
+    /// The number of keys, counted once per view. A key may have a page in each ladder, so the fullest ladder is used.
     pub(crate) fn entities(&self) -> usize {
         let pages =
             |view: &super::layout::ViewLayout| self.tables[view.ladders.clone()].iter().map(PageTable::len).max();
@@ -196,6 +206,7 @@ impl RangeState {
         let mark = PageMark::changed(self.generation);
         let bucket = find_or_create(table, shape, slab, row.head.hash, row.key, hint, mark);
         if let Some(entry) = table.get_bucket_mut(bucket) {
+            // A running scan must capture the page before it changes.
             if let Some(scan) = &mut self.scan {
                 scan.before_change(ladder, &self.layout, entry, slab);
             }
@@ -204,9 +215,11 @@ impl RangeState {
                 return EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_change(bounds, leaving, arrival);
             }
 
+            // Try the fast path, which appends in place without opening the page.
             let is_appended = append_row(shape, slab.words_mut(entry.slot), arrival);
             if !is_appended {
-                // In a table, a row without values is a deletion.
+                // In a table, a row without values is a deletion. If the table has no time column (is not dated), note
+                // when its tombstone expires.
                 if shape.table.as_ref().is_some_and(|table| !table.is_dated) && row.numbers.is_empty() {
                     let dropped =
                         self.deletions.entry((self.generation, arrival.partition.source())).or_insert(Timestamp::MAX);
@@ -250,7 +263,9 @@ pub(crate) fn horizon_of(
 ) -> DedupHorizon {
     let backfill = plan.backfill().filter(|backfill| backfill.prepares(view));
     let (max, next) = match backfill.and_then(|backfill| backfill.cursor(partition, positions)) {
+        // A backfill is still building this view, so its position applies.
         Some(cursor) => (cursor.max, cursor.next),
+        // An import that is not being read needs no ids, so let all of them expire.
         None if partition.is_import() => (Timestamp::MAX, u64::MAX),
         None => positions.get(&partition).map_or((Timestamp::MIN, 0), |position| (position.max, position.next)),
     };

@@ -77,6 +77,7 @@ impl ShardRanges {
         after.checked_sub(1).filter(|at| self[*at].range.contains(hash) && !self[*at].is_loading)
     }
 
+    /// Whether all ranges have activated the control entry of this erasure.
     pub(super) fn has_switched_to(&self, erasure: ControlIndex) -> bool {
         self.iter().all(|state| state.layout.plan.index >= erasure)
     }

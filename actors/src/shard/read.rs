@@ -1,8 +1,18 @@
 //! Reads the features of one view of one entity.
 //!
-//! A read first *folds* the entity's pages, which merges old rows into time tiles according to T, the maximum event
-//! time of the source. It then resolves the evaluation time, evaluates the groups of windows that are needed, and
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A
+//! *group* is a set of windows that are evaluated in one pass. The *results* of a view are its aggregates (`features`),
+//! followed by formulas over them.
+//!
+//! A read first *folds* the entity's pages, which merges old rows into tiles according to T (`t_max`), the maximum
+//! event time of the source. The read then resolves the evaluation time, evaluates the groups that are needed, and
 //! computes each result from them. The steps pass their data through the shard's scratch buffers.
+//!
+//! An evaluation time is *rounded* down if it would split a tile, and is *out of range* if it is more than the source's
+//! `slack` before T. A parameter `at` is the index of the entity's range, and `sent` has the values sent with the
+//! request.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -78,7 +88,7 @@ pub struct ViewReading {
     pub index: ControlIndex,
     /// The time of the entity's newest unexpired event.
     pub newest_event: Option<Timestamp>,
-    /// The range the entity lies in: its positions are the token.
+    /// The entity's range, whose positions tell which offsets the readings include.
     pub range: RangeId,
 }
 
@@ -236,7 +246,8 @@ impl ShardReader<'_> {
             AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
             _ => view_layout.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
         };
-        if key.is_empty() || mutations::enabled(Mutation::Q9KeylessIsNull) && key == KEYLESS {
+        // An empty key encodes a null join key.
+        if key.is_empty() || (mutations::enabled(Mutation::Q9KeylessIsNull) && key == KEYLESS) {
             return Some(self.read_null_key(at, results, as_of, readings));
         }
 
@@ -260,15 +271,18 @@ impl ShardReader<'_> {
                 None => false,
             };
         }
+        // A repeated read reuses the aggregates, but not the formulas, which may depend on request values.
         self.scratch.derivation.keep_first(if is_repeat { view_layout.features.len() } else { 0 });
 
         let tally = EvaluationTally::default();
+        // `found` is the evaluation time if values can be computed. With `missing: empty`, that needs no rows.
         let found = evaluation_time.filter(|_| self.scratch.has_rows || view_layout.missing == MissingPolicy::Empty);
         let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
-        let too_old =
+        let outdated_newest =
             found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, view_layout, evaluation_time));
         let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
         let positions = self.frontiers.positions(self.ranges[at].frontier);
+        // Doubts are events that an approximate lookup may have assigned to the wrong entity.
         let doubts = RangeDoubts::new(&layout.plan, view_layout.source, positions);
         let of_feature = |reader: &Self, feature: &FeatureLayout| {
             let mut reading = match found {
@@ -280,7 +294,7 @@ impl ShardReader<'_> {
         };
 
         for result in results {
-            let is_too_old = too_old.is_some_and(|newest| view_layout.ages_with(*result, newest, time));
+            let is_too_old = outdated_newest.is_some_and(|newest| view_layout.ages_with(*result, newest, time));
             let reading = match view_layout.features.get(*result) {
                 Some(feature)
                     if found.is_some()
@@ -365,6 +379,7 @@ impl ShardReader<'_> {
             let mut memory = self.slab.lend(&mut entry.slot);
             let mut page = EntityPage::open(shape, &mut memory);
             page.fold(bounds, &mut self.scratch.leaving);
+            // A page without such an event reports `Timestamp::MIN`.
             let event = |ts: Timestamp| Some(ts).filter(|ts| *ts > Timestamp::MIN);
             seen.newest = seen.newest.max(event(page.newest()));
             seen.newest_tiled = seen.newest_tiled.max(event(page.newest_tiled()));
@@ -389,7 +404,8 @@ impl ShardReader<'_> {
             let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
             let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
             for (nth, (group, (out, is_wanted))) in shape.groups.iter().zip(groups.by_ref()).enumerate() {
-                // The first group determines whether the entity is found, so it is evaluated even if unmarked.
+                // The first group has the longest window, and so determines whether the entity is found. If no result
+                // needs that group, first try the cheaper test for a recent tile.
                 let has_recent_tile = |memory| EntityPage::open(shape, memory).has_recent_tile(evaluation_time);
                 if !found && nth == 0 && !is_wanted {
                     found = memory.as_mut().is_some_and(has_recent_tile);
@@ -407,6 +423,7 @@ impl ShardReader<'_> {
                 };
                 match &mut memory {
                     Some(memory) => EntityPage::open(shape, memory).read(nth, evaluation_time, self.is_caching, out),
+                    // Without a page, a pass over nothing yields empty windows.
                     None => WindowPass::start(out, shape, group, CellForm::Narrow, evaluation_time, |_| false).finish(),
                 }
                 if determines_found {
@@ -466,20 +483,24 @@ impl ReadBuffers {
         }
     }
 
-    /// Equal to [`Self::reading`] for a basic feature, in a fraction of the time.
+    /// Equal to [`Self::reading`] for a feature that needs only basic statistics, in a fraction of the time. Returns
+    /// `None` if this fast path does not apply.
     #[inline(always)]
     fn basic_reading(&self, feature: &FeatureLayout, evaluation_time: Timestamp) -> Option<PackedReading> {
         let results = &self.window_results[feature.own.group];
         let window = feature.own.target.window;
         let rows = results.basic(feature.basic.as_ref()?);
         let partial_coverage = results.is_truncated() | (evaluation_time < feature.whole_from);
+        let has_invalid_input = rows.bad > 0;
         Some(basic_answer(&feature.answer, rows)?.with_flags(
-            rows.bad > 0,
+            has_invalid_input,
             partial_coverage,
             results.is_rounded(window),
         ))
     }
 
+    /// Computes a feature from the evaluated windows. Coverage is partial if a session was truncated at its lookback
+    /// limit, or before `whole_from`.
     #[inline(never)]
     fn reading(
         &self,
@@ -497,23 +518,23 @@ impl ReadBuffers {
         let results_of = |access: &WindowAccess| &self.window_results[access.group];
         let main_window = &feature.own;
         let window = feature.own.target.window;
-        let mut is_cut = results_of(main_window).is_truncated();
+        let mut is_truncated = results_of(main_window).is_truncated();
         let mut rounded = results_of(main_window).is_rounded(window);
         let (rows, collected) = window_aggregate(shape, feature.column, main_window, results_of(main_window));
         let mut reading = match (&feature.baseline, &collected) {
             (Some(baseline), Some(collected)) => {
-                is_cut |= results_of(baseline).is_truncated();
+                is_truncated |= results_of(baseline).is_truncated();
                 rounded |= results_of(baseline).is_rounded(baseline.target.window);
                 let (baseline_rows, _) = window_aggregate(shape, feature.column, baseline, results_of(baseline));
                 compare_with_baseline(&feature.answer, &rows, collected, &baseline_rows)
             }
             _ => {
-                let head = results_of(main_window).head(&shape.groups[main_window.target.group], window);
-                answer(&feature.answer, &rows, collected.as_deref(), head)
+                let window_end = results_of(main_window).head(&shape.groups[main_window.target.group], window);
+                answer(&feature.answer, &rows, collected.as_deref(), window_end)
             }
         };
 
-        reading.partial_coverage = is_cut | (evaluation_time < feature.whole_from);
+        reading.partial_coverage = is_truncated | (evaluation_time < feature.whole_from);
         reading.rounded = rounded;
         reading.inexact_input |= feature.marks.as_ref().is_some_and(|marks| self.has_marked_row(shape, marks));
         reading

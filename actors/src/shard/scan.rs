@@ -1,10 +1,16 @@
 //! The snapshot scan: captures a range at fixed offsets while rows are still applied. Pages are encoded in slices, and
 //! an unvisited page is encoded just before it changes.
 //!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time.
+//! *Folding* a page merges its old rows into tiles and drops what has expired. A snapshot *part* is either a *base*
+//! with all pages, or a *delta* with the changed ones.
+//!
 //! Each scan starts a *generation*, whose start offsets are recorded. A page carries the generation of its last change.
 //! A delta holds the pages changed in or after the generation that started at the last committed manifest. So a failed
 //! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
 //! (trace C3).
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -54,6 +60,7 @@ impl GenerationStarts {
 
     fn begin(&mut self, generation: u32, at: OffsetVector) {
         if self.0.len() > MARKS_MAX {
+            // Retain the oldest start, from which a delta is always possible.
             self.0.remove(1);
         }
         self.0.push((generation, at));
@@ -101,12 +108,14 @@ pub(crate) struct SnapshotScan {
     bounds: Vec<LadderBounds>,
     /// Unvisited pages per ladder.
     left: Vec<usize>,
+    /// `ladder` and `bucket` are where the next slice continues in the page indexes.
     ladder: usize,
     bucket: usize,
     pages: Vec<(KeyHash, SnapshotPage)>,
     /// Records of evicted entities that the scan still needs.
     records: Vec<u64>,
     pub(super) bytes: usize,
+    /// Working space for folding a page.
     leaving: Vec<u64>,
 }
 
@@ -174,8 +183,8 @@ impl Shard {
     #[must_use]
     pub fn has_changed_since(&self, range: RangeId, v: &OffsetVector) -> Option<bool> {
         let state = &self.ranges[self.ranges.find_range(range)?];
-        let newest = state.marks.0.iter().rev().find(|(_, at)| v.covers(at))?;
-        Some(state.changed >= newest.0)
+        let (generation, _) = state.marks.0.iter().rev().find(|(_, at)| v.covers(at))?;
+        Some(state.changed >= *generation)
     }
 }
 
@@ -268,7 +277,8 @@ impl SnapshotScan {
         let delta_start = match scope {
             SnapshotScope::All => None,
             SnapshotScope::Since(since) => state.marks.trim_to(since),
-            // A switch of plans changes pages without marking them, and a restore repeats it between two parts.
+            // The base must have the current plan: a switch of plans changes pages without marking them, and a restore
+            // repeats it between two parts.
             SnapshotScope::SinceBase(offsets) => state
                 .base
                 .clone()
@@ -276,6 +286,7 @@ impl SnapshotScan {
                 .map(|base| (base.generation, base.offsets)),
         };
 
+        // `deletions` has the expiry times of table tombstones, by generation. Forget those that are already stored.
         if let Some((from, _)) = &delta_start {
             let stored_deletions = state.deletions.extract_if(.., |(generation, _), _| generation < from).count();
             if stored_deletions > 0 {
@@ -283,7 +294,8 @@ impl SnapshotScan {
                 state.base = None;
             }
         }
-        // A delta cannot remove a page (trace T7).
+        // A delta cannot remove a page. So if a tombstone has expired before any part stored it, a base is needed
+        // (trace T7).
         let is_dropped = |((_, table), at): (&(u32, SourceId), &Timestamp)| *at <= t_max(&positions, *table);
         let needs_base = state.deletions.iter().any(is_dropped) && !mutations::enabled(Mutation::T7DeltaLacksDeletion);
         let delta_start = delta_start.filter(|_| !needs_base);
@@ -295,6 +307,7 @@ impl SnapshotScan {
         }
 
         let replaces_deltas = delta_start.is_some() && matches!(scope, SnapshotScope::SinceBase(_));
+        // Generation 0 includes all pages.
         let (from, since) = delta_start.map_or((0, None), |(from, since)| (from, Some(since)));
         let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
         let from =

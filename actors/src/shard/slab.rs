@@ -1,4 +1,5 @@
-//! A slab allocator for pages. A slot holds a page's words and refers to its heap data.
+//! A slab allocator for pages. A *page* is a unit of one entity's state: an array of 64-bit words, and optionally heap
+//! data. A slot holds the words and refers to the heap data.
 //!
 //! There are eight size classes per doubling, so a slot wastes at most an eighth. Slots of one class share chunks, so a
 //! page needs no allocation of its own. A chunk that all pages have outgrown goes back to the allocator, for any class.
@@ -31,6 +32,7 @@ pub(crate) struct SlabSlot {
     heap: u32,
 }
 
+/// Never a valid index, so `heaps.get` returns `None` for it.
 const NO_HEAP: u32 = u32::MAX;
 
 /// Which slots of a chunk are in use.
@@ -44,7 +46,7 @@ struct ChunkUsage {
 #[derive(Debug, Default)]
 pub(crate) struct PageSlab {
     chunks: Vec<Box<[u64]>>,
-    /// Parallel to `chunks`, which every access needs and which should therefore be small.
+    /// Parallel to `chunks`. The two are separate so that `chunks`, which every access reads, stays small.
     usage: Vec<ChunkUsage>,
     /// By class: the chunks with a free slot. The lowest is filled first, so that others drain when the state shrinks.
     open: Vec<BTreeSet<u32>>,
@@ -58,6 +60,7 @@ pub(crate) struct PageSlab {
     reserved_words: usize,
 }
 
+/// The smallest size class that fits `words`. The classes have 16, 18, ..., 30, 32, 36, ..., 60, 64, 72, ... words.
 fn class_of(words: usize) -> usize {
     let words = words.max(SMALLEST);
     let doubling = words.ilog2() - SMALLEST.ilog2();
@@ -150,6 +153,7 @@ impl PageSlab {
         let (from, to) = span(new);
         chunk[from..to].copy_from_slice(self.words(*slot));
         self.put(new, chunk);
+        // The heap data passes to the new slot, so it must not be freed.
         self.free(SlabSlot { heap: NO_HEAP, ..*slot });
         *slot = SlabSlot { heap: slot.heap, ..new };
     }
@@ -215,6 +219,7 @@ impl PageSlab {
         self.reserved_words * size_of::<u64>() + heap_bytes
     }
 
+    /// Moves the slot's whole chunk out of the slab. `put` moves it back.
     fn take(&mut self, slot: SlabSlot) -> Box<[u64]> {
         std::mem::take(&mut self.chunks[slot.chunk as usize])
     }

@@ -1,4 +1,9 @@
-//! The snapshot of a range: its full state at given offsets, or the changes since earlier ones.
+//! The snapshot of a range: its full state at given offsets, or the changes since earlier ones (a *delta*). A stored
+//! snapshot is a *part*, and a *scan* takes one in several steps.
+//!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time.
+//! *Folding* a page merges its old rows into tiles and drops what has expired. A folded page is *canonical*: equal on
+//! all replicas at the same offsets.
 
 use std::io;
 use std::sync::Arc;
@@ -47,7 +52,7 @@ impl RangeSnapshot {
     }
 }
 
-/// Folds a page to `bounds` and encodes it; `None` if it is then empty.
+/// Folds a page to the time limits in `bounds` and encodes it; `None` if it is then empty. `leaving` is working space.
 pub(super) fn canonical(
     layout: &PlanLayout,
     ladder: usize,
@@ -65,6 +70,7 @@ pub(super) fn canonical(
 
     let mut bytes = Vec::with_capacity(USUAL_PAGE_BYTES);
     encode(&page, &mut bytes);
+    // `ladder` counts across all views, while a snapshot numbers the ladders within each view.
     let (view, number) = layout.places[ladder];
     Some(SnapshotPage { view, ladder: number, key: page.key(), bytes })
 }
@@ -88,6 +94,7 @@ impl Shard {
     /// Folds the pages of one view of the range at `at` and visits them in order of (key hash, key, ladder).
     pub(super) fn visit_at(&mut self, at: usize, view: usize, visitor: &mut dyn FnMut(&PageBytes<'_>)) {
         debug_assert!(self.ranges[at].evicted.is_empty(), "everything is in memory");
+        // Folding changes pages, so a running scan must capture them first.
         self.ranges[at].complete_scan(&mut self.slab);
         let layout = Arc::clone(&self.ranges[at].layout);
         let view = &layout.views[view];

@@ -1,4 +1,5 @@
-//! Splits a range into its children in memory (PROTOCOLS H4). Pages stay where they are; only the indexes are new.
+//! Splits a range into its children in memory (PROTOCOLS H4). A range is a prefix of `bits` bits of the key hash, and
+//! its children have longer prefixes. The pages with the entities' state stay where they are; only the indexes are new.
 //!
 //! The threads of a node learn of a split at different times. So a shard also splits a range as soon as a frame or a
 //! request names a part of it.
@@ -29,7 +30,7 @@ impl Shard {
         let parent = self.ranges.remove(at);
         let positions = self.frontiers.positions(parent.frontier).clone();
 
-        // Like a restored range, a child does not know what has changed before.
+        // As after a restore, pages are marked as unchanged, and snapshots track changes only from these positions on.
         let mark = PageMark::restored(FIRST_GENERATION);
         let new_child = |range| {
             let frontier = self.frontiers.join(positions.clone());
@@ -38,9 +39,11 @@ impl Shard {
         };
         let mut children: Vec<RangeState> = parent.range.split(child.bits).map(new_child).collect();
         self.frontiers.leave(parent.frontier);
+        // Row counts cannot be divided by key, so the first child gets all of them.
         children[0].set_rows(parent.rows_by_view());
 
         let count = children.len();
+        // Siblings have consecutive indexes that start at a multiple of `count`.
         let child_of = |hash: u64| RangeId::of(KeyHash(hash), child.bits).index() % count;
         for (partition, view, known) in parent.known_ids(&positions) {
             children[child_of(known.key.0)].ids.insert(partition, view, known);

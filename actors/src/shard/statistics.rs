@@ -1,4 +1,7 @@
 //! The counts and memory sizes of a shard, for its status, its memory limit and benchmarks.
+//!
+//! The state of an entity is stored in *pages*, each in a *slot* of the slab allocator. A *tile* is the aggregate of
+//! one slice of time, and a *scan* is a snapshot in progress.
 
 use featuregrid_protocol::ids::ViewId;
 use featuregrid_protocol::range::RangeId;

@@ -1,12 +1,18 @@
-//! Activates a new plan by converting pages to its columns.
+//! Activates a new plan (compiled definitions) by converting pages to its columns.
 //!
-//! A ladder (a series of time tiles) is retained if its levels, lifetime flag, exactness and row column are unchanged.
-//! A column is retained if its measure and `since` are unchanged. All others start empty, which replies report as
-//! partial coverage. Event ids are always retained, because they apply to all ladders. A plan never raises the slack of
-//! a retained ladder, since folding is irreversible.
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. Each
+//! *column* of a ladder aggregates one *measure* (a filter and an input), from the control index `since` on. The first
+//! column, the *row column*, counts the rows.
+//!
+//! A ladder is retained if its levels, lifetime flag, exactness and row column are unchanged. A column is retained if
+//! its measure and `since` are unchanged. All others start empty, which replies report as partial coverage. Event ids
+//! are always retained, because they apply to all ladders. A plan never raises the slack of a retained ladder, since
+//! rows that were merged into tiles cannot be separated again.
 //!
 //! At the end of a backfill, the ladders of its hidden prepared view move to the served view. If the backfill only
 //! added imported rows (an *addition*), the served view has these ladders too, and its pages absorb the prepared ones.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -36,26 +42,26 @@ impl Shard {
     /// is not complete at the switch (trace G2).
     #[must_use = "a removed range must no longer be fed"]
     pub fn switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
-        let past = self.begin_switch(plan, at);
+        let removed = self.begin_switch(plan, at);
         let ranges: Vec<RangeId> = self.ranges().collect();
         for range in ranges {
             self.switch_range_to(range, Arc::clone(&self.layout));
         }
-        past
+        removed
     }
 
     /// Like [`Shard::switch`], but leaves converting the remaining ranges to [`Shard::switch_range`].
     pub(super) fn begin_switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
         self.register_plan(Arc::clone(&plan));
-        let past: Vec<RangeId> = self.ranges().filter(|range| self.is_unfit(*range, &plan, at)).collect();
+        let removed: Vec<RangeId> = self.ranges().filter(|range| self.is_unfit(*range, &plan, at)).collect();
         // Every feeder of the shard sends the activation, so it may be repeated or late.
         if plan.index > self.layout.plan.index {
             self.layout = Arc::new(PlanLayout::new(plan));
         }
-        for range in &past {
+        for range in &removed {
             self.remove_range(*range);
         }
-        past
+        removed
     }
 
     /// Whether `plan` leaves the pages of a range's served views unchanged, apart from absorbing prepared pages.
@@ -110,6 +116,7 @@ impl Shard {
             layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
             switch_state(state, &mut self.slab, layout, &bounds);
             if has_backfills {
+                // Advancing to the same positions moves those of ended backfills to their ends.
                 let positions = self.frontiers.positions(state.frontier).clone();
                 self.advance_to(range, &positions);
             }
@@ -127,6 +134,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     // The hot keys may belong to a removed view.
     state.hot_keys = HotKeyTracker::default();
     state.tails.clear();
+    // A backfill that has ended without a switch was cancelled, so drop the event ids of its prepared views.
     let backfill = old.plan.backfill();
     if let Some(backfill) = backfill.filter(|backfill| !new.plan.backfills.has_switched(backfill.index)) {
         for view in &backfill.views {
@@ -145,6 +153,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
         }
     }
 
+    // Only the pages of ladders that were not retained are left in the old tables.
     state.free_pages(slab);
     state.tables = tables;
     drop_erased(state, slab, old.plan.index);
@@ -176,6 +185,7 @@ pub(super) struct LadderMove {
 pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove> {
     let mut moves = Vec::new();
     for (at, (before, old_view)) in old.plan.all_views().zip(&old.views).enumerate() {
+        // The views from `first_view` on are prepared views, which are dropped if their backfill was cancelled.
         let id = match old.plan.backfill().filter(|backfill| at >= backfill.first_view) {
             Some(backfill) if new.plan.backfills.has_switched(backfill.index) => backfill.served_id(before),
             Some(_) => continue,
@@ -195,8 +205,8 @@ pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove
 /// The ladder of `old` that becomes ladder `index` of `new`, and its column mapping.
 fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, ColumnRemap)> {
     let identity = |view: &ViewPlan, ladder: &LadderPlan| {
-        let rows = ladder.columns.first().map(|column| (view.measures[column.measure].id, column.since));
-        (ladder.levels.clone(), ladder.lifetime, ladder.exact, rows)
+        let row_column = ladder.columns.first().map(|column| (view.measures[column.measure].id, column.since));
+        (ladder.levels.clone(), ladder.lifetime, ladder.exact, row_column)
     };
     let wanted = identity(new, &new.ladders[index]);
     // Identical ladders should not occur; if they do, match them in order.

@@ -1,4 +1,11 @@
 //! Reads the rows of a table, and lists them for a comparison with its source.
+//!
+//! Each key has one *page* with its *versions*: the row, or its deletion, from some time on. A version's `words` are a
+//! checksum followed by the content, and are empty for a deletion. A *dated* table takes the time of a version from a
+//! column, while an *undated* one mirrors its source. The *table log* has the records that the table's loader has
+//! copied. A table has a single `ladder`, which selects the range's index of its pages.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
@@ -48,7 +55,8 @@ pub struct TableSection {
     pub end: Offset,
 }
 
-/// Asks a row view for the rows with these hashes. Their ranges must have reached `end` in the table log.
+/// Asks for the rows with these hashes in a row view, the hidden table of a source with `row_key`. The rows' ranges
+/// must have reached `end` in the table log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordQuery {
     pub view: ViewId,
@@ -78,6 +86,7 @@ pub(super) struct VersionRead<'a> {
     pub(super) ladder: usize,
     pub(super) table: &'a TableShape,
     pub(super) as_of: AsOf,
+    /// The time of the table's newest load.
     pub(super) t_max: Timestamp,
 }
 
@@ -103,6 +112,7 @@ impl ShardReader<'_> {
             AsOf::Now { clock } => page.as_ref().map_or(clock, |page| clock.max(page.newest())),
         };
 
+        // For a table, `slack` is its `keep` setting: how long replaced versions are retained.
         let is_before_keep = time < t_max - shape.slack;
         let in_force = page.as_ref().and_then(|page| page.version_at(time));
         let in_force = in_force.filter(|_| !(is_before_keep && enabled(Mutation::J7LimitOfWholeTable)));
@@ -111,8 +121,9 @@ impl ShardReader<'_> {
         let is_unknown = in_force.is_none() && (is_before_keep || is_full());
         let absent = if is_unknown { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
 
+        // A deletion or an expired version gives no row.
         let row = in_force.filter(|version| version.holds_at(table, time));
-        // Pages are checked when they are decoded.
+        // Unpacking cannot fail, because pages are checked when they are decoded.
         let values = row.and_then(|row| unpack_values(&table.row, row.words).ok()).unwrap_or_default();
         for result in results {
             let (value, status) = match values.get(*result) {
@@ -165,6 +176,7 @@ impl TableRowReader<'_> {
         let partition = PartitionId::of_table(view.source);
         let positions = self.frontiers.positions(state.frontier);
         let backfill = state.layout.plan.backfill().filter(|backfill| backfill.prepares(view.id));
+        // A backfill that is building this view has a cursor until it has caught up.
         let is_behind = positions.get(&partition).map_or(0, |position| position.next) < end
             || backfill.is_some_and(|backfill| backfill.cursor(partition, positions).is_some());
         (!is_behind).then_some(TablePlace { at, ladder: view.ladders.start, source: view.source })

@@ -1,5 +1,9 @@
 //! Translates rows decoded under an older plan for the pages of a newer one.
 //!
+//! A *plan* is the compiled definitions, numbered by its control index. A *page* is the state of one entity in one
+//! *ladder*, a series of tiles that each aggregate a slice of time. Each *column* of a ladder aggregates one *measure*
+//! (a filter and an input), from the control index `since` on.
+//!
 //! After a switch of plans, pages have only the new plan's columns, while records before the activation are still
 //! decoded under the old plan. Such a row feeds a column exactly if the column's `since` is at most the row's control
 //! index. The old plan then has the same measure under the same id.
@@ -28,6 +32,7 @@ pub(crate) struct RowTranslation {
 impl RowTranslation {
     /// The translation for rows of control index `index`; `None` if the ladder was added later.
     pub(crate) fn new(old: &ViewPlan, index: ControlIndex, new: &ViewPlan, ladder: &LadderPlan) -> Option<Self> {
+        // The first column counts the rows, and is as old as the ladder.
         let existed = ladder.columns.first().is_some_and(|rows| rows.since <= index);
         let known = |measure: usize| old.measures.iter().position(|other| other.id == new.measures[measure].id);
         let begun = || ladder.columns.iter().enumerate().filter(|(_, column)| column.since <= index);
@@ -41,6 +46,7 @@ impl RowTranslation {
 
     /// Returns the translated header and writes the numbers and texts to `values`.
     pub(crate) fn row(&self, old: &ViewPlan, row: &Row<'_>, values: &mut TranslatedValues) -> RowHead {
+        // Bit m of `present` is set if the row counts for measure m, and bit m of `bad` if its value is invalid.
         let bit = |bits: u64, measure: usize| bits >> measure & 1;
         let has_number = |measure: usize| {
             bit(row.head.present & !row.head.bad, measure) == 1 && old.measures[measure].value.is_some()
@@ -51,6 +57,7 @@ impl RowTranslation {
         let TranslatedValues { numbers, texts } = values;
         numbers.clear();
         texts.clear();
+        // The numbers of a table's row are its packed content, which is copied unchanged.
         if old.table.is_some() {
             numbers.extend(row.numbers);
         }
@@ -76,6 +83,8 @@ impl RowTranslation {
 /// For each of all views of `old`: its index in `new` and a translation per ladder, or `None` if it was removed.
 pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Option<RowTranslation>>)>> {
     let of_view = |(index, view): (usize, &ViewPlan)| {
+        // The views from `first_view` on are prepared views: hidden ones in which a backfill builds ladders for a
+        // served view.
         let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);
         let id = prepared_by.map_or(view.id, |backfill| backfill.served_id(view));
         let (at, target) = new.served_views().enumerate().find(|(_, other)| other.id == id)?;

@@ -1,5 +1,10 @@
 //! Decides when a new base (a full snapshot) replaces the deltas (incremental ones). The owner holds the whole range,
 //! so it writes a base instead of merging parts.
+//!
+//! A range's manifest lists its *parts*: the base first, and then the deltas. After a split, a range *inherits* the
+//! parts of the range that it was split from.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::limits::DELTAS_MAX;
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
@@ -42,9 +47,11 @@ impl SnapshotScope {
         if must_replace_parts(manifest, plan) {
             return Self::All;
         }
-        let is_small = |base: &SnapshotPart| manifest.bytes() - base.bytes <= base.bytes / 2;
+        let are_deltas_small = |base: &SnapshotPart| manifest.bytes() - base.bytes <= base.bytes / 2;
         match (next_delta_start(manifest), manifest.parts.first()) {
-            (None, Some(base)) if is_small(base) => Self::SinceBase(base.v.clone()),
+            // A base is due only because of the number of deltas. `base.v` has the offsets of the base.
+            (None, Some(base)) if are_deltas_small(base) => Self::SinceBase(base.v.clone()),
+            // A delta from `since`, or a base if that is `None`.
             (since, _) => since.into(),
         }
     }

@@ -1,5 +1,8 @@
 //! Rebuilds a range from its manifest and parts, outside its shard. The blocks of all parts are merged by key hash, so
 //! each entity is complete when it is passed on, and only one block of each part is decoded at a time.
+//!
+//! The *manifest* lists the *parts* of a snapshot: a full one, and then increments. A part has a *head* with positions,
+//! row counts and event ids, and *blocks* of *pages*, which are the state of the entities in order of key hash.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -46,6 +49,7 @@ impl PartCursor {
     fn new(name: &str, bytes: &Arc<[u8]>, range: RangeId) -> Result<Self, RebuildError> {
         let name = name.to_owned();
         let index = read_index(bytes).map_err(|error| RebuildError::Part { name: name.clone(), error })?;
+        // From the block with the range's first hash to the block with its last.
         let blocks = index.find(KeyHash(range.prefix)).unwrap_or(0)
             ..index.find(KeyHash(range.last())).map_or(0, |last| last + 1);
         Ok(Self { name, bytes: Arc::clone(bytes), index, range, blocks, pages: vec::IntoIter::default(), last: None })
@@ -124,9 +128,11 @@ impl RangeLoader {
             return Ok(Self::without_parts(empty, range, positions.clone()));
         }
 
+        // Install only the heads. The pages follow in slices.
         empty.install(&heads, &plan)?;
         let mut plans: Vec<Arc<Plan>> = heads.iter().filter_map(|part| plan(part.head.index)).collect();
-        // The manifest of an idle range may be ahead of its parts.
+        // The manifest of an idle range may be ahead of its parts. So advance first to the manifest's plan and
+        // positions, and then to the requested ones.
         for (plan, positions) in
             [(plan(manifest.index), &manifest.positions), (Some(Arc::clone(empty.plan())), positions)]
         {

@@ -25,7 +25,7 @@ pub struct SnapshotScheduler {
     /// The number of log records after which a range is due regardless of time.
     records: u64,
     schedules: BTreeMap<RangeId, RangeSchedule>,
-    /// When the node's record is due.
+    /// When the node record is due.
     record_due: MonotonicTime,
     /// When the pending write of the node record started.
     recording: Option<MonotonicTime>,
@@ -38,8 +38,9 @@ struct RangeSchedule {
     retry_at: MonotonicTime,
     /// When the running attempt started.
     begun: Option<MonotonicTime>,
-    /// When the latest durable state was captured; `applied` is the record count at that time.
+    /// When the latest durable state was captured.
     durable: MonotonicTime,
+    /// The number of applied log records at the start of the last completed attempt.
     applied: u64,
     /// The value of [`RangeSchedule::applied`] if the running attempt succeeds.
     applied_next: u64,

@@ -26,12 +26,12 @@ pub struct EvaluationTime {
     pub edge: EdgePrecision,
 }
 
-/// The newest event times of an entity's pages.
+/// The newest event times in an entity's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NewestEvents {
     /// The newest visible event.
     pub newest: Option<Timestamp>,
-    /// The newest event that is no longer a raw row.
+    /// The newest event that is already merged into a tile, the aggregate of a slice of time.
     pub newest_tiled: Option<Timestamp>,
 }
 

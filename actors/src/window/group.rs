@@ -1,6 +1,11 @@
 //! Groups of windows that are evaluated in one pass from newest to oldest. The *head* of a window is its recent end,
 //! and the *tail* its old end. The windows of a group share an *anchor*, which determines their head. A *hop* is the
 //! step in which an edge moves.
+//!
+//! The *reference time*, `from`, is the evaluation time minus the group's shift. *Panes* are disjoint windows of one
+//! hop each, such as each of the last seven days. A `LadderLevel` is just a pair of `hop` and `span`.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::ops::Range;
 
@@ -58,7 +63,7 @@ pub(crate) enum WindowTail {
     Level(LadderLevel),
     /// At `from - span`, rounded down if that hop has too many rows.
     Exact(LadderLevel),
-    /// At the start of the current calendar unit, or of the previous one.
+    /// At the start of the current calendar unit, or with `is_complete`, of the previous one.
     Calendar { units: CalendarUnits, is_complete: bool },
     /// At the start of the unit that contains `from - span`.
     UnitAgo { units: CalendarUnits, span: Span },
@@ -117,7 +122,7 @@ enum WindowHead {
     Calendar(CalendarWindow),
     /// The open or the last closed session. The group's tail is the lookback limit.
     Session { session: SessionWindow, is_last: bool },
-    /// At the evaluation time. The one window has all retained half-lives.
+    /// At the evaluation time. The group has a single decaying window with this half-life.
     HalfLives(Span),
 }
 
@@ -129,15 +134,18 @@ impl WindowAnchor {
     pub(super) fn of(window: Window, shift: WindowShift) -> (Self, Option<WindowTail>) {
         let (is_before, back) = match shift {
             WindowShift::Nothing => (false, None),
+            // Excludes the current event, by evaluating one tick earlier.
             WindowShift::Current => (true, None),
             WindowShift::Back(back) => (false, Some(back)),
         };
 
         let (head, tail) = match (window, back) {
+            // A finished tumbling or hopping window, whose end is `ago` before the last multiple of `every`.
             (Window::Complete { span, every, ago }, _) => {
                 let back = back.unwrap_or_default() + ago;
                 if span == every {
-                    // Panes of a series are whole hops apart, so those with the same remainder never overlap.
+                    // A tumbling window is a pane. Move the whole hops of its shift into the tail, and leave only the
+                    // remainder in the anchor. Panes with the same remainder never overlap, and so share a group.
                     let rest = Span(back.0 % every.0);
                     let tail = LadderLevel { hop: every, span: Span(back.0 - rest.0) + span };
                     (WindowHead::Panes { hop: every, back: rest }, Some(WindowTail::Level(tail)))

@@ -1,5 +1,7 @@
 //! The two wire formats of an [`AnswerTable`] between nodes. From format level 4 on, `PackedAnswers` sends the table in
 //! its packed form. At lower levels, the tokens come first, followed by each unpacked row with the index of its token.
+//!
+//! A row has the *readings* (feature values) of one entity, and its *token* is the offsets at which they were computed.
 
 use std::fmt;
 use std::sync::Arc;

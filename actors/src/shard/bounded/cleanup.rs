@@ -1,7 +1,10 @@
 //! Removes erased entities from the eviction store, in slices (PROTOCOLS X R6).
 //!
-//! Each record from before the erasure is read. One that contains an erased page is reloaded into memory, which drops
-//! that page and makes the record obsolete. Then the store copies the remaining records to new storage.
+//! The store has one *record* per evicted entity, with the *pages* of its state. Each record from before the erasure is
+//! read. One that contains an erased page is reloaded into memory, which drops that page and makes the record obsolete.
+//! Then the store copies the remaining records to new storage, so that no deleted bytes stay on disk.
+//!
+//! An erasure is identified by its index in the control log, so later erasures compare as greater.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Records which sources the pages of an evicted entity come from.
+//! Records which sources the pages (the units of state) of an evicted entity come from.
 //!
 //! Most entities share one of a few combinations, so an entry of the eviction index stores only a two-byte id.
 
@@ -16,7 +16,7 @@ const _: () = assert!(SOURCES_MAX <= u64::BITS as usize);
 pub(super) struct PageOrigins {
     /// One bit per source. A source keeps its id in all later plans.
     sources: u64,
-    /// Whether a page belongs to a prepared view.
+    /// Whether a page belongs to a prepared view, the hidden view that a backfill is building.
     pub(super) is_prepared: bool,
 }
 
@@ -34,6 +34,7 @@ impl PageOrigins {
 
     /// The event time that all of these sources have reached.
     pub(super) fn slowest_clock(self, clocks: &[Timestamp]) -> Timestamp {
+        // The ids from the lowest set bit to the highest.
         let ids = self.sources.trailing_zeros()..u64::BITS - self.sources.leading_zeros();
         let sources = ids.map(|id| SourceId(id as u16)).filter(|source| self.contains(*source));
         sources.map(|source| max_event_time(clocks, source)).min().unwrap_or(Timestamp::MIN)
@@ -56,6 +57,7 @@ impl OriginsTable {
             return *id;
         }
         let id = OriginsId(self.by_id.len() as u16);
+        // The id `u16::MAX` is never stored, so `get` resolves it to `ANY`.
         if id.0 < u16::MAX {
             self.by_id.push(origins);
             self.ids.insert(origins, id);

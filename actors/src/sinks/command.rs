@@ -1,4 +1,6 @@
 //! The commands that the sink engine sends to shards, the log, models and destinations. Each gets exactly one reply.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +36,8 @@ pub enum SinkCommand {
         tasks: Vec<RangeTask>,
     },
     Predict(SinkTicket, SinkBatch),
-    /// Initialize this node's transactional producer, fence those of `fence`, then read the committed positions.
+    /// Initialize this node's transactional Kafka producer, fence the producers of the nodes in `fence`, then read the
+    /// committed positions.
     Open {
         ticket: SinkTicket,
         sink: Arc<SinkPlan>,
@@ -80,6 +83,7 @@ impl SinkError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RangeGrant {
     pub range: RangeId,
+    /// The number of this ownership of the range, which rises with each new owner.
     pub epoch: Epoch,
     /// Distinguishes two periods of one epoch, before and after a cancelled transfer or a restart of the shard.
     pub(super) since: MonotonicTime,

@@ -21,7 +21,8 @@ const WRITE_EVERY: Span = Span::seconds(1);
 /// The size at which an object ends. With one more record it is still far below the limit of the codec.
 const OBJECT_BYTES: usize = 1 << 20;
 
-/// A dead letter that only names the trigger of a record.
+/// A dead letter that only names the trigger of a record: the offset of its event, or else the last tick of its
+/// interval.
 pub(super) fn without_values(record: &SinkRecord, reason: SinkFailure, explanation: &str) -> SinkDeadLetter {
     let content = match record.event {
         Some(event) => DeadLetterContent::Events(event.partition, event.offset..event.offset + 1),
@@ -84,15 +85,17 @@ impl DeadLetterQueue {
     pub(super) fn tick(&mut self, sink: &str, context: &mut TickContext<'_>) {
         let is_due = self.bytes >= OBJECT_BYTES || self.last_write.is_none_or(|last| context.now - last >= WRITE_EVERY);
         if self.writing.is_none() && !self.waiting.is_empty() && is_due {
+            // Take about `OBJECT_BYTES` from the front of the queue.
             let mut object = SinkDeadLetters::default();
-            let rest = self.bytes.saturating_sub(OBJECT_BYTES);
-            while self.bytes > rest
+            let bytes_to_leave = self.bytes.saturating_sub(OBJECT_BYTES);
+            while self.bytes > bytes_to_leave
                 && let Some(next) = self.waiting.pop_front()
             {
                 self.bytes -= bytes(&next);
                 object.0.push(next);
             }
 
+            // Erased dead letters are not written, but still count, so that `stored` can reach `added`.
             let count = object.0.len() as u64;
             object.0.retain(|dead| !is_erased_dead_letter(&context.history.latest().plan, context.history, sink, dead));
             let Ok(body) = codec::encode(&object) else {

@@ -87,6 +87,7 @@ pub fn message_key(record: &SinkRecord) -> String {
 #[must_use]
 pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'static str, String)> {
     let source = plan.source(sink.source).map_or("", |source: &SourcePlan| &source.name);
+    // Builds JSON such as `{"payments":{"0":17,"1":42}}`.
     let mut offsets = format!("{{\"{source}\":{{");
     for (at, (partition, next)) in
         record.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source).enumerate()
@@ -102,9 +103,11 @@ pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'stat
         ("featuregrid-epoch", record.epoch.0.to_string()),
     ];
     headers.extend(revision(record).map(|revision| ("featuregrid-revision", revision)));
+    // A sink that reads a table or a joined view records the time and offsets of each read, for training sets.
     if let Some(slot) = sink.tokens {
         headers.push((SinkPlan::TOKENS, to_text(&record.values[slot])));
-        // Owners send a backlog at different speeds, so a source over this topic would find events late (trace J8).
+        // Nodes send a backlog at different speeds, so a source that reads this topic would reject events as late. This
+        // header exempts them from that check (trace J8).
         if sink.is_transactional() {
             headers.push(("featuregrid-admit", "1".to_owned()));
         }
@@ -148,7 +151,7 @@ pub fn count_entries(counts: &ValueCounts) -> impl Iterator<Item = (String, u64)
     counts.values.iter().map(|(value, count)| (to_text(value), *count)).chain(other)
 }
 
-/// The approximate size of a record in memory.
+/// The approximate size of a record in memory. The constants are rough allowances for overhead.
 #[must_use]
 pub fn memory_bytes(record: &SinkRecord) -> usize {
     fn bytes(value: &Value) -> usize {

@@ -1,5 +1,8 @@
 //! The sink engine drives all sinks of a node, with one runner per sink and one predictor per model. The engine does no
 //! I/O: the caller ticks it after replies and about every 10 ms, and performs the commands that it returns.
+//!
+//! A *ticket* matches a reply to its command. A *position* tells how far a sink has delivered the records of a range.
+//! *Pacing* delays ingest so that it does not get too far ahead of the sinks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +27,11 @@ use crate::replicas::ReplicaView;
 pub struct SinkEnvironment<'a> {
     pub now: MonotonicTime,
     pub wall: Timestamp,
+    /// The current and all earlier definitions.
     pub history: &'a Arc<ActivationHistory>,
+    /// Which ranges this node holds and owns.
     pub view: &'a ReplicaView,
+    /// The recent events and the pacing state, shared with the log readers.
     pub feed: &'a mut SinkFeed,
 }
 
@@ -60,6 +66,7 @@ pub struct SinkEngine {
     predictors: BTreeMap<String, ModelPredictor>,
     positions: PositionStore,
     tickets: RequestIdAllocator,
+    /// The tickets from `request_receipt` whose records are delivered.
     receipts: Vec<SinkTicket>,
     ticked: Option<MonotonicTime>,
     /// When the first replicas were restored.
@@ -139,6 +146,7 @@ impl SinkEngine {
     }
 
     fn redefine(&mut self, plan: &Arc<Plan>) {
+        // A different `since` means that the sink was removed and added again.
         self.runners.retain(|name, runner| plan.sink(name).is_some_and(|sink| sink.since == runner.sink().since));
         self.predictors.retain(|name, known| {
             plan.sink(name).is_some_and(|sink| sink.columns() == known.sink.columns() && sink.model == known.sink.model)
@@ -150,6 +158,7 @@ impl SinkEngine {
             runner
                 .and_modify(|runner| runner.redefine(Arc::clone(&evaluator)))
                 .or_insert_with(|| SinkRunner::new(evaluator));
+            // Sinks can share a model, and only the sink that declares it gets a predictor.
             if let Some(model) = sink.model.as_ref().filter(|model| model.sink == sink.name) {
                 self.predictors
                     .entry(sink.name.clone())
@@ -198,7 +207,8 @@ impl SinkEngine {
         }
     }
 
-    /// Adds logged reads or replayed dead letters, which were made for `sink`. Returns whether there was room.
+    /// Adds logged reads or replayed dead letters, which were made for `sink`. Returns `false` if there is no room, or
+    /// if the sink was removed or its record layout (`slots`) has changed.
     pub fn submit(&mut self, now: MonotonicTime, sink: &SinkPlan, outcomes: Vec<TriggerOutcome>) -> bool {
         let runner = self.runners.get_mut(&sink.name);
         let Some(runner) =
@@ -252,6 +262,7 @@ impl SinkEngine {
     /// Evaluates nothing more, and sends what is buffered without delay. Returns whether that is done.
     pub fn stop(&mut self) -> bool {
         self.is_stopping = true;
+        // Done when all position changes are stored and all buffers are empty.
         self.positions.stored == self.positions.changes
             && self.runners.values().all(|runner| runner.outbox.bytes() == 0)
     }

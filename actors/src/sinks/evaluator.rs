@@ -1,5 +1,11 @@
 //! Computes sink records from the state of a shard. `events` computes the record that an event triggers, `scan` those
 //! of all entities of a range, and `values` fills the slots of a record.
+//!
+//! A sink's *own views* are those of its entity. A sink with an *interval* sends a record per entity at the end of each
+//! interval, which is then *closed*. A *cache* is a destination (Redis) that stores only the newest record of each key.
+//! A time is *out of range* if it is more than the source's `slack` before `t_max`, its maximum event time.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 mod events;
 mod scan;
@@ -36,6 +42,7 @@ pub struct SinkEvaluator {
 #[derive(Clone, Debug)]
 pub struct RangeTask {
     pub grant: RangeGrant,
+    /// Orders the records of one owner, so that a cache can reject outdated ones.
     pub(super) sequence: u64,
     /// The sink's position after this task. The range must have reached these offsets.
     pub(super) position: SinkPosition,
@@ -100,6 +107,7 @@ struct RangeContext<'a> {
 impl RangeContext<'_> {
     /// An evaluation time after all events and closed intervals, which never decreases (trace S11).
     fn newest_time(&self) -> Timestamp {
+        // The end of the interval that is being sent, or else of the last closed one.
         let closed =
             self.task.position.interval.map(|progress| progress.closing.map_or(progress.closed, |(end, _)| end));
         closed.unwrap_or(Timestamp::MIN).max(self.t_max + Span::TICK)
@@ -123,6 +131,7 @@ impl SinkEvaluator {
             RangeWork::Events(triggers) => triggers.iter().map(|trigger| trigger.row.head.hash).collect(),
             RangeWork::Scan(scan) => {
                 let views: Vec<usize> = self.sink.own_views().map(|view| view.view).collect();
+                // The extra hash tells where the next slice of the scan begins.
                 shard.directory().hashes_from(task.grant.range, &views, scan.from, scan::SLICE_ENTITIES + 1)
             }
         }
@@ -135,7 +144,8 @@ impl SinkEvaluator {
         let mut offsets = offsets(positions);
         offsets.0.retain(|partition, _| partition.source() == self.sink.source);
 
-        // A partition is missing from the state until its first frame.
+        // A partition is missing from the state until it has had input, so ignore cursors without any event (`max` is
+        // `MIN`).
         let is_behind = task
             .position
             .cursors
@@ -189,8 +199,8 @@ impl SinkEvaluator {
         }
 
         let before = record.at - Span::TICK;
-        // Fills the current or the previous values. Returns the earliest effective evaluation time, or `None` if out of
-        // range.
+        // Fills the current values, or the previous ones, with which a sink detects changes. Returns the earliest
+        // effective evaluation time, or `None` if out of range.
         let mut read = |record: &mut SinkRecord, at: Timestamp, is_previous: bool| {
             let mut earliest = at;
             for view in self.sink.own_views() {

@@ -28,8 +28,10 @@ pub(super) struct TriggerRow {
     pub(super) partition: PartitionId,
     pub(super) head: RowHead,
     pub(super) key: Vec<u8>,
+    /// The view under which the event's id is checked for duplicates.
     pub(super) view: ViewId,
     pub(super) id: Option<EventId>,
+    /// The trace header and the event's fields, packed into one string.
     pub(super) texts: String,
 }
 
@@ -54,12 +56,14 @@ impl TriggerChunk {
     ) -> Self {
         let plan = history.plan_at(partition, chunk.from);
         let rows = chunk.rows.iter().filter_map(|row| {
+            // Trigger rows use the view indexes from `first_trigger` on, one per sink. All other rows are skipped.
             let sink = plan.sinks.get(usize::from(row.head.view).checked_sub(plan.first_trigger())?)?;
             Some(Arc::new(TriggerRow {
                 sink: Arc::clone(sink),
                 partition,
                 head: *row.head,
                 key: row.key.to_vec(),
+                // The first number of a trigger row is its view id.
                 view: ViewId(*row.numbers.first()? as u64),
                 id: row.id.copied(),
                 texts: row.texts.packed().to_owned(),
@@ -102,8 +106,10 @@ type ChunkKey = (PartitionId, Offset, u64);
 pub struct SinkFeed {
     /// The state of the log's partitions, which the caller updates before each tick.
     pub partitions: BTreeMap<PartitionId, SourcePartition>,
+    /// How far the ingest of each source may run ahead of the sinks.
     pub(super) sources: BTreeMap<SourceId, SourcePace>,
-    /// How far frames were handed to the shards. After a split, the entry of a parent counts until its child has one.
+    /// How far the rows of each partition were handed to the shards. After a range is split, the entry of the parent
+    /// applies until its child has one.
     applied: BTreeMap<(RangeId, PartitionId), LogCursor>,
     recent: BTreeMap<ChunkKey, TriggerChunk>,
     oldest_first: VecDeque<ChunkKey>,
@@ -161,6 +167,7 @@ impl SinkFeed {
 
     /// The recent chunks that end after `next`, in order of their ends.
     pub(super) fn chunks_after(&self, partition: PartitionId, next: Offset) -> impl Iterator<Item = &TriggerChunk> {
+        // The greatest serial number in the lower bound excludes the chunks that end exactly at `next`.
         self.recent.range((partition, next, u64::MAX)..=(partition, Offset::MAX, u64::MAX)).map(|(_, chunk)| chunk)
     }
 }

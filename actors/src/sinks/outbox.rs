@@ -1,8 +1,10 @@
 //! Buffers the records of a sink from evaluation to acknowledgement, in order. Among them are *checkpoints*: the
 //! positions that may be stored once all earlier records are delivered.
 //!
-//! An entry passes four queues: it waits for its prediction, for a batch (`batch`), for the destination, and, if it is
-//! a checkpoint, for the dead letters before it.
+//! An entry passes four queues: it waits for its prediction (`scoring`), for a batch (`ready`), for the destination
+//! (`batch`), and, if it is a checkpoint, for the dead letters before it to be stored (`delivered`).
+//!
+//! A *grant* is an uninterrupted period in which this node may send the records of a range.
 
 mod batch;
 
@@ -46,7 +48,7 @@ impl Entry {
             Self::Record { record, .. } => memory_bytes(record),
             Self::Checkpoint(checkpoint, _) => {
                 // An estimate, in which a position that adjacent ranges share is counted only one time.
-                let distinct = checkpoint.chunk_by(|one, other| Arc::ptr_eq(&one.1, &other.1));
+                let distinct = checkpoint.chunk_by(|(_, one), (_, other)| Arc::ptr_eq(one, other));
                 size_of_val(&checkpoint[..]) + distinct.map(|run| 256 + 32 * run[0].1.cursors.len()).sum::<usize>()
             }
         }
@@ -134,6 +136,7 @@ impl SinkOutbox {
     /// Drops the records and positions whose grants are no longer valid. A batch in flight is left to finish; call this
     /// again after it has failed.
     pub(super) fn retain(&mut self, is_valid: impl Fn(&RangeGrant) -> bool) {
+        // A batch has a ticket while it is in flight.
         let unsent = self.batch.as_mut().filter(|batch| batch.ticket.is_none()).map(|batch| &mut batch.entries);
         for queue in [&mut self.scoring, &mut self.ready].into_iter().chain(unsent) {
             queue.retain_mut(|entry| {
@@ -142,6 +145,7 @@ impl SinkOutbox {
                 }
                 self.bytes -= entry.bytes();
                 let Entry::Checkpoint(checkpoint, _) = entry else {
+                    // The next grant of the range triggers this record again, so it must not be counted twice.
                     self.counts.triggered -= 1;
                     return false;
                 };
@@ -198,6 +202,7 @@ impl SinkOutbox {
                 self.fail(of_record(record, SinkFailure::Model, why.clone()));
                 return false;
             }
+            // Under any other error policy, the record continues without a prediction.
             _ => {}
         }
 

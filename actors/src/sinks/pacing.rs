@@ -1,6 +1,12 @@
 //! Slows the ingest of a backlog to the speed of the sinks. Values can be computed only within `slack` of the newest
 //! applied event, so a frame of rows is *held* while it is more than half of `slack` ahead of events that a sink has
 //! yet to evaluate (trace S7). A sink that is too slow uses up its *credit*, and frames then stop waiting for it.
+//!
+//! A frame that may be applied is *admitted*. A sink's *limit* is the newest event time that it admits. A range's
+//! *position* is how far the sink has evaluated it: for each partition, a cursor with the `next` offset and the `max`
+//! event time before it. `Timestamp::MIN` as an event time means that there has been no event.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -31,13 +37,14 @@ pub(super) struct EvaluatedUpTo {
     pub(super) source: SourceId,
     pub(super) slack: Span,
     pub(super) cursors: BTreeMap<PartitionId, LogCursor>,
-    /// The end of the oldest interval that is not sent.
+    /// The end of the oldest interval that is not sent, or `Timestamp::MAX` if there is none.
     pub(super) interval: Timestamp,
     pub(super) unreached: Option<Box<UnreachedPosition>>,
 }
 
-/// A range is evaluated only when its state has reached its position in all partitions. So the frames before that
-/// position must not wait for it, however old its next events in another partition are (trace S20).
+/// A sink position that is ahead of its range's state, as after a restart. The range is evaluated only when its state
+/// has reached that position in all partitions. So the frames before the position must not wait for the range, or the
+/// two would deadlock (trace S20).
 #[derive(Clone, Debug)]
 pub(super) struct UnreachedPosition {
     /// The earliest position that has held frames before it.
@@ -85,6 +92,7 @@ impl SinkFeed {
 
         let pace = &self.sources[&source];
         let is_within = |sinks: &Vec<EvaluatedUpTo>| sinks.iter().all(|sink| time <= self.time_limit(sink, wall));
+        // Admit a frame that is no newer than an admitted one, or that is within the limits of all sinks.
         if !(pace.has_reached(time) || pace.sinks.as_ref().is_some_and(is_within) || enabled(Mutation::S7NoPacing)) {
             return false;
         }
@@ -125,20 +133,24 @@ impl SinkFeed {
         held.max().filter(|_| !enabled(Mutation::S20PacesBeforePosition))
     }
 
-    /// The newest event time that leaves a sink's work within reach. The earliest waiting frame is always within it
-    /// when all before it is evaluated, so pacing cannot deadlock.
+    /// The newest event time that can be applied while the sink's pending events stay within `slack`. The limit
+    /// includes the earliest waiting frame as soon as all earlier events are evaluated, so pacing cannot deadlock.
     pub(super) fn time_limit(&self, sink: &EvaluatedUpTo, wall: Timestamp) -> Timestamp {
         // The time of the next unevaluated events in each partition that has any.
         let pending = sink.cursors.iter().filter_map(|(id, cursor)| {
             let log = self.partitions.get(id).filter(|log| !log.is_halted)?;
             let admitted = self.sources.get(&sink.source).and_then(|pace| pace.ends.get(id)).copied().unwrap_or(0);
             let is_at_end = cursor.next >= log.end.max(admitted) && wall - log.sampled_at <= SAMPLE_AGE_MAX;
+            // Use the applied chunk at the cursor, or else the frame that is held there. If the next events have not
+            // been read yet, use the cursor's own time.
             let applied = self.chunks_after(*id, cursor.next).next().filter(|chunk| chunk.from <= cursor.next);
             let next = applied.map(|chunk| chunk.end.max).or_else(|| self.held_at(*id, cursor.next));
             next.or((!is_at_end).then_some(cursor.max))
         });
 
+        // An unsent interval is pending too. `chunk_span` is the most event time that one frame may cover.
         let limit = pending.fold(sink.interval + chunk_span(sink.slack), Timestamp::min) + Span(sink.slack.0 / 2);
+        // Raise the limit to admit the frames before an unreached position, as far as the other ranges allow.
         let needed = |unreached: &UnreachedPosition| {
             Some(self.held_before(&unreached.position)?.min(self.time_limit(&unreached.others, wall)))
         };
@@ -204,7 +216,8 @@ impl HeldFrames {
         self.0.len() >= HELD_FRAMES_MAX
     }
 
-    /// Whether a message is one frame too many, and must be dropped as if the network had lost it.
+    /// Whether a message is one frame too many, and must be dropped as if the network had lost it. A frame from before
+    /// the first held one is always accepted.
     #[must_use]
     pub fn refuses(&self, message: &FeedMessage) -> bool {
         let FeedMessage::ToReceiver { message: ToReceiver::Frame(frame), .. } = message else { return false };

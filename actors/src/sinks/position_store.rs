@@ -41,6 +41,7 @@ pub(super) struct PositionStore {
     pub(super) stored: u64,
     /// The running write, and the value of `changes` that it stores.
     writing: Option<(ConditionalWrite, u64)>,
+    /// The version of this node's object that the next write expects.
     condition: PutCondition,
     last_write: MonotonicTime,
     is_urgent: bool,
@@ -65,6 +66,7 @@ impl PositionStore {
         }
     }
 
+    /// The positions of one sink, by range. `since` distinguishes a sink that was removed and added again.
     pub(super) fn table(&mut self, sink: &SinkPlan) -> &mut PositionTable {
         self.known.0.entry((sink.name.clone(), sink.since)).or_default()
     }
@@ -154,7 +156,8 @@ impl PositionStore {
                 self.stored = changes;
                 self.retry.succeed();
             }
-            // Another incarnation of this node has written it.
+            // Another process of this node, such as the one before a restart, has written the object. Merge it and
+            // retry.
             Some(WriteVerdict::Lost { found: Some(object) }) => {
                 self.merge(now, &ObjectKey::SinkPositions(self.me), object);
                 self.condition = PutCondition::Matches(object.etag.clone());
@@ -180,7 +183,8 @@ impl PositionStore {
     }
 }
 
-/// Applies a checkpoint to `table`, except to ranges that have a position from a later epoch.
+/// Applies a checkpoint to `table`, except to ranges that have a position from a later owner. Versions compare first by
+/// epoch, which rises with each owner, and then by sequence.
 fn advance(writer: NodeId, table: &mut PositionTable, checkpoint: &SinkCheckpoint) {
     for (RangeGrant { range, epoch, .. }, position) in checkpoint {
         let before = table.0.get(range).map(|(version, _)| *version);

@@ -26,9 +26,11 @@ pub(super) type PendingPrediction = Arc<OnceLock<Result<f64, String>>>;
 /// The id of a record and the position of its event, which distinguishes its revisions.
 type RecordIdentity = (String, Option<Position>);
 
+/// The request for the prediction of one record.
 #[derive(Debug)]
 struct Question {
     record: Arc<SinkRecord>,
+    /// This node's right to send for the record's range; `None` if the record belongs to no range.
     grant: Option<RangeGrant>,
     deadline: MonotonicTime,
     /// How long the question stays open after its deadline. Zero unless its batch caused an internal error of the
@@ -71,6 +73,7 @@ impl ModelPredictor {
         grant: Option<RangeGrant>,
     ) -> PendingPrediction {
         let identity = (record.id.clone(), record.event);
+        // Share a pending or successful prediction, but ask again after a failure.
         if let Some(known) = self.shared.get(&identity).filter(|known| known.get().is_none_or(Result::is_ok)) {
             return Arc::clone(known);
         }
@@ -139,7 +142,8 @@ impl ModelPredictor {
     pub(super) fn on_reply(&mut self, now: MonotonicTime, ticket: SinkTicket, reply: &Result<Vec<f64>, SinkError>) {
         let Some(mut questions) = self.in_flight.remove(&ticket) else { return };
         let is_internal = matches!(reply, Err(SinkError::Internal(_)));
-        let is_searching = is_internal && questions.iter().any(|question| question.deadline <= now);
+        let is_bisecting = is_internal && questions.iter().any(|question| question.deadline <= now);
+        // An internal error extends the deadline, to leave time for bisecting. A refusal leaves the extension as it is.
         if !matches!(reply, Err(SinkError::Permanent(..))) {
             let search_time = if is_internal { self.model.retry_for.max(SEARCH_TIME_MIN) } else { Span(0) };
             for question in &mut questions {
@@ -155,7 +159,7 @@ impl ModelPredictor {
                     let _ = question.answer.set(Ok(*value));
                 }
             }
-            Err(SinkError::Unavailable(why) | SinkError::Internal(why)) if !is_searching => {
+            Err(SinkError::Unavailable(why) | SinkError::Internal(why)) if !is_bisecting => {
                 self.retry.fail(now, why.clone());
                 self.failed.push_back(questions);
             }

@@ -1,8 +1,13 @@
 //! Runs one sink on one node, with a cursor per owned range and one evaluation in flight for all of them. A *grant* is
 //! an uninterrupted period in which the node may send the records of a range.
 //!
+//! Records are triggered by events, or by a *scan* of all entities: at the end of an interval, which is then *closed*,
+//! or for a *resend*. The records wait in the outbox, followed by a *checkpoint* with the positions after them.
+//!
 //! `start` begins ranges at their positions, `events` and `intervals` plan the next tasks, and `progress` reports how
 //! far they are.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 mod events;
 mod intervals;
@@ -113,11 +118,13 @@ impl SinkRunner {
         let shape =
             |sink: &SinkPlan| (sink.slots.clone(), sink.model.clone(), sink.is_transactional(), sink.is_cache());
         if shape(self.sink()) != shape(&evaluator.sink) {
+            // Only records from the event log can be evaluated again. Logged reads are lost.
             let lost = if self.sink().follows_log() { 0 } else { self.outbox.counts().waiting };
             self.restart();
             self.outbox.count_dropped(lost);
         }
 
+        // Forget the entities that the new definitions erase.
         let since = self.evaluator.plan.index;
         for cursor in self.cursors.values_mut().filter(|_| evaluator.plan.erasures.last_index() > since) {
             for entities in [Arc::make_mut(&mut cursor.expired), &mut cursor.expiring] {
@@ -148,6 +155,7 @@ impl SinkRunner {
 
     /// Sends and evaluates what is due. Returns how far the sink has evaluated, if frames must wait for it.
     pub(super) fn tick(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
+        // A sink that logs reads has no ranges or positions, and only drains its outbox.
         if !self.sink().follows_log() {
             self.outbox.advance(&self.evaluator, context);
             self.outbox.send(&self.evaluator, context);
@@ -160,7 +168,7 @@ impl SinkRunner {
         if may_send {
             self.outbox.send(&self.evaluator, context);
             let has_room = self.outbox.bytes() < context.buffer_bytes && !context.is_stopping;
-            // The frames of a backlog wait for the evaluation, so a pause would collect no more events.
+            // Skip the pause while ingest waits for the sinks, because no more events would arrive during it.
             let is_due = self.next_evaluation <= context.now || context.feed.is_holding();
             if has_room && self.evaluation.is_none() && is_due {
                 self.evaluate(context);
@@ -170,8 +178,8 @@ impl SinkRunner {
     }
 
     fn evaluate(&mut self, context: &mut TickContext<'_>) {
-        // The first interval is fixed before any event is evaluated. Until then an older event would correct nothing,
-        // and frames would not wait for that interval.
+        // `plan_scans` must choose a range's first interval before any event is evaluated. Otherwise a late event would
+        // trigger no correction, and ingest would not wait for that interval.
         if self.sink().interval.is_some() && self.cursors.values().any(|cursor| cursor.position.interval.is_none()) {
             self.scans_next = true;
         }
@@ -220,11 +228,13 @@ impl SinkRunner {
         mut model: Option<&mut ModelPredictor>,
     ) {
         let Some(PendingEvaluation { began, index, unchanged, .. }) = self.evaluation.take() else { return };
+        // `evaluate` has flipped `scans_next`, so false means that this was a scan. Scans continue without a pause.
         let has_scanned = !self.scans_next && !evaluations.is_empty();
         self.next_evaluation = if has_scanned { now } else { began + EVALUATE_EVERY };
 
         let mut checkpoint = SinkCheckpoint::new();
         for RangeEvaluation { range, position, outcomes, expiring } in evaluations.into_iter().chain(unchanged) {
+            // Discard the result if the range was lost, or granted anew, during the evaluation.
             let Some(cursor) = self.cursors.get_mut(&range).filter(|cursor| cursor.grant.since <= began) else {
                 continue;
             };
@@ -239,6 +249,7 @@ impl SinkRunner {
 
             let expiring = expiring.into_iter().filter(|key| !self.evaluator.is_entity_erased(key, index));
             cursor.expiring.extend(expiring.map(|key| (KeyHash::of(&key), key)));
+            // When an interval closes, the entities in `expiring` become due in the next one.
             if position.interval.map(|progress| progress.closed)
                 != cursor.position.interval.map(|progress| progress.closed)
             {
@@ -256,6 +267,7 @@ impl SinkRunner {
     }
 
     pub(super) fn on_sent(&mut self, now: MonotonicTime, reply: Result<Vec<DeliveryOutcome>, String>) {
+        // If a transaction's outcome is unknown, only the committed positions tell where to continue.
         let is_undecided = reply.is_err() && self.sink().is_transactional();
         let has_remainder = self.outbox.on_sent(now, &self.evaluator.sink, reply);
         if has_remainder {
@@ -267,6 +279,7 @@ impl SinkRunner {
     }
 }
 
+/// The cursor of `position` in a partition, or the partition's start if it has none.
 fn cursor_in(position: &SinkPosition, partition: PartitionId, feed: &SinkFeed) -> LogCursor {
     let start = || LogCursor { next: feed.partitions.get(&partition).map_or(0, |log| log.start), max: Timestamp::MIN };
     position.cursors.get(&partition).copied().unwrap_or_else(start)

@@ -26,6 +26,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
     let fields = sink.columns().iter().map(|column| {
         let of = match column.of {
             ResultType::Scalar(of) => scalar(of),
+            // Only a native list may have null items.
             ResultType::List(of) if of.is_native => json!({ "type": "array", "items": ["null", scalar(of.item)] }),
             ResultType::List(of) => json!({ "type": "array", "items": scalar(of.item) }),
             ResultType::Vector(_) => json!({ "type": "array", "items": "float" }),
@@ -42,7 +43,7 @@ pub fn write_record(columns: &[SinkSlot], values: &[Value], out: &mut Vec<u8>) -
 }
 
 fn write_optional(of: ResultType, value: &Value, out: &mut Vec<u8>) -> Result<(), SinkError> {
-    // The branch of the union with null.
+    // The branch of the union: 0 for null, and 1 for a value.
     write_long((*value != Value::Null).into(), out);
     write_value(of, value, out)
 }
@@ -52,7 +53,7 @@ fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) -> Result<(), S
         Value::Null => {}
         Value::Bool(truth) => out.push((*truth).into()),
         Value::Int(unscaled) | Value::Decimal { unscaled, .. } if matches!(of.item(), ValueType::Decimal(_)) => {
-            // Two's complement, with one sign bit at least.
+            // Big-endian two's complement, without the leading bytes that only repeat the sign bit.
             let redundant = (unscaled.leading_zeros().max(unscaled.leading_ones()) - 1) / 8;
             write_bytes(&unscaled.to_be_bytes()[redundant as usize..], out);
         }
@@ -72,6 +73,7 @@ fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) -> Result<(), S
             }
         }
         Value::Vector(numbers) => {
+            // One block with all numbers, and then the empty block.
             write_long(numbers.len() as i64, out);
             out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()).chain([0]));
         }

@@ -13,6 +13,10 @@ use crate::sinks::SinkError;
 /// The field numbers in use: above Protobuf's reserved numbers, and with tags of at most four bytes.
 const NUMBERS: std::ops::Range<u64> = 20_000..1 << 25;
 
+/// The wire types, which are the low three bits of a tag. A varint has wire type 0.
+const WIRE_FIXED_64: u64 = 1;
+const WIRE_LENGTH_DELIMITED: u64 = 2;
+
 #[must_use]
 pub fn field_numbers(columns: &[SinkSlot]) -> Vec<u64> {
     let mut numbers = Vec::new();
@@ -39,7 +43,7 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
     let fields =
         sink.columns().iter().zip(field_numbers(sink.columns())).map(|(SinkSlot { name, of }, number)| match *of {
             ResultType::Scalar(of) => format!("  optional {} {name} = {number};\n", scalar(of)),
-            // A repeated field has no nulls, so each item that may be one is a message.
+            // A native list may have null items, but a repeated field cannot, so each item is wrapped in a message.
             ResultType::List(of) if of.is_native => format!(
                 "  message ItemOf_{name} {{ optional {} value = 1; }}\n  repeated ItemOf_{name} {name} = {number};\n",
                 scalar(of.item)
@@ -89,7 +93,7 @@ fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> 
             _ => write_int(number, to_i64(*int)?, out),
         },
         Value::Float(float) => {
-            varint::put(out, u128::from(number << 3 | 1));
+            varint::put(out, u128::from(number << 3 | WIRE_FIXED_64));
             out.extend(float.to_le_bytes());
         }
         Value::Timestamp(at) => write_bytes(number, &timestamp(at.0), out),
@@ -99,6 +103,7 @@ fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> 
             write_bytes(number, &numbers.iter().flat_map(|float| float.to_le_bytes()).collect::<Vec<_>>(), out)
         }
         Value::Counts(counts) => {
+            // A map entry is a message with the key in field 1 and the value in field 2.
             for (name, count) in count_entries(counts) {
                 let mut entry = Vec::new();
                 write_bytes(1, name.as_bytes(), &mut entry);
@@ -114,6 +119,7 @@ fn write_field(number: u64, of: ValueType, value: &Value, out: &mut Vec<u8>) -> 
 #[must_use]
 pub fn timestamp(micros: i64) -> Vec<u8> {
     let mut message = Vec::new();
+    // Field 1 has the seconds, and field 2 the nanoseconds. Protobuf omits fields that are zero.
     let fields = [(1, micros.div_euclid(1_000_000)), (2, micros.rem_euclid(1_000_000) * 1000)];
     for (number, value) in fields {
         if value != 0 {
@@ -129,7 +135,7 @@ fn write_int(number: u64, value: i64, out: &mut Vec<u8>) {
 }
 
 fn write_bytes(number: u64, bytes: &[u8], out: &mut Vec<u8>) {
-    varint::put(out, u128::from(number << 3 | 2));
+    varint::put(out, u128::from(number << 3 | WIRE_LENGTH_DELIMITED));
     varint::put(out, u128::from(bytes.len() as u64));
     out.extend_from_slice(bytes);
 }

@@ -1,5 +1,9 @@
 //! Computes the sink record that one event triggers. A late event may also trigger a *correction*: a new record for an
 //! interval that was already sent.
+//!
+//! A *trigger row* carries the event's key and the fields that the sink needs. A record stores its values in *slots*.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -42,6 +46,7 @@ impl SinkEvaluator {
             Some(end) => SinkRecord { is_correction: true, ..self.new_record(interval_id(key, end), key.clone(), end) },
             None => {
                 let id = event_id(trigger.topic, *partition, head.place);
+                // Evaluate one tick after the event, so that the features include it.
                 SinkRecord { at: head.ts + Span::TICK, ..self.new_record(id, key.clone(), head.ts) }
             }
         };
@@ -55,6 +60,7 @@ impl SinkEvaluator {
             return Some(TriggerOutcome::Failed(without_values(&record, reason, &why)));
         }
 
+        // Check the conditions that need only the event before reading any features.
         Some(if self.passes(&record, ConditionStage::Event) {
             self.complete(context, record)
         } else {
@@ -65,6 +71,7 @@ impl SinkEvaluator {
     /// Writes the event's fields into the record. Fields are matched by name, because the row may have been decoded
     /// under earlier definitions (trace S9).
     fn fill_inputs(&self, row: &TriggerRow, record: &mut SinkRecord) -> Result<(), (SinkFailure, String)> {
+        // In a trigger row, `bad` is set if the fields were too large to carry.
         if row.head.bad != 0 {
             return Err((
                 SinkFailure::TooLarge,
@@ -72,6 +79,7 @@ impl SinkEvaluator {
             ));
         }
 
+        // The first text is the trace header, or empty. One text for each input of `row.sink` follows.
         let mut texts = PackedTexts::of(&row.texts);
         record.traceparent = texts.next().filter(|text| !text.is_empty()).map(str::to_owned);
 

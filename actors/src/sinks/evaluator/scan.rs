@@ -23,11 +23,13 @@ pub(in crate::sinks) struct EntityScan {
     pub(in crate::sinks) from: KeyHash,
     /// From the end of the last closed interval to that of this one; `None` for a resend.
     pub(in crate::sinks) interval: Option<Range<Timestamp>>,
-    /// Entities that are due for their last record, although their pages may be gone.
+    /// Entities that are due for their last record, although their state may have expired.
     pub(in crate::sinks) expired: Arc<BTreeSet<(KeyHash, Vec<u8>)>>,
 }
 
 impl SinkEvaluator {
+    /// Evaluates one slice. `hashes` are the next key hashes in ascending order, with one more than a slice if the scan
+    /// continues.
     pub(super) fn scan(
         &self,
         context: &mut RangeContext<'_>,
@@ -46,13 +48,15 @@ impl SinkEvaluator {
         keys.retain(|(hash, _)| next.is_none_or(|next| *hash < next));
 
         let Some((Range { start, end }, interval)) = scan.interval.clone().zip(self.sink.interval) else {
+            // A resend includes every entity, with its newest values.
             out.position.resend = next;
             let at = context.newest_time();
             out.outcomes.extend(keys.into_iter().map(|(_, key)| self.entity_record(context, key, at)));
             return;
         };
 
-        // Intervals that ended more than `slack` ago can no longer be evaluated, and are skipped.
+        // Intervals that ended more than `slack` before the newest event can no longer be evaluated, and are skipped. A
+        // cache (Redis) is exempt, because it always gets the newest values.
         let oldest = context.t_max - self.sink.slack;
         if end <= oldest && !self.sink.is_cache() {
             let closed = oldest.floor(interval.every).max(end);
@@ -64,9 +68,11 @@ impl SinkEvaluator {
             return;
         }
 
+        // The interval stays `closing` until its last slice, and only then becomes `closed`.
         let closing = next.map(|next| (end, next));
         out.position.interval = Some(IntervalProgress { closed: if next.is_some() { start } else { end }, closing });
 
+        // For each view, the times from the start of its longest window at `at`, up to `until`.
         let windows = |at, until| {
             self.sink.own_views().map(|view| (view.view, self.window_start(view, at)..until)).collect::<Vec<_>>()
         };
@@ -120,6 +126,7 @@ fn start_of(view: &ViewPlan, result: usize, at: Timestamp) -> Timestamp {
         return inputs.map(start).fold(at, Timestamp::min);
     };
 
+    // The tail is the window's old end, which moves in steps of `hop`. A lifetime window has none.
     let tail = feature.window.tail();
     tail.map_or(Timestamp::MIN, |tail| (at - feature.shift.reach(tail.span).max(Span::TICK)).floor(tail.hop))
 }

@@ -1,5 +1,8 @@
 //! Fills the slots of a sink record, and checks the sink's conditions on them. The first slots are the columns that are
 //! sent, ending with the time. A `read` is a read index: the number of a view or of a joined view.
+//!
+//! A *joined view* is computed from several *stored views*. A *derived source* repeats the events of its *parent* with
+//! looked-up fields. A *cache* is a destination (Redis) that stores only the newest record of each key.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +28,7 @@ impl SinkEvaluator {
     #[must_use]
     pub fn new_record(&self, id: String, key: Vec<u8>, time: Timestamp) -> SinkRecord {
         let mut values = vec![Value::Null; self.sink.slots.len()];
+        // The first view belongs to the sink's own entity.
         Self::fill_keys(&mut values, &self.sink.views[0], &key);
         values[self.sink.columns - 1] = Value::Int(time.0.into());
         if let Some(slot) = self.sink.inexact_input {
@@ -53,7 +57,7 @@ impl SinkEvaluator {
     }
 
     /// Whether the sink reads a view of a source that is derived from the sink's source. Such a sink must not delay
-    /// frames, because the lookups of the derived source wait for them.
+    /// ingest: it waits for the derived source, whose lookups wait for that ingest.
     #[must_use]
     pub fn reads_derived_copy(&self) -> bool {
         let mut views = self.sink.views.iter().flat_map(|view| self.plan.reads().stored_views(view.view));
@@ -68,6 +72,8 @@ impl SinkEvaluator {
     pub fn lookup_time(&self, view: &SinkView, record: &SinkRecord) -> Timestamp {
         let has_table =
             || self.plan.reads().stored_views(view.view).any(|view| self.plan.sources.has_table_log(view.source));
+        // Use the event's own time, except for intervals, their corrections and caches, which are not evaluated at the
+        // time of an event.
         match record.values[self.sink.columns - 1] {
             Value::Int(time)
                 if record.event.is_some() && !record.is_correction && !self.sink.is_cache() && has_table() =>
@@ -159,6 +165,8 @@ impl SinkEvaluator {
             (value, _) => RawRequestValue::Text(value.to_string().into()),
         };
 
+        // For each request value that `read` declares, find the one of the same name in `view`, and the slot that
+        // supplies it.
         let columns = self.plan.reads().readable(read).request().iter().map(|declared| {
             let has_same_name = |other: &RequestValue| other.name == declared.name;
             let slot = &self
@@ -176,11 +184,13 @@ impl SinkEvaluator {
         columns.collect()
     }
 
+    /// Whether the record meets the conditions whose inputs become known at `stage`.
     #[must_use]
     pub fn passes(&self, record: &SinkRecord, stage: ConditionStage) -> bool {
         let mut conditions =
             self.sink.conditions.iter().zip(&self.conditions).filter(|(condition, _)| condition.stage == stage);
         let holds = conditions.all(|(condition, (filter, inputs))| {
+            // `must_hold` is false for the half of `becomes` that tests the previous values.
             with_row(&self.sink, record, inputs, |row| filter.holds(row)) == condition.must_hold
         });
         holds && (stage != ConditionStage::Features || !self.is_unchanged(record))
@@ -191,6 +201,7 @@ impl SinkEvaluator {
     fn is_unchanged(&self, record: &SinkRecord) -> bool {
         let compares = self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache();
         let pairs = self.sink.views.iter().flat_map(|view| view.current.slots.iter().zip(&view.previous.slots));
+        // Compare only the slots that are sent.
         let mut listed = pairs.filter(|(now, _)| **now < self.sink.columns);
         compares
             && record.event.is_some()

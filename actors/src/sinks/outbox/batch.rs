@@ -1,5 +1,9 @@
 //! Forms the batches of a sink's outbox and handles their outcomes. Only one batch is in flight at a time, which keeps
 //! the records of a key in order, also across retries.
+//!
+//! An entry is a record or a *checkpoint*: the log positions that may be stored when all earlier records are delivered.
+//! A *grant* is this node's right to send for a range. `paced_until` is the time of the last batch, or up to which the
+//! rate limit is used.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -66,6 +70,7 @@ impl SinkOutbox {
         if records.is_empty() && !sink.is_transactional() {
             return self.finish_batch();
         }
+        // A transaction commits its positions, so the dead letters before them must be stored first.
         let awaits_store = sink.is_transactional() && open.dead_letters > self.dead_letters.stored;
         if awaits_store || !self.retry.is_due(context.now) || self.paced_until > Some(context.now) {
             return;
@@ -88,6 +93,7 @@ impl SinkOutbox {
 
         self.paced_until = Some(match &sink.destination {
             SinkDestination::Http(http) if let Some(spacing) = spacing(http, context) => {
+                // Each request uses `spacing` of the rate limit, and up to `BURST` of idle time is credited.
                 let unused = self.paced_until.map_or(Span(0), |until| (context.now - until).min(BURST));
                 context.now + Span(spacing.0 * records.len().div_ceil(http.batch) as i64 - unused.0)
             }
@@ -105,6 +111,7 @@ impl SinkOutbox {
         let idle = self.paced_until.map_or(Span(i64::MAX), |until| context.now - until);
         let is_urgent = context.is_stopping || context.is_recovering || self.bytes >= context.buffer_bytes / 2;
         let records_max = match &sink.destination {
+            // The rate limit is still used up.
             _ if idle < Span(0) => 0,
             SinkDestination::Parquet { every, .. } if idle >= *every || is_urgent => usize::MAX,
             SinkDestination::Parquet { .. } => 0,
@@ -112,6 +119,7 @@ impl SinkOutbox {
                 Some(spacing) => http.batch * (1 + (idle.min(BURST).0 / spacing.0) as usize),
                 None => http.batch * http.in_flight * HTTP_ROUNDS,
             },
+            // Collect more records before the next transaction.
             _ if sink.is_transactional() && idle < TRANSACTION_EVERY && self.ready.len() < BATCH_RECORDS => return 0,
             SinkDestination::Kafka(_) | SinkDestination::Redis(_) => BATCH_RECORDS,
         };
@@ -162,6 +170,8 @@ impl SinkOutbox {
                     error.get_or_insert(why);
                     return true;
                 }
+                // Send the record again: its transaction was aborted, an earlier record of its key failed, or it has no
+                // outcome.
                 Some(Ok(())) | None => return true,
             }
             self.bytes -= entry.bytes();
@@ -171,6 +181,7 @@ impl SinkOutbox {
         self.batch = Some(OpenBatch { ticket: None, ..batch });
         match error {
             Some(why) => self.retry.fail(now, why),
+            // Only permanent failures aborted the transaction, so the rest is sent again without a delay.
             None if is_aborted => {}
             None => {
                 self.retry.succeed();

@@ -1,5 +1,10 @@
 //! Plans the evaluation of events. Finds the trigger rows between each range's sink cursor and the offsets that the
 //! range has applied: in the buffer of recent frames, or else by fetching them from the log again.
+//!
+//! A *trigger row* has the key and the fields of an event, and a *chunk* has those of an interval of offsets. A
+//! `LogCursor` is the `next` offset and the `max` event time before it.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,8 +44,9 @@ impl SinkRunner {
         let feed = context.feed;
         let mut steps = RangeSteps::new();
         let mut missing = Vec::new();
-        let rows = EVALUATION_ROWS / feed.of_source(self.sink().source).count().max(1);
+        let rows_per_partition = EVALUATION_ROWS / feed.of_source(self.sink().source).count().max(1);
         for (partition, _) in feed.of_source(self.sink().source) {
+            // Drop a completed fetch when no range can use its chunks.
             if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) {
                 let is_needed = self.cursors.iter().any(|(range, cursor)| {
                     let next = cursor_in(&cursor.position, partition, feed).next;
@@ -52,7 +58,7 @@ impl SinkRunner {
                     self.fetches.remove(&partition);
                 }
             }
-            if let Some((from, until)) = self.collect(partition, rows, feed, &mut steps) {
+            if let Some((from, until)) = self.collect(partition, rows_per_partition, feed, &mut steps) {
                 missing.push((partition, from, until));
             }
         }
@@ -97,6 +103,7 @@ impl SinkRunner {
         {
             group.retain(|(_, applied)| applied.next > at.next);
             let Some(until) = group.iter().map(|(_, applied)| *applied).min() else { continue };
+            // A chunk serves a range if it has the range's rows at the cursor, and the range has applied all of it.
             let serves = |chunk: &TriggerChunk, (range, applied): &(RangeId, LogCursor)| {
                 chunk.covers(*range, at.next) && chunk.end.next <= applied.next
             };
@@ -117,8 +124,10 @@ impl SinkRunner {
                 step.0.cursors.insert(partition, chunk.end);
             }
 
+            // A chunk counts as a row, so that empty chunks also end the loop.
             rows += 1;
             for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= at.next && self.is_triggered_by(row)) {
+                // All ranges have the same number of bits.
                 let range = RangeId::of(row.head.hash, served[0].0.bits);
                 if served.binary_search_by_key(&range, |(range, _)| *range).is_ok()
                     && let Some((_, triggers)) = steps.get_mut(&range)
@@ -139,10 +148,12 @@ impl SinkRunner {
         missing
     }
 
+    /// Whether the row is for this sink, possibly under earlier definitions. `since` differs if the sink was removed
+    /// and added again.
     fn is_triggered_by(&self, row: &TriggerRow) -> bool {
         let sink = self.sink();
         Arc::ptr_eq(&row.sink, sink)
-            || row.sink.name == sink.name && row.sink.since == sink.since && !enabled(Mutation::S9OlderRowsIgnored)
+            || (row.sink.name == sink.name && row.sink.since == sink.since && !enabled(Mutation::S9OlderRowsIgnored))
     }
 
     /// One item for each record that a row triggers: `None` for the record of the event itself, and `Some(end)` for a
@@ -152,12 +163,14 @@ impl SinkRunner {
         let cursor = &self.cursors[&range];
         let corrected = sink.interval.zip(cursor.position.interval).and_then(|(interval, progress)| {
             let end = row.head.ts.floor(interval.every) + interval.every;
+            // An interval that is still `closing` has been sent for the key hashes below `next`.
             let is_sent =
                 end <= progress.closed || progress.closing.is_some_and(|(at, next)| end <= at && row.head.hash < next);
             (is_sent && !(enabled(Mutation::S10NoCorrection) && end <= cursor.inherited)).then_some(Some(end))
         });
 
         let of_event = (sink.trigger != SinkTrigger::Interval).then_some(None);
+        // A cache (Redis) always gets the newest values, so one record is enough.
         of_event.into_iter().chain(corrected).take(if sink.is_cache() { 1 } else { 2 })
     }
 
@@ -176,8 +189,8 @@ impl SinkRunner {
             *fetch = LogFetch::Done(match reply {
                 Ok(chunks) => chunks.iter().map(|chunk| TriggerChunk::new(history, partition, chunk, None)).collect(),
                 Err(earliest) => {
-                    // Lateness after the gap depends on the records in it, so decoding resumes at the state (trace
-                    // S13).
+                    // Whether later records are late depends on the deleted ones, so skip all the way to `until`, which
+                    // the ranges have applied (trace S13).
                     let explanation =
                         format!("the topic no longer has the offsets before {earliest}; raise its retention");
                     let content = DeadLetterContent::Events(partition, from.next..until.next);

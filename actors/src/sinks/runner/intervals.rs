@@ -1,5 +1,10 @@
 //! Decides when an interval of a sink closes, and which ranges are scanned next for its records or for a resend. The
 //! decisions follow from positions and event times, so there are no timers to restore.
+//!
+//! A *scan* sends a record per entity, in slices and in order of key hash, so it starts at `KeyHash(0)`. In a position,
+//! `closed` is the end of the last interval that was sent completely, and `closing` is the end of the one being sent,
+//! with the next hash. A *step* is a range, its new position, and the scan to run, if any. `Timestamp::MIN` as an event
+//! time means that there has been no event.
 
 use std::sync::Arc;
 
@@ -31,6 +36,7 @@ impl SinkRunner {
         }
 
         if steps.is_empty() {
+            // A range can be scanned only when its state has reached the sink's position.
             let has_caught_up = |cursor: &&RangeCursor| {
                 let mut cursors = cursor.position.cursors.iter().filter(|(_, at)| at.max > Timestamp::MIN);
                 cursors.all(|(partition, at)| at.next <= context.feed.applied(cursor.grant.range, *partition).next)
@@ -64,6 +70,7 @@ impl SinkRunner {
 
         let newest = feed.applied_time(cursor.grant.range, sink.source);
         let Some(IntervalProgress { closed, closing }) = cursor.position.interval else {
+            // There is no progress yet, so treat all intervals before the first as closed.
             return step(self.first_time(newest, feed)?.floor(every), None, None);
         };
 
@@ -80,7 +87,7 @@ impl SinkRunner {
                 if sink.own_views().all(|view| newest < self.evaluator.window_start(view, closed)) {
                     return step(last, None, None);
                 }
-                // A cache needs only the newest values, so it skips to the last due interval.
+                // A cache (Redis) needs only the newest values, so it skips to the last due interval.
                 (if sink.is_cache() { last } else { next }, KeyHash(0))
             }
         };
@@ -95,6 +102,7 @@ impl SinkRunner {
         let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map_or(newest, |(oldest, _)| oldest);
         let activated = sink.start.max_event_time(sink.source).filter(|time| *time > Timestamp::MIN);
         let first = activated.or((newest > Timestamp::MIN).then(|| oldest - Span(sink.slack.0 / 2)))?;
+        // Values cannot be computed for times more than `slack` before the newest event.
         Some(first.max(newest - sink.slack))
     }
 
@@ -102,6 +110,8 @@ impl SinkRunner {
     fn passed(&self, cursor: &RangeCursor, feed: &SinkFeed) -> Option<Timestamp> {
         let times = feed.of_source(self.sink().source).filter(|(_, log)| !log.is_halted).map(|(partition, log)| {
             let at = cursor_in(&cursor.position, partition, feed);
+            // Rows that wait for this sink count too. Estimate their start from their newest time and their greatest
+            // span.
             let held = feed.held_at(partition, at.next).map(|time| time - chunk_span(self.sink().slack));
             held.into_iter().chain((at.next >= log.end).then_some(log.sampled_at)).fold(at.max, Timestamp::max)
         });

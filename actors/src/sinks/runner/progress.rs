@@ -1,7 +1,10 @@
 //! Reports the progress of a sink: how far it has evaluated, for pacing, and how far it has delivered, for its status.
 //!
 //! Pacing delays ingest so that unevaluated events stay *within reach*: no more than the source's `slack` behind the
-//! newest applied event. A sink may delay ingest only while it has credit.
+//! newest applied event. A sink may delay ingest only while it has *credit*, a time budget that its progress refills.
+//!
+//! Ingest is delayed by *holding* frames, which are batches of rows. A *position* is how far the sink is in one range:
+//! for each partition, the `next` offset and the `max` event time before it, which is `Timestamp::MIN` without events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,12 +33,15 @@ impl SinkRunner {
     /// positions. The nodes of a cluster thus pass through a backlog together. With `behind: pause` that always holds.
     pub(super) fn pace(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
         self.holds_ingest = false;
+        // A sink that reads a source derived from its own must not delay ingest, because that source waits for it.
         if self.evaluator.reads_derived_copy() {
             return None;
         }
-        // A cache has the newest values, which are always within reach.
+        // A cache (Redis) gets the newest values, which are always within reach.
         let pace = context.feed.sources.get(&self.sink().source).filter(|_| !self.sink().is_cache())?;
+        // No credit is spent while the node starts.
         let elapsed = if context.is_starting { Span(0) } else { context.elapsed };
+        // When the stored positions were last read, if ever.
         let loaded_from = context.positions.loaded_from;
 
         if context.is_recovering || self.sink().pauses_ingest {
@@ -66,7 +72,8 @@ impl SinkRunner {
             }
         }
 
-        // Until the store is read again, the known position of a new range is outdated.
+        // Otherwise pace only the ranges that this node sends for. Leave out new ones, whose known positions are
+        // outdated until the store is read again.
         let known = self.grants.values().filter(|grant| loaded_from > Some(grant.since)).map(|grant| grant.range);
         let evaluated = self.evaluated(self.positions(known, context.positions), context.feed);
         let limit = context.feed.time_limit(&evaluated, context.wall);
@@ -83,7 +90,8 @@ impl SinkRunner {
         ranges.map(|range| evaluated(range).unwrap_or_else(|| position_of(self.sink(), table, range))).collect()
     }
 
-    /// Combines positions for pacing. Positions that have held frames before them are also reported separately.
+    /// Combines positions for pacing. A position with held frames before it is *unreached*: the range's state must get
+    /// there before the sink can continue. The earliest such position is reported separately.
     fn evaluated(&self, mut positions: Vec<Arc<SinkPosition>>, feed: &SinkFeed) -> EvaluatedUpTo {
         positions.dedup_by(|one, other| Arc::ptr_eq(one, other));
         let all = self.least_of(&positions, feed);
@@ -95,6 +103,7 @@ impl SinkRunner {
         EvaluatedUpTo { unreached, ..all }
     }
 
+    /// The lowest cursors and the end of the earliest unsent interval, which is `Timestamp::MAX` if there is none.
     fn least_of(&self, positions: &[Arc<SinkPosition>], feed: &SinkFeed) -> EvaluatedUpTo {
         let sink = self.sink();
         let ends = positions.iter().filter_map(|position| Some(position.interval?.closed + sink.interval?.every));
@@ -113,9 +122,10 @@ impl SinkRunner {
     pub(super) fn is_overtaken(&self, range: RangeId, position: &SinkPosition, feed: &SinkFeed) -> bool {
         let sink = self.sink();
         let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map(|(oldest, _)| oldest);
+        // The event time of the position, or that of the first applied frames if the position has no event yet.
         let reached = position.cursors.values().map(|at| at.max).max().filter(|max| *max > Timestamp::MIN).or(oldest);
 
-        // The first frames after a pause of the topic are far ahead of the position, and have overtaken nothing.
+        // After a pause of the topic, the very next events are far ahead of the position, so measure from them instead.
         let pending = position
             .cursors
             .iter()

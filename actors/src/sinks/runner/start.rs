@@ -3,6 +3,8 @@
 //!
 //! With transactions, the previous writer of a range is fenced first (PROTOCOLS S5). A node records itself as the
 //! writer before it sends, so its successor finds it.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,12 +25,14 @@ use crate::sinks::{RangeGrant, SinkCommand, SinkTicket};
 /// The time that the previous owner gets to finish its requests and to store its position (trace S5).
 const HANDOVER_WAIT: Span = Span::millis(500);
 
+/// The state of the transactional producer. The grants are those that start when it is open.
 #[derive(Debug)]
 pub(super) enum ProducerSession {
     Closed,
     Opening(SinkTicket, Vec<RangeGrant>),
     /// Waits until this many changes of the positions are stored, which registers this node as the writer.
     Registering(u64, Vec<RangeGrant>),
+    /// Open since this time.
     Open(MonotonicTime),
 }
 
@@ -66,8 +70,8 @@ impl SinkRunner {
         let loaded_from = context.positions.loaded_from;
         let is_loaded = |grant: &RangeGrant| loaded_from >= Some(grant.since + HANDOVER_WAIT);
         let waiting = self.grants.values().filter(|grant| !self.cursors.contains_key(&grant.range));
-        let (loaded, others): (Vec<RangeGrant>, Vec<_>) = waiting.copied().partition(is_loaded);
-        context.positions.needs_load |= others.iter().any(|grant| grant.since + HANDOVER_WAIT <= context.now);
+        let (loaded, not_loaded): (Vec<RangeGrant>, Vec<_>) = waiting.copied().partition(is_loaded);
+        context.positions.needs_load |= not_loaded.iter().any(|grant| grant.since + HANDOVER_WAIT <= context.now);
 
         if !self.sink().is_transactional() {
             self.begin(&loaded, context);
@@ -79,8 +83,9 @@ impl SinkRunner {
             ProducerSession::Open(since) if !loaded.is_empty() && context.now - *since >= HANDOVER_WAIT => {
                 self.restart()
             }
+            // Open a session, unless all waiting ranges still lack their positions.
             ProducerSession::Closed
-                if self.outbox.retry.is_due(context.now) && (others.is_empty() || !loaded.is_empty()) =>
+                if self.outbox.retry.is_due(context.now) && (not_loaded.is_empty() || !loaded.is_empty()) =>
             {
                 let table = context.positions.table(&self.evaluator.sink);
                 let writers = loaded.iter().filter_map(|grant| Some(table.get(grant.range)?.0.writer));
@@ -115,6 +120,7 @@ impl SinkRunner {
         self.session = match reply {
             Ok(committed) => {
                 positions.known.merge(committed.clone());
+                // Storing the same positions again records this node as their writer.
                 let table = positions.table(self.sink());
                 let unchanged =
                     grants.iter().map(|grant| (*grant, position_of(self.sink(), table, grant.range))).collect();
@@ -134,6 +140,7 @@ impl SinkRunner {
     fn begin(&mut self, grants: &[RangeGrant], context: &mut TickContext<'_>) {
         for &grant in grants {
             let position = self.start_position(grant, context);
+            // If the range's state is already too far ahead of the position, delaying ingest would not help the sink.
             if self.is_overtaken(grant.range, &position, context.feed) {
                 self.own_credit = PacingCredit::NONE;
             }
@@ -151,6 +158,7 @@ impl SinkRunner {
         }
     }
 
+    /// The stored position of the range. All branches that change it are deliberate bugs.
     fn start_position(
         &self,
         RangeGrant { range, epoch, .. }: RangeGrant,

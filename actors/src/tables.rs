@@ -57,11 +57,12 @@ pub use self::topic_compactor::TopicCompactor;
 pub use self::topic_eraser::{TopicEraser, TopicSurvey};
 pub use self::verdict::{SPILLED_CELL, UNCLEAR_BACKSLASHES};
 
-/// Why a load runs, which determines how thorough it is.
+/// Why a load runs, which determines how thorough it is. Later variants are more thorough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LoadMode {
     /// A routine poll. A source that was refused is read again only if it has changed.
     Periodic,
+    /// Like `Periodic`, but a refused source is always read again.
     Requested,
     /// Compare the whole source with the table.
     Compare,
@@ -75,7 +76,8 @@ impl LoadMode {
     /// Whether a load in this mode does all that one in the other would.
     #[must_use]
     pub fn includes(self, other: Self) -> bool {
-        self == other || self > other && other != Self::Accept
+        // Only `Accept` overrides refusals, so not even `Prune` includes it.
+        self == other || (self > other && other != Self::Accept)
     }
 }
 
@@ -83,7 +85,9 @@ impl LoadMode {
 pub struct TableLoader {
     plan: Arc<Plan>,
     source: SourceId,
+    /// The number of key ranges in the cluster.
     ranges: u32,
+    /// Set while a backfill loads the table under definitions that are not served yet.
     staging: Option<TableStaging>,
     /// The head of the last segment, updated with the source position that has been reached since.
     head: SegmentHead,
@@ -106,8 +110,11 @@ impl TableLoader {
         staging: Option<TableStaging>,
     ) -> Self {
         let source = plan.source_of(table);
-        let rules = if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
-        let rules = xxh3_64_with_seed(rules.as_bytes(), table.measures[0].id.0);
+        // `rules` is a hash of the definitions under which the stored position is valid. Lower format levels hash only
+        // the topic or path. The seed is the id of the table's stored rows.
+        let rules_text =
+            if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
+        let rules = xxh3_64_with_seed(rules_text.as_bytes(), table.measures[0].id.0);
 
         let cursor = &mut head.cursor;
         let mut followed = SourcePosition::Unknown;
@@ -116,12 +123,14 @@ impl TableLoader {
             // Resetting the position makes the next load compare the whole source with the table.
             followed = std::mem::take(&mut cursor.position);
         }
-        // Under the same rules, skipped rows stay skipped. Their files may be gone, so no comparison finds them.
+        // `expired_until` records that expired rows were skipped. Retain it under the same rules: the files of those
+        // rows may be gone, so no comparison would find them again.
         if previous_rules != rules {
             cursor.expired_until = None;
         }
         if table.is_row_view() && staging.is_some() && !staging::continues(&cursor.ledger, &plan, staging) {
-            // The log lacks the versions from the time in which the source was not declared.
+            // A source with `row_key`, whose rows are in a hidden row view, is being added. The log lacks the versions
+            // from the time in which the source was not declared, so this counts as a first load.
             cursor.first_load = None;
         }
         staging::enter(&mut cursor.ledger, &plan, staging);
@@ -160,7 +169,7 @@ impl TableLoader {
         self.source_plan().level >= FormatLevel::TABLE_LEDGERS
     }
 
-    /// Whether a backfill waits for this load.
+    /// Whether a backfill waits for this load: it is staged, and has not reached the end of the source yet.
     fn is_awaited(&self) -> bool {
         self.head.cursor.ledger.stage.is_some_and(|stage| stage.end.is_none())
     }

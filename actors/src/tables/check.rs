@@ -1,5 +1,8 @@
 //! Applies the rules of a table load to files that a training set reads directly, so that the training set sees the
 //! same rows as a new cluster would.
+//!
+//! Rows are *tied* if they have the same key and time. The latest `created_timestamp` wins a tie, and then the last
+//! row.
 
 use std::sync::Arc;
 
@@ -31,6 +34,7 @@ pub struct CheckedSource<S> {
 impl<'p, S: RecordSort> SourceCheck<'p, S> {
     #[must_use]
     pub fn new(plan: &'p Plan, table: SourceId, sort: S) -> Self {
+        // The latest possible load time, so that no row lies in the future.
         let survey = FileSurvey::new(&Arc::new(plan.clone()), table, Timestamp::MAX, sort);
         Self { source: &plan.sources[table], survey }
     }
@@ -52,6 +56,7 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
     /// A loader would refuse one of the files.
     pub fn finish(self, sort: impl Fn() -> Result<S, LoadError>) -> Result<CheckedSource<S>, LoadError> {
         let Self { source, survey: FileSurvey { mut files, rows, .. } } = self;
+        // The empty `origin` adds no folder to the file names in messages.
         FileJudge { source, origin: "", acceptance: FileAcceptance::Impossible }.judge(&mut files);
         verdict::outcome(&files).map_err(|error| match error {
             // The caller supplied these files, so the message may quote their content.
@@ -59,11 +64,13 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
             other => other,
         })?;
 
+        // The survey sorts a table with a time column (a dated one) by time, and any other already by key.
         let rows = if table_of(source).dated.is_some() { sort_by_key(rows, sort()?)? } else { rows };
         let mut search = WinnerSearch { ties: TieBreaker::new(source), earlier_winners: sort()? };
         search.visit(rows)?;
 
         let name = |place: &u32| files[*place as usize].name.as_str();
+        // `by_order` has the pairs of files whose tie only their order has resolved.
         let found = search.ties.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
         let tied = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser)));
         let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
@@ -93,6 +100,7 @@ impl<S: RecordSort> KeyVisitor for WinnerSearch<S> {
         if contest.best.as_ref().is_some_and(|best| best.time != row.time) {
             self.end(&row.key, std::mem::take(contest))?;
         }
+        // `Nothing` marks a rejected row. `challenge` leaves the winner in `best`, and returns whether that is `row`.
         if row.effect != RowEffect::Nothing {
             contest.is_last = self.ties.challenge(&mut contest.best, row);
         }
@@ -102,6 +110,7 @@ impl<S: RecordSort> KeyVisitor for WinnerSearch<S> {
     fn end(&mut self, _: &[u8], TiedRows { best, is_last }: TiedRows) -> Result<(), LoadError> {
         let payload = best.filter(|_| !is_last).and_then(|best| best.record.payload);
         match payload {
+            // The order does not matter, so all winners have the same sort key.
             Some(payload) => self.earlier_winners.push(0, &payload),
             None => Ok(()),
         }

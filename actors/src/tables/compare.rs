@@ -1,5 +1,14 @@
 //! Compares a whole source with the rows of its undated table, and appends the differences to the table log (PROTOCOLS
 //! T, comparison). Both sides are sorted by key hash and merged, and rows are compared by checksum.
+//!
+//! An *undated* table has no time column, and mirrors the current content of its source. The *table log* is the
+//! loader's copy of the source in the object store, from which all nodes build the table. Rejected records are appended
+//! too, so that they become dead letters.
+//!
+//! `RowEffect::Nothing` marks a rejected record, which leaves its row unchanged. `RowEffect::Void` marks a rejected
+//! record that still replaces its row, which happens only with `row_key`. A record's `origin` is its partition or file.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::VecDeque;
 
@@ -54,8 +63,11 @@ struct KeyRecords {
 /// Walks through source and table in order of key hashes.
 struct Merge<'a, P: LoaderPorts> {
     ports: &'a P,
+    /// Chooses among the rows of files that have the same key. `None` for a topic.
     ties: Option<&'a mut TieBreaker>,
+    /// The end of the table log, which a replica must have reached before its rows are compared.
     end: Offset,
+    /// The key ranges whose rows have not been fetched yet.
     ranges: VecDeque<RangeId>,
     /// The table's rows in the current range that the merge has not reached yet.
     stored: VecDeque<StoredKey>,
@@ -83,6 +95,7 @@ impl TableLoader {
             ports,
             ties,
             end: self.head.end,
+            // With an empty table log, there are no rows to fetch.
             ranges: if self.head.end == 0 { VecDeque::new() } else { RangeId::split_evenly(self.ranges).into() },
             stored: VecDeque::new(),
             is_erased: &is_erased,
@@ -92,6 +105,7 @@ impl TableLoader {
         };
 
         merge.visit(source)?;
+        // All remaining rows of the table are missing from the source.
         merge.find(None)?;
         Ok(merge.found)
     }
@@ -105,10 +119,12 @@ impl TableLoader {
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
         let mut writer = SegmentWriter::new(ports, self);
-        // A comparison changes each row at most once, so an empty table has no earlier versions to link to.
+        // The linker attaches to each record the row that it replaces. A comparison changes each row at most once, so
+        // an empty table needs none.
         if rows == 0 {
             writer.linker = None;
         }
+        // If the load is interrupted between segments, the next one must compare again.
         writer.cursor.position = SourcePosition::Unknown;
         writer.cursor.ledger.versions.newest = since;
 
@@ -134,6 +150,7 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
     type State = KeyRecords;
 
     fn record(&mut self, known: &mut KeyRecords, next: SpooledRecord) -> Result<(), LoadError> {
+        // An empty key means that the record's key could not be read.
         if next.key.is_empty() {
             return self.reject(&next.record);
         }
@@ -155,6 +172,7 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             return Ok(());
         }
 
+        // In a topic, a record replaces the previous one of its partition.
         let old = known.usable.extract_if(.., |old| old.origin == next.origin).next();
         known.usable.push(next);
         if let Some(old) = old
@@ -172,12 +190,14 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
 
         let stored = self.find(Some(key))?;
         self.found.report.loaded += u64::from(dead.is_none() && usable.iter().all(|row| row.effect != RowEffect::Void));
+        // This origin marks a record that the loader copies right after the comparison, so leave its key alone.
         if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
             return Ok(());
         }
 
         match usable.into_iter().max_by_key(|last| (last.time, last.origin)) {
             Some(last) if last.effect == RowEffect::Void => self.reject(&last.record)?,
+            // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
             Some(last) if last.effect.checksum() == stored => {}
             Some(last) if last.effect == RowEffect::Delete => self.delete(&last.record)?,
             Some(last) => self.put(last, stored.is_none())?,
@@ -195,6 +215,7 @@ impl<P: LoaderPorts> Merge<'_, P> {
     fn put(&mut self, SpooledRecord { time, mut record, .. }: SpooledRecord, is_new: bool) -> Result<(), LoadError> {
         if self.dates_back && is_new {
             let time = match time {
+                // No timestamp: `MIN` for the row of a file, and `MAX` for a topic record that lacks one.
                 Timestamp::MIN | Timestamp::MAX => EPOCH.to_owned(),
                 logged => logged.min(self.found.report.time).to_string(),
             };

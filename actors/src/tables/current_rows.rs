@@ -35,12 +35,14 @@ impl CurrentRows {
         let absent = || TimedRows { since: Timestamp::MIN, rows: RowBatch::default() };
         let current = self.rows.entry(changed.key.clone()).or_insert_with(absent);
         match changed.since {
+            // `MIN` means that the record has no timestamp.
             Timestamp::MIN => self.undated += u64::from(!current.rows.is_empty()),
             since => self.reordered += u64::from(since < current.since),
         }
         current.since = changed.since.max(current.since);
 
         let mut change = TimedRows { since: current.since, rows: RowBatch::default() };
+        // A retraction is a copy of an old row, with a reserved row number that makes the shard subtract it.
         let place = RowPlace::of_row(offset, RowPlace::RETRACTION);
         for row in current.rows.iter() {
             change.rows.copy(&Row { head: &RowHead { place, ..*row.head }, ..row });

@@ -1,8 +1,12 @@
 //! Loads a dated table, in which each row of a file is the *version* of its key from a given time on. The table must
 //! end up with exactly the versions of its files, in whatever order these arrived (PROTOCOLS T R10).
 //!
-//! The shards drop old versions, so the files are compared with the table log instead. `scope` finds the times that
-//! need comparing, and `merge` compares them. The loader's *ledger* records what was loaded from each file.
+//! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
+//! shards drop old versions, so the files are compared with that log instead. `scope` finds the times that need
+//! comparing, and `merge` compares them. The loader's *ledger* records what was loaded from each file.
+//!
+//! A version that no file has any more is either *withdrawn* by a further record, or stays as a *stale* row. A version
+//! is *unlisted* if its file is not in the ledger. A file's *obstacle* is the reason why it cannot be loaded.
 
 mod merge;
 mod scope;
@@ -33,6 +37,8 @@ impl TableLoader {
     ) -> Result<(), LoadError> {
         let mut survey = self.survey(ports, listed, self.compares_all(mode), mode)?;
         let outcome = verdict::outcome(&survey.files);
+        // Fail now if no file can be loaded, or if a waiting backfill or a prune needs all of them. Otherwise load the
+        // good files, and return the error at the end.
         let needs_all = self.is_awaited() || mode == LoadMode::Prune;
         if needs_all || survey.files.iter().all(|file| file.obstacle.is_some()) {
             outcome.clone()?;
@@ -65,10 +71,12 @@ impl TableLoader {
         }
         note_findings(&mut ledger, self.source_plan(), &files, &found.ties);
         self.count_stale_rows(&mut ledger, &scope, found.unwithdrawn);
+        // The newest timestamp in the changed files, which shows how late they arrived.
         let times = compared.map(|file| file.facts.times).filter(|times| !times.is_empty());
         let newest = times.map(|times| times.newest - dated.delay).max().filter(|_| !scope.is_whole);
 
         let mut writer = SegmentWriter::new(ports, self);
+        // Only the last segment gets a position, so an interrupted load is followed by a full comparison.
         writer.cursor.position = SourcePosition::Unknown;
         found.changes.finish(|_, item| writer.push(TableRecord::take(&mut ByteReader(item))?))?;
         let cursor = &mut writer.cursor;
@@ -91,6 +99,7 @@ impl TableLoader {
         for (place, file) in listed.iter().enumerate() {
             if scope.needs(&survey.files[place]) {
                 survey.read(place, |take| ports.read_file(file, take))?;
+                // The file has changed since it was listed.
                 if survey.files[place].has_new_rows() {
                     return Err(LoadError::Interrupted);
                 }
@@ -111,12 +120,14 @@ impl TableLoader {
     /// ledger if they have no rows or are too many.
     fn count_stale_rows(&self, ledger: &mut TableLedger, scope: &LoadScope, unwithdrawn: u64) {
         let TableLedger { files, versions, warnings, .. } = ledger;
-        // In a staged load, or with a gap in the log, the table may have more rows of a file than this load has seen.
+        // In a staged load (under definitions that are not served yet), or with a gap in the log, the table may have
+        // more rows of a file than this load has seen.
         if self.staging.is_none() && versions.gap.is_none() {
             files.retain(|_, file| !file.is_gone || file.versions > 0);
             versions.are_all_listed |= scope.is_whole && versions.unlisted == 0;
         }
 
+        // Remember only the most recently removed files.
         let mut gone: Vec<_> =
             files.iter().filter(|(_, file)| file.is_gone).map(|(id, file)| (file.since, *id)).collect();
         gone.sort_unstable();
@@ -137,12 +148,15 @@ impl TableLoader {
             ));
         }
 
+        // `last_good` counts the versions that stay because their new rows were rejected.
         let stale = |file: &LoadedFile| if file.is_gone { file.versions } else { file.last_good };
         let listed: u64 = files.values().map(stale).sum();
+        // Below format level 4 no ledger is stored, so only this load's count is known.
         ledger.stale_rows = if self.has_ledger() { listed + versions.unlisted } else { unwithdrawn };
     }
 }
 
+/// The number of versions in the table, according to the ledger.
 fn versions(ledger: &TableLedger) -> u64 {
     ledger.files.values().map(|file| file.versions).sum::<u64>() + ledger.versions.unlisted
 }

@@ -1,7 +1,12 @@
 //! Prepares a table log for an erasure, and brings the loader up to date after one (PROTOCOLS X R4 and R7).
 //!
+//! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
+//! *ledger* is the loader's state, which is stored with each segment of that log.
+//!
 //! Before an erasure is activated, the loader is *held* (paused), so that the erasure takes effect at a known end of
 //! the log. A source with `row_key` first deletes the affected rows, and restores them if the erasure does not happen.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -38,6 +43,7 @@ impl TableLoader {
             let prepared = PreparedErasure { time: request.time, first: self.head.end, began: ports.now() };
             let mut writer = SegmentWriter::new(ports, self);
             writer.cursor.has_deletion = true;
+            // `None` means that the newest version has the time of its load, as these deletions do.
             writer.cursor.ledger.versions.newest = None;
             writer.cursor.ledger.prepared_erasures.push(prepared);
             for key in &rows {
@@ -77,13 +83,14 @@ impl TableLoader {
         for erasure in plan.erasures.all().iter().filter(|erasure| erasure.index > known) {
             let Some(held) = erasure.request.tables.get(&self.source) else { continue };
             let ledger = &mut self.head.cursor.ledger;
+            // This erasure has happened, so the rows that were deleted for it need no restoring.
             ledger
                 .prepared_erasures
                 .retain(|prepared| prepared.time != erasure.request.time || prepared.first >= held.log_end);
             for file in ledger.files.values_mut() {
                 file.needs_recount = file.versions > 0;
-                // The file has brought back rows of erased keys, which may now be erased again, so it must be read
-                // again.
+                // The file has brought back rows of erased keys, which may now be erased again. Clearing its version
+                // makes the next load read it.
                 if file.facts.returned_rows > 0 {
                     file.version = None;
                 }
@@ -105,7 +112,8 @@ impl TableLoader {
         }
     }
 
-    /// Makes the next load compare the topic with the table.
+    /// Makes the next load compare the topic with the table, by resetting the position to `Unknown`. The old position
+    /// is saved, so that following the topic can resume there.
     pub(super) fn require_comparison(&mut self) {
         if let position @ SourcePosition::Topic { .. } = std::mem::take(&mut self.head.cursor.position) {
             self.followed = position;
@@ -116,6 +124,7 @@ impl TableLoader {
     /// end and still have their rows.
     pub(super) fn just_erased(&self) -> impl Fn(&[u8]) -> bool {
         let partition = PartitionId::of_table(self.source);
+        // Test only the erasures after the last one that lies before the end of the log.
         let passed = self.plan.erasures.all().iter().rfind(|erasure| erasure.at.get(partition) < self.head.end);
         let since = passed.map_or(ControlIndex(0), |erasure| erasure.index);
         let table = self.plan.tables().find(|table| table.source == self.source);

@@ -1,5 +1,10 @@
 //! Loads the files of a table: reads those that have changed, and records them in the *ledger*, the loader's stored
 //! list of files with their versions, row counts and warnings.
+//!
+//! A file's *version* is a hash of its metadata, and is `None` in the ledger if the file must be read again. A file's
+//! *obstacle* is the reason why it cannot be loaded, and its *place* is its index in the listing. A *dated* table takes
+//! the time of each row from a column, while an *undated* one mirrors the current content of its source. Rows with the
+//! same key and time are *tied*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +45,8 @@ impl TableLoader {
         let files = self.list(ports)?;
         let dated = table_of(self.source_plan()).dated;
         let cursor = &self.head.cursor;
+        // A dated table without files is an error. If the table is already loaded, first record that its files are
+        // gone.
         let no_files = (dated.is_some() && files.is_empty())
             .then(|| LoadError::Waiting(format!("{} has no files with rows", self.source_plan().origin())));
         if let Some(error) = no_files.clone().filter(|_| cursor.first_load.is_none() || self.starts_over()) {
@@ -50,9 +57,11 @@ impl TableLoader {
         let is_current = |file: &LoadedFile| if file.is_gone { !file.needs_recount } else { file.version.is_some() };
         let is_loaded = matches!(&cursor.position, SourcePosition::Files(loaded) if *loaded == listed)
             && cursor.ledger.files.values().all(is_current);
+        // The modes from `Compare` on compare even unchanged files.
         if is_loaded && mode < LoadMode::Compare {
             SegmentWriter::new(ports, self).finish_unless_empty()?;
         } else {
+            // A fingerprint of the listing, so that a refused one is not read at every poll.
             let state = listed.iter().fold(0, |all, version| all ^ version);
             self.unless_refused(state, mode, |this| match dated {
                 Some(dated) => this.load_dated(ports, &files, dated, mode),
@@ -124,7 +133,8 @@ impl TableLoader {
 
         let source = self.source_plan();
         let origin = &source.origin();
-        // A file that is still being written may look damaged, or complete (trace T9).
+        // A file that is still being written may look damaged, or complete (trace T9). So wait until `QUIET` after the
+        // last change, and list the files again.
         if let Some(modified) = read.iter().map(|place| files[*place].modified).max() {
             ports.pause((modified.min(listed_at) + QUIET - ports.now()).max(Span(0)))?;
             let again = versions(&self.list(ports)?);
@@ -137,6 +147,7 @@ impl TableLoader {
             }
         }
 
+        // Whether the user can override a refusal, which is impossible under definitions that are not served yet.
         let acceptance = match mode {
             LoadMode::Accept => FileAcceptance::Given,
             _ if self.staging.is_some() => FileAcceptance::Impossible,
@@ -170,6 +181,7 @@ impl TableLoader {
         let mut writer = self.write_comparison(ports, comparison, mode)?;
         writer.cursor.position = position(&files);
         let ledger = &mut writer.cursor.ledger;
+        // Only dated tables use the log offset of an entry.
         ledger.files = files.iter().map(|file| (file.id(), entry(file, 0))).collect();
         note_findings(ledger, &source, &files, &ties);
         writer.finish()
@@ -202,6 +214,7 @@ pub(super) fn entry(file: &SurveyedFile, end: Offset) -> LoadedFile {
             .filter(|known| !known.is_gone && !file.has_new_rows())
             .map_or(end, |before| before.since),
         facts: file.facts.clone(),
+        // The number of the table's rows that come from this file.
         versions: file.before.as_ref().map_or(0, |before| before.versions),
         needs_recount: file.before.as_ref().is_some_and(|before| before.needs_recount),
         ..LoadedFile::default()
@@ -219,8 +232,10 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
     for (place, file) in (0..).zip(files) {
         let Some(entry) = ledger.files.get_mut(&file.id()) else { continue };
         if file.is_read() {
+            // The rows whose keys had been erased before the file was written.
             entry.facts.returned_rows = file.facts.returned_rows;
         }
+        // Note whether the file has won a tie against another, and against which one it won only by order.
         entry.hides_rows |= ties.hiding.contains(&place);
         entry.ties_with = ties.by_order.get(&place).map(|loser| files[*loser as usize].id()).or(entry.ties_with);
     }

@@ -1,5 +1,10 @@
 //! Links each record of a source with `row_key` to the version that it replaces, by copying that version into a header.
 //! The shards can then subtract the old version from their aggregates (PROTOCOLS U R2).
+//!
+//! The loader appends the records to the *table log* in *segments*, and the replicas apply that log with some delay. A
+//! record without a payload is a deletion.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -74,12 +79,15 @@ impl RowLinker {
         Ok(linked)
     }
 
+    /// The row's last version in the remembered segments: `None` if they lack the row, and `Some(None)` if it is
+    /// deleted.
     fn known(&self, key: &[u8]) -> Option<&Option<RecordVersion>> {
         let mut all = [&self.open].into_iter().chain(self.written.iter().map(|segment| &segment.versions));
         all.find_map(|versions| versions.get(key)).filter(|_| !enabled(Mutation::U2StaleRecord))
     }
 
     fn replace(&mut self, key: Vec<u8>, old: Option<RecordVersion>, mut record: TableRecord) -> TableRecord {
+        // `close` sets the load time when the segment is written.
         let new = RecordVersion { load_time: None, record: RawRecord::from(&record).without_loader_headers() };
         if let Some(old) = old.filter(|old| !(enabled(Mutation::U1TrustsRepeat) && old.record == new.record)) {
             record.add_header(RecordHeaders::REPLACES, old.encode());

@@ -1,4 +1,7 @@
 //! The I/O interface of a table loader: its source, the table log, the replicas and an external sort. All calls block.
+//!
+//! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
+//! log consists of *segments*, each named by its first offset.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

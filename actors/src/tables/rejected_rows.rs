@@ -2,6 +2,8 @@
 //!
 //! A table that rejects a record keeps the previous version of its row. But if all tables of some earlier plan accept
 //! that record, a compaction may have deleted all previous versions.
+//!
+//! A *plan* is one version of the compiled definitions. `RowEffect::Nothing` means that a table rejects the record.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use crate::schemas::NeededSchema;
 pub struct NewlyRejectedRows {
     /// For each plan that may have compacted the topic, its tables of that topic.
     compactions: Vec<Vec<VersionDecoder>>,
+    /// The table before the change, if it existed.
     previous: Option<VersionDecoder>,
     now: Timestamp,
     new: VersionDecoder,
@@ -69,6 +72,7 @@ impl NewlyRejectedRows {
             }
             Ok(true)
         };
+        // Skip a record that was already rejected before the change. Without a previous table, the slice is empty.
         if !is_accepted_by_all(self.previous.as_mut_slice())? {
             return Ok(());
         }

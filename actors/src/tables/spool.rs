@@ -17,7 +17,7 @@ pub(super) enum RowEffect {
     Put {
         /// The checksum of the record.
         checksum: u64,
-        /// A hash of the results alone, which is the same in all formats of files.
+        /// A hash of the row's decoded values alone, which is the same in all file formats.
         values: u64,
     },
     Delete,
@@ -44,7 +44,8 @@ pub(super) struct SpooledRecord {
     pub(super) effect: RowEffect,
     /// Where the record comes from: a partition number, a file index, `OF_LOG` or `FOLLOWED_NEXT`.
     pub(super) origin: u32,
-    /// When a dated row comes into force, or the timestamp in a topic. Otherwise it is [`Timestamp::MIN`].
+    /// When the row comes into force, in a table with a time column; or the record's timestamp in a topic. Otherwise
+    /// [`Timestamp::MIN`].
     pub(super) time: Timestamp,
     pub(super) record: TableRecord,
 }
@@ -80,6 +81,7 @@ impl SpooledRecord {
         KeyHash::of(&self.key).0
     }
 
+    /// The time as an unsigned sort key with the same order.
     pub(super) fn time_order(&self) -> u64 {
         self.time.0.abs_diff(i64::MIN)
     }

@@ -38,6 +38,7 @@ impl TableStaging {
     /// decoded with those that were active when they were written (trace G10).
     #[must_use]
     pub fn is_possible(before: &SourcePlan, after: &SourcePlan) -> bool {
+        // Binary formats have schemas, whose ids may mean something else in another topic.
         let has_same_schemas = before.topic == after.topic || !matches!(after.format, RecordFormat::Binary(_));
         before.level >= FormatLevel::STAGED_TABLES && before.format == after.format && has_same_schemas
     }
@@ -47,7 +48,8 @@ impl TableStaging {
 pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<TableStaging>) -> bool {
     match (ledger.stage, staging) {
         (stage, Some(staging)) => stage.is_some_and(|stage| stage.index == staging.index),
-        // A prepared view has no dead letters, so rejected rows are loaded again.
+        // The stage is over. Continue only if its backfill switched and no row was rejected: a prepared view produces
+        // no dead letters, so rejected rows must be loaded again.
         (Some(stage), None) => {
             plan.backfills.has_switched(stage.index) && ledger.report.is_none_or(|report| report.rejected == 0)
         }

@@ -1,4 +1,7 @@
 //! Reads the files of a table: sorts their rows, and collects the statistics that decide whether a file is refused.
+//!
+//! A *dated* table takes the time of each row from a column. `RowEffect::Nothing` marks a rejected record, which leaves
+//! its row unchanged. A row has *returned* if its key was erased before its file was written.
 
 use std::sync::Arc;
 
@@ -25,6 +28,7 @@ pub(super) struct FileSurvey<S> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct SurveyedFile {
     pub(super) name: String,
+    /// A hash of the file's metadata. In `before`, it is `None` if the file must be compared again.
     pub(super) version: u64,
     /// The modification time, or `None` if erasures do not apply to the file.
     pub(super) modified: Option<Timestamp>,
@@ -84,18 +88,20 @@ impl<S: RecordSort> FileSurvey<S> {
         let mut facts = FileFacts::default();
         self.decoder.first_problem = None;
         let mut plausible_time_field = None;
+        // `skips_erased` is always true, except under a deliberate bug of the simulator.
         let modified = self.files[place].modified.filter(|_| skips_erased());
 
         let shape = read(&mut |record| {
-            // An erasure applies only to files from before it. In a newer file, the row of an erased key has
-            // "returned".
+            // An erasure applies only to files from before it. If `erased_at` is `None`, the comparison below is false.
             let erased_at = modified.and_then(|_| self.decoder.erasure_of(&record)).map(|erasure| erasure.request.time);
             let is_erased = modified < erased_at;
             let decode = |decoder: &mut VersionDecoder| decoder.decode(record, place as u32);
+            // Erased rows still count in the statistics, but no error message may quote them.
             let row = if is_erased { self.decoder.unquoted(decode) } else { decode(&mut self.decoder) };
 
             facts.returned_rows += u64::from(erased_at.is_some() && !is_erased);
             facts.rows += 1;
+            // A running hash of all rows. Rejected rows and deletions have no checksum.
             facts.content = match row.effect.checksum() {
                 Some(checksum) => xxh3_64_with_seed(&checksum.to_le_bytes(), facts.content),
                 None => xxh3_64_with_seed(row.record.payload.as_deref().unwrap_or_default(), facts.content),

@@ -1,5 +1,5 @@
-//! Decides between rows of files that have the same key and, in a dated table, the same timestamp. The latest
-//! `created_timestamp` wins, and then the last row in the order of the files.
+//! Decides between rows of files that have the same key and, in a dated table (one with a time column), the same
+//! timestamp. The latest `created_timestamp` wins, and then the last row in the order of the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(super) struct TieBreaker {
     pub(super) by_order: BTreeMap<u32, u32>,
 }
 
-/// Reads the `created_timestamp` of rows, as the only field of a source.
+/// Reads the `created_timestamp` of rows, through a copy of the source that has it as event time and no other field.
 struct CreatedTimes {
     source: SourcePlan,
     extractor: FieldExtractor,
@@ -44,8 +44,10 @@ impl TieBreaker {
             return true;
         };
 
-        let [old, new] = [&*best, &row].map(|row| self.created.as_ref().and_then(|created| created.of(row)));
-        let wins = (new, row.origin) >= (old, best.origin);
+        let [best_created, row_created] =
+            [&*best, &row].map(|row| self.created.as_ref().and_then(|created| created.of(row)));
+        // `origin` is the index of the row's file. Within one file, the later row wins.
+        let wins = (row_created, row.origin) >= (best_created, best.origin);
         if wins {
             std::mem::swap(best, &mut row);
         }
@@ -54,7 +56,8 @@ impl TieBreaker {
         if best.origin != row.origin {
             self.hiding.insert(best.origin);
         }
-        let is_decided = old.zip(new).is_some_and(|(old, new)| old != new);
+        let is_decided =
+            best_created.zip(row_created).is_some_and(|(best_created, row_created)| best_created != row_created);
         if !is_decided && best.effect.values() != row.effect.values() {
             // The warning names the earliest file that has lost.
             let loser = self.by_order.entry(best.origin).or_insert(row.origin);

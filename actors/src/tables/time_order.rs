@@ -27,6 +27,7 @@ impl<S: RecordSort> PartitionMerge<S> {
         *clock = record.log_timestamp.max(*clock);
 
         let mut copy = record.without_loader_headers();
+        // The copy has lost the marker of an erased record along with the other internal headers.
         if record.is_erased() {
             copy.add_header(RecordHeaders::ERASED, "");
         }
@@ -53,6 +54,7 @@ impl<S: RecordSort> PartitionMerge<S> {
             let partition = input.small()?;
             let offset = input.small()?;
             let log_timestamp = Timestamp(input.word()?);
+            // The epoch is the last field, and is absent if the record had none.
             let leader_epoch = input.word().ok().map(|epoch| epoch as i32);
             take(partition, &RawRecord { offset, log_timestamp, leader_epoch, ..(&record).into() })
         })

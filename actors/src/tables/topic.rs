@@ -1,5 +1,11 @@
 //! Loads a table from a topic. The loader normally *follows* the topic, copying the records after its position. If it
 //! may have missed records or tombstones, it *compares* the whole topic with the table instead.
+//!
+//! A *staged* load runs under definitions that are not served yet, and is *awaited* by the backfill of an `apply`. A
+//! load *starts over* if the table has a new source. An *undated* table has no time column, so the loader assigns a
+//! time to each *version* of a row. The row effects `Nothing` and `Void` mark rejected records.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -30,6 +36,7 @@ const READINGS_MAX: usize = 3;
 #[derive(Clone)]
 struct TopicCursor {
     next: TopicOffsets,
+    /// Fingerprints of the last records read, which reveal if the topic has replaced them.
     last: TopicFingerprints,
     /// When the loader was last at the end of the topic.
     at_end: Timestamp,
@@ -39,18 +46,20 @@ impl TableLoader {
     pub(super) fn load_topic(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
         let now = ports.now();
         let topic = ports.topic()?;
+        // Try to follow, unless the mode demands a comparison. The two empty arms fall through to the comparison.
         if mode < LoadMode::Compare
             && let Some(from) = self.continuation(&self.head.cursor.position, &topic, now)
         {
             match self.follow(ports, &topic, &from, now) {
                 Ok(()) if self.may_lack_tombstones(&topic, &from, ports.now()) => {}
                 Err(LoadError::RecordsLost) => {}
-                followed => return followed,
+                result => return result,
             }
             self.head.cursor.position = SourcePosition::Unknown;
         }
 
-        // If this comparison fails, the next load must compare too.
+        // If this comparison fails, the next load must compare too. The call moves the position to `self.followed`,
+        // where following resumes afterwards if that is still possible.
         self.require_comparison();
         let has_rows = self.head.cursor.first_load.is_some() && !self.starts_over();
         let followed = self.continuation(&self.followed, &topic, now).filter(|_| has_rows);
@@ -58,6 +67,7 @@ impl TableLoader {
             self.followed = SourcePosition::Unknown;
         }
 
+        // A refusal is remembered while `state` stays the same, so it is retried in the next `RETRY_AFTER` period.
         let state = now.floor(RETRY_AFTER).0 as u64;
         self.unless_refused(state, mode, |this| this.compare_topic(ports, mode, followed.as_ref()))?;
         match std::mem::take(&mut self.followed) {
@@ -76,6 +86,7 @@ impl TableLoader {
 
     /// Whether compaction may have removed a tombstone that was written since the loader was at the end (trace T2).
     fn may_lack_tombstones(&self, topic: &TopicState, from: &TopicCursor, now: Timestamp) -> bool {
+        // Half of the retention leaves a safety margin.
         let least = if self.is_running { ABSENCE_ALLOWED } else { Span(0) };
         from.next != topic.ends
             && topic.tombstone_retention.is_some_and(|retention| now - from.at_end > least.max(Span(retention.0 / 2)))
@@ -123,11 +134,12 @@ impl TableLoader {
                 writer.push(row.record)?;
             }
 
-            let read = record.fingerprint(plan.sources[source].level).map(|read| (number, read));
-            last.extend(read);
+            // Update the position after every record, because the writer may store it with a segment at any push.
+            let fingerprint = record.fingerprint(plan.sources[source].level).map(|fingerprint| (number, fingerprint));
+            last.extend(fingerprint);
             if let SourcePosition::Topic { next, last, .. } = &mut writer.cursor.position {
                 next.insert(number, record.offset + 1);
-                last.extend(read);
+                last.extend(fingerprint);
             }
             Ok(())
         };
@@ -167,28 +179,29 @@ impl TableLoader {
     ) -> Result<(), LoadError> {
         let at_end = ports.now();
         let mut next = ports.earliest_offsets()?;
-        let first = ports.topic()?;
-        let has_lost_records = first.has_retention && next.values().any(|earliest| *earliest > 0);
+        let topic = ports.topic()?;
+        let has_lost_records = topic.has_retention && next.values().any(|earliest| *earliest > 0);
 
-        let mut decoder = TopicDecoder::new(&self.plan, self.source, first.id, at_end);
+        let mut decoder = TopicDecoder::new(&self.plan, self.source, topic.id, at_end);
         let mut rows = ports.sort()?;
         let mut last = TopicFingerprints::new();
         for _ in 0..READINGS_MAX {
             let TopicState { id, ends, .. } = ports.topic()?;
-            if id != first.id || !ends.keys().eq(next.keys()) {
+            if id != topic.id || !ends.keys().eq(next.keys()) {
                 return Err(LoadError::RecordsLost);
             }
             if ends == next {
                 break;
             }
             ports.read_topic(&next, &last.clone(), &ends, &mut |number, record| {
-                last.extend(record.fingerprint(self.source_plan().level).map(|read| (number, read)));
+                last.extend(record.fingerprint(self.source_plan().level).map(|fingerprint| (number, fingerprint)));
                 let Some(mut row) = decoder.decode(ports, number, record, None)? else { return Ok(()) };
                 let is_later =
                     followed.is_some_and(|cursor| cursor.next.get(&number).is_none_or(|next| record.offset >= *next));
                 if is_later && row.effect == RowEffect::Nothing {
                     return Ok(());
                 }
+                // The origin is the partition, or a marker that makes the comparison skip this key.
                 row.origin = if is_later { SpooledRecord::FOLLOWED_NEXT } else { number };
                 row.time = record.log_timestamp;
                 rows.push(row.key_order(), &row.to_bytes())
@@ -200,7 +213,7 @@ impl TableLoader {
         let LoadReport { loaded, changed, rejected, .. } = comparison.report;
         let is_new = self.is_awaited() && !self.source_plan().past.was_removed;
         let allowed = table_of(self.source_plan()).max_rejected;
-        // Only `apply` checks `max_rejected` for a topic. Rejected records stay in it, and would block every
+        // Only `apply` checks `max_rejected` for a topic. Rejected records stay in the topic, and would block every
         // comparison.
         let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
         let problem = match self.source_plan().row_key() {
@@ -212,20 +225,23 @@ impl TableLoader {
             )),
         };
         if let Some(why) = problem {
-            let first = decoder.versions.first_problem.unwrap_or_default().after("; the first: ");
-            return Err(LoadError::Refused(QuotingMessage::new(&why, &first).context(self.source_plan().origin())));
+            let first_problem = decoder.versions.first_problem.unwrap_or_default().after("; the first: ");
+            return Err(LoadError::Refused(
+                QuotingMessage::new(&why, &first_problem).context(self.source_plan().origin()),
+            ));
         }
 
         // A source with `row_key` that is added again keeps the rows that only its history has.
         let drops_rows = self.starts_over() && !self.source_plan().has_row_key();
         let deletes_all = mode == LoadMode::Accept || drops_rows || enabled(Mutation::T17RetentionDeletes);
+        // Rows that retention has removed from the topic stay in the table: zeroing `missing` prevents their deletion.
         let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
         let warnings = warnings(&comparison.report);
         comparison.since = followed.map(|from| self.version_clock(from, at_end).newest());
 
         let mut writer = self.write_comparison(ports, comparison, mode)?;
         let TopicCursor { next, last, at_end } = followed.cloned().unwrap_or(TopicCursor { next, last, at_end });
-        writer.cursor.position = SourcePosition::Topic { id: first.id, next, last, at_end };
+        writer.cursor.position = SourcePosition::Topic { id: topic.id, next, last, at_end };
         writer.cursor.retained_rows = retained_rows;
         writer.cursor.ledger.stale_rows = 0;
         writer.cursor.ledger.warnings = warnings;

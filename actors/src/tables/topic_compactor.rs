@@ -44,8 +44,8 @@ struct OldTombstone {
 }
 
 impl TopicCompactor {
-    /// `tables` are all that read the topic, and must be undated. Records from `loaded` or `cutoff` on stay, and so do
-    /// the versions that they replace.
+    /// `tables` are all that read the topic, and must be undated (without a time column). Records from `loaded` or
+    /// `cutoff` on stay, and so do the versions that they replace.
     #[must_use]
     pub fn new(plan: &Arc<Plan>, tables: &[SourceId], loaded: OffsetVector, cutoff: Timestamp) -> Self {
         Self {
@@ -82,7 +82,7 @@ impl TopicCompactor {
         }
 
         let is_old = record.offset < self.loaded.get(partition) && record.log_timestamp < self.cutoff;
-        // A rejected record leaves the last good row in force.
+        // `Nothing` means that a table rejects the record, which leaves the last good row in force.
         if !is_old || effects.contains(&RowEffect::Nothing) {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Decodes the records of the topic of a table, without those from before an erasure of their key (trace X5).
+//! Decodes the records of a table's topic, and skips those that were written before an erasure of their key (trace X5).
 
 use std::sync::Arc;
 
@@ -37,6 +37,7 @@ impl TopicDecoder {
         record: &RawRecord<'_>,
         since: Option<Timestamp>,
     ) -> Result<Option<SpooledRecord>, LoadError> {
+        // The topic already has a placeholder instead of the record.
         if record.is_erased() {
             let key = self.row_header.as_ref().and_then(|name| record.headers.last(name));
             return Ok(key.map(|key| deleted_row(key.to_vec(), since)));
@@ -48,17 +49,20 @@ impl TopicDecoder {
         }
         self.versions.load_schemas(ports, &copy)?;
 
+        // `skips_erased` is always true, except under a deliberate bug of the simulator.
         let erasure = self.versions.erasure_of(&copy).filter(|_| skips_erased());
         if !erasure.is_some_and(|erasure| self.precedes(&erasure, partition, record)) {
             return self.versions.decode_of_topic(ports, copy).map(Some);
         }
 
+        // The record is erased, so decode it only for its row key, and without quoting it in errors. `Nothing` means
+        // that it is rejected and has replaced no row.
         let row = self.versions.unquoted(|versions| versions.decode_of_topic(ports, copy))?;
         Ok((self.row_header.is_some() && row.effect != RowEffect::Nothing).then(|| deleted_row(row.key, since)))
     }
 
     /// Whether a record was written before an erasure: by offset if the erasure recorded this topic's ends, and
-    /// otherwise by time. A record without a timestamp is treated as earlier.
+    /// otherwise by time. A record without a timestamp, which has `Timestamp::MAX`, is treated as earlier.
     pub(super) fn precedes(&self, erasure: &Erasure, partition: u32, record: &RawRecord<'_>) -> bool {
         let held = erasure.request.tables.get(&self.source).and_then(|table| table.topic.as_ref());
         match held.filter(|held| held.id == self.topic) {
@@ -68,6 +72,7 @@ impl TopicDecoder {
     }
 }
 
+/// The deletion of a row. `origin` and `time` are placeholders, which a caller sets if it needs them.
 fn deleted_row(key: Vec<u8>, since: Option<Timestamp>) -> SpooledRecord {
     let mut record = deletion(&key);
     if let Some(time) = since {

@@ -1,8 +1,11 @@
 //! Decides which records of a topic in the embedded log an erasure replaces by their *remains*: a placeholder without
 //! the erased content (PROTOCOLS X R6).
 //!
-//! A source of events and several tables may read the same records. With `row_key`, an erased record may have replaced
-//! one that stays, and a deletion may not tell whose row it ends. So such a topic is surveyed before it is rewritten.
+//! A source of events and several tables may read the same records. With `row_key`, the versions of one row can belong
+//! to different entities. An erased version may then have replaced one that stays, and a deletion may not name its
+//! entity. So such a topic is surveyed before it is rewritten.
+//!
+//! `record.is_erased()` means that a record is already a placeholder, and `self.is_erased(..)` that it must become one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +31,9 @@ pub struct TopicEraser {
 /// A pass over the whole topic before its rewrite. Using two passes limits memory to the rows that have erased records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicSurvey {
+    /// Finds the rows that have an erased record.
     ErasedRows,
+    /// Finds which of these rows also have a version that stays.
     SharedRows,
 }
 
@@ -67,6 +72,7 @@ impl TopicEraser {
         record: &RawRecord<'_>,
         mut get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
+        // Only a source of events reads its topic directly, rather than from a loader's segments.
         if !self.plan.sources.has_segments(partition.source()) {
             let create = || decoder(Arc::clone(&self.plan), partition).of_log();
             self.events.entry(partition).or_insert_with(create).schemas().load(record, &mut get)?;
@@ -82,6 +88,7 @@ impl TopicEraser {
         let mut after = None;
         let mut note = |index, precedes: bool, decoder: &RecordDecoder| match precedes {
             true => before = before.max(Some(index)),
+            // A source that the definitions in force lack cannot save the record.
             false if decoder.source_plan().past.is_pending => {}
             false => after = after.max(Some(index)),
         };
@@ -89,6 +96,7 @@ impl TopicEraser {
         if let Some(decoder) = self.events.get_mut(&partition)
             && let Some(erasure) = decoder.erasure_matcher().erasure_of(record)
         {
+            // The matcher returns remains exactly if the record precedes the erasure.
             note(erasure.index, decoder.erasure_matcher().remains(record).is_some(), decoder);
         }
         for TableOfTopic { loader, decoders, format, .. } in &mut self.tables {
@@ -105,6 +113,7 @@ impl TopicEraser {
 
     pub fn survey(&mut self, survey: TopicSurvey, partition: PartitionId, record: &RawRecord<'_>) {
         let is_erased = record.is_erased() || self.is_erased(partition, record);
+        // The first pass looks only at erased records, and the second only at the others.
         if is_erased != (survey == TopicSurvey::ErasedRows) {
             return;
         }
@@ -126,6 +135,7 @@ impl TopicEraser {
         }
 
         let mut remains = TableRecord::default();
+        // The remains of an event retain its times. An existing placeholder retains its header.
         match self.events.get_mut(&partition).filter(|_| !record.is_erased()) {
             Some(decoder) => remains = decoder.erasure_matcher().remains_of_any(record),
             None => {
@@ -134,6 +144,7 @@ impl TopicEraser {
             }
         }
 
+        // The placeholder names a shared row, so that a loader deletes the row instead of reviving an earlier version.
         for table in &mut self.tables {
             let shared = table.changed_row(record).filter(|row| table.shared_rows.contains(&row.key));
             if let Some((name, row)) = table.loader.row_header.clone().zip(shared) {

@@ -1,5 +1,10 @@
 //! Trial decoding: a table loader decodes each record as the log readers will later, to find its key and its effect on
 //! the row.
+//!
+//! `RowEffect::Nothing` marks a rejected record, which leaves its row unchanged. `RowEffect::Void` marks a rejected
+//! record that still replaces its row, which happens only with `row_key`.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
@@ -56,6 +61,8 @@ impl VersionDecoder {
         Self { decoder, now, first_problem: None }
     }
 
+    /// `origin` tells where the record comes from, such as a file index, and is only passed through. The result has an
+    /// empty key if the key is unreadable.
     pub(super) fn decode(&mut self, record: TableRecord, origin: u32) -> SpooledRecord {
         let raw = self.next(&record);
         let outcome = self.decoder.record(&raw);
@@ -64,6 +71,7 @@ impl VersionDecoder {
             self.first_problem = outcome.and_then(|outcome| self.decoder.explainer().explain(&raw, outcome));
         }
 
+        // Only an accepted row of a dated table (one with a time column) has a time.
         let dated =
             table_of(self.decoder.source_plan()).dated.filter(|_| outcome.is_some_and(RecordOutcome::is_accepted));
         let time = dated.map_or(Timestamp::MIN, |dated| self.decoder.last_event_time() + dated.delay);
@@ -73,10 +81,12 @@ impl VersionDecoder {
     /// The effect of the record that was decoded last.
     fn take_effect(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>) -> RowEffect {
         let of_table = self.decoder.chunk.take_version(effect);
+        // `changed_row` is set only in a source with `row_key`.
         match self.decoder.changed_row() {
             None => of_table.unwrap_or(RowEffect::Nothing),
             Some(row) if row.is_deleted => RowEffect::Delete,
             Some(_) if matches!(outcome, Some(RecordOutcome::Dead(_))) => RowEffect::Void,
+            // The hash of the values is needed only for ties between the rows of files.
             Some(_) => RowEffect::Put { checksum: checksum(record), values: 0 },
         }
     }
@@ -133,10 +143,13 @@ impl VersionDecoder {
             let tombstone = RawRecord { payload: None, ..self.next(&row.record) };
             self.decoder.schemas().load(&tombstone, |needed| ports.schema(needed))?;
             self.decoder.record(&tombstone);
+            // Discard the tombstone's row, because only its key is needed.
             self.decoder.chunk.take_version(effect);
             row.key = self.last_key();
         }
 
+        // Prepare the record for linking to the row that it replaces: a deletion has no payload, and an empty row key
+        // means that no row changes.
         if self.decoder.source_plan().has_row_key() {
             if row.effect == RowEffect::Delete {
                 row.record.payload = None;
@@ -152,6 +165,7 @@ impl VersionDecoder {
         self.decoder.explainer().plausible_time_field()
     }
 
+    /// Gives a record the offset that the decoder expects next, and the load time.
     fn next<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {
         RawRecord { offset: self.decoder.position().next, log_timestamp: self.now, ..record.into() }
     }
@@ -161,12 +175,14 @@ impl VersionDecoder {
     }
 }
 
+/// Always true, except under a deliberate bug.
 pub(super) fn skips_erased() -> bool {
     !enabled(Mutation::X5LoadsErased)
 }
 
-/// The effect of a decoded table row. The row's words are a checksum followed by the values, and a deletion has none. A
-/// row that a withdrawal restores has a prefix of two words.
+/// The effect of a decoded table row. The row's words are a checksum followed by the values, and a deletion has none.
+/// An earlier row that is restored in place of a withdrawn one has two more words in front: a marker and its original
+/// time.
 fn effect(row: Row<'_>) -> RowEffect {
     let words = match row.numbers {
         [mark, _, words @ ..] if *mark as u64 == RESTORED_ROW => words,

@@ -1,4 +1,7 @@
 //! Refuses the files of a table that look cut off or wrong. Loads and training sets share these rules.
+//!
+//! A file's *obstacle* is the reason why it is not loaded. `has_schema` means that a file lists its columns, as CSV and
+//! Parquet do and JSON does not.
 
 use featuregrid_protocol::diagnostics::quotation::QuotingMessage;
 use featuregrid_protocol::plan::SourcePlan;
@@ -46,6 +49,7 @@ impl FileJudge<'_> {
         for file in &mut files {
             self.check_times(file);
         }
+        // The files of a dated table (one with a time column) are loaded independently. Other files form one export.
         match table_of(self.source).dated {
             Some(_) => {
                 for file in files.chunks_mut(1) {
@@ -56,8 +60,8 @@ impl FileJudge<'_> {
         }
     }
 
-    /// Refuses files that lack a declared column, if no file has it, or if an earlier file has it and they list their
-    /// columns.
+    /// Refuses files that lack a declared column. If no file has the column, all are refused. Otherwise only the files
+    /// after the first that has it are refused, and only if they list their columns.
     fn check_columns(&self, files: &mut [&mut SurveyedFile]) {
         let table = &self.source.name;
         let is_blank = |file: &SurveyedFile| file.facts.rows == 0 && !file.facts.has_schema;
@@ -85,11 +89,12 @@ impl FileJudge<'_> {
     /// files.
     fn check_line_ends(&self, files: &mut [&mut SurveyedFile]) {
         let count = |has_end| files.iter().filter(|file| file.facts.has_line_end == Some(has_end)).count();
-        let [ended, open] = [true, false].map(count);
+        let [ended, unterminated] = [true, false].map(count);
         for file in files.iter_mut().filter(|file| file.facts.has_line_end == Some(false) && self.doubts(file)) {
             let unlike = match &file.before {
                 Some(before) if before.facts.has_line_end == Some(true) => "before",
-                _ if ended > 0 && ended >= open - 1 => "in the other files",
+                // The subtraction leaves out this file itself.
+                _ if ended > 0 && ended >= unterminated - 1 => "in the other files",
                 _ => continue,
             };
             let advice = self.advice("write it again with a line end");
@@ -104,6 +109,8 @@ impl FileJudge<'_> {
     /// field has a pattern.
     fn check_times(&self, file: &mut SurveyedFile) {
         let TimeRange { oldest, newest } = file.facts.times;
+        // `when` is "before 1980" or "after 2069". `plausible_time_field` is a field definition that would fix the
+        // times.
         let when = epoch::implausibility(oldest).filter(|when| epoch::implausibility(newest) == Some(*when));
         if let Some((when, field)) = when.zip(file.plausible_time_field.as_ref()).filter(|_| self.doubts(file)) {
             let advice = self.advice(&format!("write, for example, timestamp: {field}"));
@@ -162,15 +169,16 @@ pub(super) fn warnings<'f>(
         files.clone().find(|(_, facts)| has(facts)).map(|(name, _)| path_below(origin, name))
     };
     // JSON needs no such warning, because it does not parse if it is cut off.
-    let open = first(|facts| facts.has_schema && facts.rows > 0 && facts.has_line_end == Some(false)).map(|file| {
-        format!("the last line of {file} has no line end, so its last value may be cut off; add one if it is whole")
-    });
+    let unterminated =
+        first(|facts| facts.has_schema && facts.rows > 0 && facts.has_line_end == Some(false)).map(|file| {
+            format!("the last line of {file} has no line end, so its last value may be cut off; add one if it is whole")
+        });
     let unclear = first(|facts| facts.has_unclear_backslashes).map(|file| format!("{file}: {UNCLEAR_BACKSLASHES}"));
-    open.into_iter().chain(unclear).collect()
+    unterminated.into_iter().chain(unclear).collect()
 }
 
-/// The warnings for the last files that have a spilled cell. The ledger does not record this fact, so a file that was
-/// not read retains its warning from `earlier`.
+/// The warnings for the last files that have a spilled cell (see `SPILLED_CELL`). The loader does not store this fact,
+/// so a file that was not read, and so has no `shape`, retains its warning from `earlier`.
 pub(super) fn spill_warnings(origin: &str, files: &[SurveyedFile], earlier: &[String]) -> Vec<String> {
     const WARNINGS_MAX: usize = 3;
     let warnings = files.iter().rev().filter_map(|file| {

@@ -1,4 +1,10 @@
 //! Collects records, and appends them to the table log in segments (PROTOCOLS T R1 and R2).
+//!
+//! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. A
+//! table can be read only after the end of its *first load*. A *staged* load runs under definitions that are not served
+//! yet.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::limits::SEGMENT_BYTES;
 use featuregrid_protocol::mutations::{Mutation, enabled};
@@ -33,6 +39,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         Self {
             ports,
             cursor: loader.head.cursor.clone(),
+            // Only the format levels with a stored ledger support this header.
             stage: loader.staging.filter(|_| loader.has_ledger()).map(|staging| staging.index.0.to_string()),
             may_end_first_load: loader.staging.is_none_or(|staging| !staging.is_served),
             linker: loader.source_plan().row_key().map(|_| RowLinker::new(loader.head.end)),
@@ -112,6 +119,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         self.bytes = 0;
 
         let mut first = self.head.end;
+        // The loop repeats only under a deliberate bug.
         loop {
             // A segment is named by its first offset. The extra offset gives even an empty one a name of its own.
             let end = first + segment.records.len() as u64 + 1;
@@ -122,6 +130,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
                 stage.end.get_or_insert(end);
             }
             segment.head = SegmentHead { first, end, load_time, cursor: self.cursor.clone() };
+            // `Some` means that another loader has already written a segment of this name.
             match self.ports.append(&segment)? {
                 None => break,
                 Some(end) if enabled(Mutation::T3AppendsAfterSuccessor) => first = end,

@@ -1,6 +1,11 @@
 //! Merges the rows of a dated table's files with those of its table log, by key and then by time, and collects the
 //! records that must be appended to the log.
 //!
+//! A *dated* table takes the time of each row from a column. The *table log* is the loader's copy of the source in the
+//! object store, from which all nodes build the table. The *scope* has the times and files that this load compares. A
+//! row's `origin` is the index of its file (its *place*), or `OF_LOG`. `RowEffect::Nothing` marks a rejected record,
+//! which leaves its row unchanged.
+//!
 //! A *version* is the row of one key at one time. A version in the log that no file has is an *orphan*, which either
 //! stays as a stale row or is *withdrawn*. The log is append-only, so a withdrawal appends the key's previous row, or a
 //! deletion, at the same time. The merge also updates the version count of each file in the loader's ledger.
@@ -30,6 +35,7 @@ pub(super) struct VersionMerge<'a, S> {
     /// The index of each file in `files`.
     places: BTreeMap<PathHash, u32>,
     ledger: &'a mut TableLedger,
+    /// Whether the format level allows file names and withdrawals in the table log.
     has_ledger: bool,
     /// The limit on the versions of one key that are dated in the future.
     ahead_max: usize,
@@ -53,6 +59,7 @@ pub(super) struct VersionChanges<S> {
 /// The versions of one key so far.
 #[derive(Default)]
 pub(super) struct KeyTimeline {
+    /// The records of the time that is being read.
     open: Option<VersionSlot>,
     /// The newest row before `open` that the table has after this load.
     previous: Option<SpooledRecord>,
@@ -114,6 +121,7 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
         }
         if row.effect == RowEffect::Nothing {
             slot.rejecting.insert(row.origin);
+            // Append the rejected row, so that it becomes a dead letter, unless its file is only read to resolve ties.
             return if self.scope.compares(file) { self.push(&row.record) } else { Ok(()) };
         }
         if file.is_read() && self.scope.times.contains(row.time) {
@@ -180,7 +188,9 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
 
         let withdrawal = slot.logged.take_if(|logged| header(logged, RecordHeaders::WITHDRAWS).is_some());
         let row = match withdrawal {
+            // The version stays withdrawn, but the row that replaces it may need an update.
             Some(withdrawal) if slot.best.is_none() => return self.withdraw(timeline, &withdrawal),
+            // Outside the scope, the logged version stays as it is.
             None if !self.scope.times.contains(slot.time) => slot.logged,
             None if slot.logged.is_none() && self.skips_expired(slot.time) => None,
             _ => self.decide(timeline, slot)?,
@@ -258,6 +268,8 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         if let Some(file) = file_of(&orphan).and_then(|file| self.ledger.files.get_mut(&file)) {
             file.last_good += u64::from(fate == OrphanFate::IsKept && is_compared);
             file.facts.times.extend(TimeRange::at(orphan.time));
+            // Recount the *returned* rows too: those whose key was erased at any time (since index 0), but loaded
+            // again.
             if file.is_gone && file_of(&orphan).is_some_and(|file| self.scope.recounted.contains(&file)) {
                 file.facts.returned_rows +=
                     u64::from(self.table.is_some_and(|table| {
@@ -272,7 +284,9 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         let known = file_of(orphan).filter(|file| self.ledger.files.contains_key(file));
         match (self.place_of(orphan), known) {
             (Some(place), _) if rejecting.contains(&place) => OrphanFate::IsKept,
+            // The file is in the ledger, but was removed without a replacement.
             (None, Some(gone)) if !self.scope.replaced.contains(&gone) => OrphanFate::Stays,
+            // The file is unknown, and may have been removed long ago.
             (None, None) if !self.ledger.versions.are_all_listed => OrphanFate::Stays,
             _ => OrphanFate::IsMissing,
         }
@@ -284,6 +298,7 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         let versions = &mut self.ledger.versions;
         versions.newest_withdrawn = versions.newest_withdrawn.max(Some(logged.time));
 
+        // Restore the previous row, unless it has expired by this time or is a deletion.
         let holds = |row: &&SpooledRecord| self.scope.dated.ttl.is_none_or(|ttl| logged.time - row.time <= ttl);
         let restored = timeline.previous.as_ref().filter(holds).filter(|row| row.effect != RowEffect::Delete);
         let is_done = header(logged, RecordHeaders::WITHDRAWS).is_some()
@@ -295,6 +310,7 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
 
         let mut record =
             restored.map_or_else(|| deletion(&logged.key), |row| RawRecord::from(&row.record).without_loader_headers());
+        // The header has the withdrawn row's own timestamp, which is the version's time minus `delay`.
         record.add_header(RecordHeaders::WITHDRAWS, (logged.time - self.scope.dated.delay).0.to_string());
         self.push(&record)
     }
@@ -311,6 +327,7 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
     }
 
     fn push(&mut self, record: &TableRecord) -> Result<(), LoadError> {
+        // With equal sort keys, the records stay in this order.
         self.found.changes.push(0, &record_bytes(record))
     }
 }

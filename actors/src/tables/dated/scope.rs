@@ -1,5 +1,9 @@
 //! Finds the times of a dated table that its changed files can affect, so that loading a new day reads only that day's
 //! files. A *version* is the row of one key at one time, and the *ledger* records what was loaded from each file.
+//!
+//! A *dated* table takes the time of each row from a column. The *table log* is the loader's copy of the source in the
+//! object store, from which all nodes build the table. Rows with the same key and time are *tied*: the winner *hides*
+//! the others, and its removal *uncovers* them. A file's *obstacle* is the reason why it cannot be loaded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +27,7 @@ pub(super) struct LoadScope {
     pub(super) times: TimeRange,
     /// Whether all files are compared with the whole table log.
     pub(super) is_whole: bool,
+    /// Whether every version that no file has is withdrawn from the table.
     pub(super) prunes: bool,
     /// Whether any file has different rows, or was removed.
     pub(super) has_news: bool,
@@ -65,8 +70,8 @@ impl LoadScope {
         if is_whole {
             for file in ledger.files.values_mut() {
                 file.versions = 0;
-                // This load recounts the versions. Only rows of erased keys that have returned need a later recount,
-                // when the file is gone.
+                // This load recounts the versions. Only a file with *returned* rows, whose keys were erased before it
+                // was written, needs another recount when it is gone.
                 if file.facts.returned_rows == 0 {
                     file.needs_recount = false;
                 }
@@ -86,6 +91,7 @@ impl LoadScope {
 
     /// Whether an unchanged file must be read, because the table log is not enough to resolve ties with its rows.
     pub(super) fn needs(&self, file: &SurveyedFile) -> bool {
+        // A file gets its `shape` when it is read.
         let is_unread = file.shape.is_none() && file.obstacle.is_none();
         is_unread && (self.uncovers || !self.has_names) && file.facts.times.overlaps(self.times)
     }
@@ -95,10 +101,11 @@ impl LoadScope {
         // Versions that are dated in the future are always read, because their number is limited.
         let oldest = self.times.oldest.min(now);
         // A withdrawn row is replaced by the row before it, so earlier versions are needed too.
-        let needs_earlier = self.uncovers && self.has_names || logged.newest_withdrawn >= Some(self.times.oldest);
+        let needs_earlier = (self.uncovers && self.has_names) || logged.newest_withdrawn >= Some(self.times.oldest);
         if needs_earlier { self.dated.ttl.map_or(Timestamp::MIN, |ttl| oldest - ttl) } else { oldest }
     }
 
+    /// Adds the files of the current listing that are compared. `end` is the end of the table log.
     fn add_listed(&mut self, ledger: &mut TableLedger, files: &[SurveyedFile], end: Offset) {
         let mut compared = BTreeSet::new();
         for file in files {
@@ -110,15 +117,18 @@ impl LoadScope {
                 }
                 compared.insert(file.id());
             } else if let Some(known) = ledger.files.get_mut(&file.id()) {
+                // A file's `version` is a hash of its metadata. `None` makes the next load read the file again.
                 known.version = file.obstacle.is_none().then_some(file.version);
             }
         }
 
+        // Forget the ties with compared files, because the comparison finds them anew.
         for file in ledger.files.values_mut() {
             file.ties_with = file.ties_with.filter(|other| !compared.contains(other));
         }
     }
 
+    /// Marks the files that have disappeared from the listing, and finds those that their folder's new files replace.
     fn add_gone(&mut self, loader: &TableLoader, ledger: &mut TableLedger, files: &[SurveyedFile]) {
         let time_column = loader.source_plan().event_timestamp.path.first().and_then(PathStep::name);
         let mut folders: BTreeMap<PathHash, FolderContents> = BTreeMap::new();
@@ -198,6 +208,7 @@ fn names_day(file: &str, time_column: Option<&str>) -> bool {
     let (folders, _) = file.rsplit_once('/').unwrap_or_default();
     let mut columns = folders.split('/').filter_map(|folder| Some(folder.split_once('=')?.0));
     let numbers: Vec<&str> = folders.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).collect();
+    // A date is either three consecutive numbers, or the first eight digits of one.
     let joined = numbers.iter().filter_map(|digits| Some([digits.get(..4)?, digits.get(4..6)?, digits.get(6..8)?]));
     let is_date = |[year, month, day]: [&str; 3]| {
         let time = civil::parse_pattern(&format!("{year}-{month}-{day}"), "%Y-%m-%d", Some("UTC"));

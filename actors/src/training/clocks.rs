@@ -15,6 +15,8 @@
 //! clock after `observe`          -      100    -      300
 //! clock after `finish`           -      100    100    300
 //! ```
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::collections::BTreeMap;
 

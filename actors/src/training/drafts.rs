@@ -33,6 +33,7 @@ pub(super) struct DraftRecord {
     pub(super) origin: RecordOrigin,
     pub(super) offset: Offset,
     pub(super) log_timestamp: Timestamp,
+    /// Whether the record is exempt from the lateness check.
     pub(super) admit: bool,
     pub(super) times: DraftTimes,
     /// The indexes of the record's rows in [`DraftBatch::rows`].
@@ -76,7 +77,8 @@ impl RecordDrafter {
     }
 
     pub fn record(&mut self, origin: RecordOrigin, record: &RawRecord<'_>) {
-        // Whether a replayed record counts depends on the records before it.
+        // A replayed dead letter, which has this header, gets no draft: whether it counts depends on the records before
+        // it.
         if record.headers.rejected_offset().is_none() {
             let record = RawRecord { admit: self.order.admits(record.admit), ..*record };
             self.draft(origin, record.offset, record.log_timestamp, record.admit, |decoder| decoder.record(&record));
@@ -98,6 +100,7 @@ impl RecordDrafter {
         decode: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
     ) {
         let decoder = self.decoders.of(origin.partition);
+        // No draft is possible if decoding needs the offset, and that is only assigned later.
         let Some(decoder) = decoder.filter(|decoder| origin.has_offset || !decoder.reads_offset()) else { return };
 
         let first = self.batch.rows.len();

@@ -41,6 +41,7 @@ impl DuplicateRows {
     ) -> io::Result<Self> {
         let mut found = Self(vec![0; if list.ids == 0 { 0 } else { list.rows.div_ceil(64) }]);
         let plan = &queries.plan;
+        // One pass per share, and none if no row has an id.
         let shares = (list.ids * ID_BYTES).div_ceil(memory.max(1)) as u64;
 
         for share in 0..shares {
@@ -53,6 +54,8 @@ impl DuplicateRows {
                     let view = &plan.views[usize::from(row.head.view)];
                     let source = plan.source_of(view);
                     match rule {
+                        // The replay drops `Always` and `AlwaysWithId` rows anyway, but the id of the latter must be
+                        // recorded.
                         DuplicateRule::Always => {}
                         DuplicateRule::FirstToArrive | DuplicateRule::AlwaysWithId => {
                             let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
@@ -60,6 +63,7 @@ impl DuplicateRows {
                                 found.insert(index);
                             }
                         }
+                        // The row with the earliest event time counts, which is known only after sorting.
                         DuplicateRule::Earliest => {
                             let id = (partition, row.head.view, row.head.hash.0, id.hash);
                             timed.push(TimedRow { id, time: row.head.ts, index, offset: row.head.place.offset() });
@@ -83,13 +87,14 @@ impl DuplicateRows {
         let rules = queries.plan.source_of(&queries.plan.views[usize::from(view)]).id_rules(partition);
         let timeline = queries.timelines.get(&partition);
 
-        let mut counted = rows[0].time;
+        // The time of the last row that was no duplicate. The id is remembered until the horizon passes this time.
+        let mut counted_time = rows[0].time;
         for row in &rows[1..] {
             let max = timeline.map_or(row.time, |timeline| timeline.max_before(row.time, row.offset));
-            if counted >= rules.horizon(max) {
+            if counted_time >= rules.horizon(max) {
                 self.insert(row.index);
             } else {
-                counted = row.time;
+                counted_time = row.time;
             }
         }
     }

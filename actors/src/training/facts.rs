@@ -1,5 +1,8 @@
 //! Statistics that a training set collects while it decodes records: counters, offsets and time ranges. The statistics
 //! of consecutive groups of files can be merged.
+//!
+//! A record's `applied_at` is its *visibility time*, at which the cluster made it visible to reads. An *import*
+//! supplies past events from files, through a partition of its own.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +118,8 @@ impl HistoryFacts {
         *newest = time.max(*newest);
     }
 
-    /// Whether an event had a recorded lookup that needs a repair.
+    /// Whether an event had an approximate lookup that awaits recomputation. Such events are counted under a reserved
+    /// view id.
     #[must_use]
     pub fn has_marked_events(&self) -> bool {
         self.counters.values().any(|counters| counters.views.contains_key(&DerivedPast::MARKED_EVENTS))

@@ -41,6 +41,8 @@ impl KeyFilter {
     /// Halves the filter as long as it has more room than its entities need.
     pub fn shrink(&mut self) {
         let bits: usize = self.0.iter().map(|word| word.count_ones() as usize).sum();
+        // An entity sets up to four bits. The low bits of a hash select its word, so the upper half folds onto the
+        // lower.
         while self.0.len() > 1 && bits <= self.0.len() / 2 * ENTITIES_PER_WORD * 4 {
             let upper = self.0.split_off(self.0.len() / 2);
             for (word, other) in self.0.iter_mut().zip(upper) {
@@ -52,7 +54,7 @@ impl KeyFilter {
     /// The index of a hash's word, and a mask of up to four bits, each chosen by six high bits of the hash.
     #[inline]
     fn place(&self, hash: u64) -> (usize, u64) {
-        let bits = [40, 46, 52, 58].into_iter().fold(0, |bits, shift| bits | 1 << (hash >> shift & 63));
+        let bits = [40, 46, 52, 58].into_iter().fold(0, |bits, shift| bits | (1 << ((hash >> shift) & 63)));
         (hash as usize & (self.0.len() - 1), bits)
     }
 }

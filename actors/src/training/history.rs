@@ -10,6 +10,9 @@
 //! For example, take a payment that happened at 10:00 and was applied at 10:05. A query for 10:03 includes it in the
 //! mode *as happened*, but not in the mode *as known*, which reproduces what was served.
 //!
+//! A *token* is the offsets that a served reply included. An *import* supplies past events from files, through a
+//! partition of its own, and replaces the topic's events of the same times.
+//!
 //! Each row also gets a rule for detecting duplicates, which the replay applies. `batch` adds records that other
 //! threads have already decoded, and `changing_rows` handles sources with `row_key`.
 
@@ -132,6 +135,7 @@ struct HistoryPartition {
     /// The offset of the first record that was read, including by an earlier `TrainingHistory`.
     first_offset: Option<Offset>,
     /// For a table, the offset of the last record of its first load. Reaching it shows that the load is complete.
+    /// `Offset::MAX` if no first load is known.
     loaded_from: Offset,
     /// The end of the topic at the cluster's first start. Records before it are treated as visible from their event
     /// time.
@@ -158,8 +162,8 @@ impl HistoryPartition {
         let counts_as_happened = source.has_table_log() && source.past.first_load_end.is_none();
         let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
 
-        // The history of a derived source continues its parent's, which another node may have written later. Visibility
-        // times must not decrease at that boundary.
+        // A derived source adds lookups to the events of its parent, and its recorded history continues the parent's,
+        // which another node may have written later. Visibility times must not decrease at that boundary.
         let floor = if source.past.derived.is_recorded { self.span.last_applied_at } else { Timestamp::MIN };
         applied_at.map(|time| time.max(floor))
     }
@@ -259,7 +263,8 @@ impl RowRetention {
             return;
         }
 
-        // A row that an import has replaced must not be aggregated, so it is treated as a duplicate.
+        // A row that an import has replaced must not be aggregated, so it is treated as a duplicate. `Always` just
+        // drops a row, while `AlwaysWithId` also records its event id, as serving does.
         let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
         let rule = match self.order {
             _ if is_repeated || (is_replaced && partition.is_import()) => DuplicateRule::Always,
@@ -376,7 +381,8 @@ impl TrainingHistory {
                 loaded_at: None,
             },
             first_offset,
-            // The last offset of a segment has no record, so the last record is two before the end.
+            // `end` is exclusive, and a table load ends with one offset without a record. So its last record is at `end
+            // - 2`.
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
             backlog_end: source.past.backlog_ends.get(&id.number()).copied().unwrap_or(0),
             timeline: EventTimeline::default(),

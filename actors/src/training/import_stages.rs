@@ -1,4 +1,5 @@
-//! Which imported rows a source had at each control index, so that a reply can be reproduced after a later import.
+//! Which imported rows a source had at each control index (version of the definitions), so that the reply to a past
+//! read can be reproduced after a later import. An *import* supplies past events from files.
 //!
 //! An *addition* is an import that only appends rows, and replaces no event of the log. So a reply from before it saw a
 //! prefix of the present rows. After any other kind of import, reproducing a reply needs the import that was active at
@@ -26,6 +27,7 @@ pub struct ImportStages {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ImportStep {
     index: ControlIndex,
+    /// The total number of imported rows from `index` on.
     rows: Offset,
     is_addition: bool,
 }
@@ -52,6 +54,7 @@ impl ImportStages {
         for (before, activation) in history.iter().zip(history.iter().skip(1)) {
             let Some(import) = import_of(&activation.plan, source) else { continue };
             let was_running = before.plan.imports().running_import().is_some_and(|imported| imported.name == source);
+            // An import runs as a backfill, which has switched if it was completed rather than cancelled.
             if was_running && activation.plan.backfills.has_switched(before.index) {
                 let is_addition = before.plan.backfill().is_some_and(BackfillPlan::is_addition);
                 stages.changes.push(ImportStep { index: activation.index, rows: import.rows(), is_addition });
@@ -72,8 +75,8 @@ impl ImportStages {
         (!self.changes.is_empty()).then_some(ServedImport { rows, replaced_at })
     }
 
-    /// Whether the last import may have happened after a token was issued. `source` is the id of the source in the
-    /// token.
+    /// Whether the last import may have happened after a token (the offsets of a reply) was issued. `source` is the id
+    /// of the source in the token.
     #[must_use]
     pub fn may_follow(&self, token: &OffsetVector, source: SourceId) -> bool {
         let mut offsets = token.0.iter().filter(|(partition, _)| partition.source() == source);

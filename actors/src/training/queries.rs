@@ -1,5 +1,8 @@
 //! The queries of a training set. Each has a view, a key, an evaluation time and a visibility cutoff. The cutoff is
 //! either a time or a *token*: the offsets that a served reply included.
+//!
+//! A record is *applied* when it becomes visible to reads. An *import* supplies past events from files, through a
+//! partition of its own. A *derived source* adds lookups to the events of its parent, which is also called its *root*.
 
 use std::collections::BTreeMap;
 
@@ -77,6 +80,7 @@ pub(super) struct TrainingQuery {
 /// A [`VisibilityCutoff`] with its token interned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InternedCutoff {
+    /// No cutoff, in as-happened mode.
     Nothing,
     At(Timestamp),
     /// Index into [`TrainingQueries::tokens`].
@@ -103,7 +107,7 @@ impl QueriedEntity {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct QueryScope {
     pub known: TrainingMode,
-    /// By source, the earliest event time that can affect a query.
+    /// By source, the earliest event time that can affect a query; `Timestamp::MIN` if unbounded.
     earliest: BTreeMap<SourceId, Timestamp>,
     /// The largest offsets of the tokens.
     token_ends: OffsetVector,
@@ -117,7 +121,9 @@ pub struct QueryScope {
 /// Where the records end that as-known queries can see in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VisibleEnd {
+    /// All records before this offset must be read.
     offset: Offset,
+    /// All records that were applied by this time must be read too. `None` if no query has a cutoff by time.
     applied: Option<Timestamp>,
     /// The log time at which the end is likely.
     pub expected: Timestamp,
@@ -164,7 +170,8 @@ impl QueryScope {
         *earliest = time.min(*earliest);
     }
 
-    /// The earliest event time of `source` that can affect any query; `None` if unbounded.
+    /// The earliest event time of `source` that can affect any query; `None` if unbounded, and `Timestamp::MAX` if no
+    /// query reads the source.
     #[must_use]
     pub fn earliest_needed(&self, source: SourceId) -> Option<Timestamp> {
         Some(self.earliest.get(&source).copied().unwrap_or(Timestamp::MAX)).filter(|from| *from > Timestamp::MIN)
@@ -192,9 +199,9 @@ impl QueryScope {
         })
     }
 
-    /// Whether it matters when records became visible.
+    /// Whether it matters when records became visible. Even a token may limit imported rows by time.
     pub(super) fn needs_applied_at(&self, plan: &Plan) -> bool {
-        self.has_times || self.has_tokens && plan.sources.iter().any(|source| source.past.import.is_some())
+        self.has_times || (self.has_tokens && plan.sources.iter().any(|source| source.past.import.is_some()))
     }
 
     /// # Errors
@@ -293,8 +300,9 @@ impl TrainingQueries {
                 InternedCutoff::At(*time)
             }
             (TrainingMode::AsKnown, VisibilityCutoff::Token(token)) => {
+                // For a derived source, add its offsets to a token that has only the parent's.
                 let token = &*self.plan.sources.token_of(self.plan.views[view].source, token);
-                // The views of one spine row share a token.
+                // Consecutive queries often share a token, because one row of the training set reads several views.
                 if self.tokens.last() != Some(token) {
                     self.heap_bytes += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
                     self.scope.has_tokens = true;
@@ -378,19 +386,21 @@ impl TrainingQueries {
         self.timelines.clone_from(&facts.timelines);
 
         for source in self.plan.derivations().derived_sources() {
-            // Doubt counters flag approximate lookups. The ids of real views are copied too, but never match such a
-            // counter.
+            // A *doubt* is an event that an approximate lookup may have assigned to the wrong entity. Doubts are
+            // counted in `counters.views` under special ids. The ids of real views are copied too, which is harmless.
             let counted = facts.counters.get(&source).into_iter().flat_map(|counters| counters.views.keys().copied());
             Arc::make_mut(&mut self.plan).sources[source].past.derived.doubts.extend(counted);
         }
 
-        // A reply with a token was served after the first load, so it had all rows, whatever its `as_of` was.
+        // For a source with `row_key`, row versions before `versions_from` count as unknown. Lift that limit: a reply
+        // with a token was served after the first load, so it had all rows, whatever its `as_of` was.
         if self.scope.has_tokens && !self.scope.has_times && !self.plan.row_views.is_empty() {
             for source in Arc::make_mut(&mut self.plan).sources.iter_mut() {
                 source.past.versions_from = Timestamp::MIN;
             }
         }
 
+        // Treat missing events as deleted, so that the windows that reach them report partial coverage.
         if !facts.newest_missing.is_empty() {
             let plan = Arc::make_mut(&mut self.plan);
             for (source, missing) in &facts.newest_missing {
@@ -425,7 +435,8 @@ impl TrainingQueries {
     /// unknown.
     pub(super) fn sees_first_load(&self, query: &TrainingQuery) -> bool {
         let source = self.view_of(query).source;
-        // The last offset of a load has no record, so an empty load ends at 1.
+        // The last offset of a load has no record. So an empty load ends at 1, and a token at `end - 1` has all
+        // records.
         self.source_of(query).past.first_load_end.is_some_and(|end| match query.cutoff {
             InternedCutoff::Nothing => false,
             InternedCutoff::At(time) => end <= 1 || self.loaded_at.get(&source).is_some_and(|loaded| *loaded <= time),

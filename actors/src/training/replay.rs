@@ -1,6 +1,6 @@
 //! Evaluates the training queries of a bucket (a share of the keys) by replaying one entity at a time through a shard.
 //! Each *step* applies the rows that the next query newly sees, and then reads the entity. A *chain* is a sequence of
-//! steps that starts from an empty shard.
+//! steps that starts from an empty shard. A query's *clock* is the maximum event time among the records that it sees.
 //!
 //! The rows are ordered by their step with a counting sort. If they do not fit into memory, they are first distributed
 //! to windows of consecutive steps in the spill file. A step may span windows, so one key may have any number of rows.
@@ -187,6 +187,7 @@ impl TrainingPart<'_> {
 struct RowPlacer<'a> {
     schedule: &'a ReplaySchedule<'a>,
     duplicates: &'a DuplicateRows,
+    /// The index of the next row in the bucket.
     index: usize,
     counts: ReplayCounts,
 }
@@ -198,18 +199,19 @@ impl<'a> RowPlacer<'a> {
 
     #[inline]
     fn place<'r>(&mut self, chunk: &'r RowChunk<RowOrigin>, mut take: impl FnMut(RowStep, Row<'r>)) {
-        let mut matched = None;
+        let mut last_matched_view = None;
         for (origin, row) in chunk.iter() {
             let is_duplicate = matches!(origin.rule, DuplicateRule::Always | DuplicateRule::AlwaysWithId)
                 || self.duplicates.contains(self.index);
             self.index += 1;
             match self.schedule.steps_of(origin, &row) {
+                // The row's entity is not queried.
                 None => self.counts.other_duplicates += u64::from(is_duplicate),
                 Some(_) if is_duplicate => self.counts.duplicates += 1,
                 Some(steps) => {
                     self.counts.applied += 1;
-                    if matched != Some(row.head.view) {
-                        matched = Some(row.head.view);
+                    if last_matched_view != Some(row.head.view) {
+                        last_matched_view = Some(row.head.view);
                         self.counts.matched_views.insert(row.head.view);
                     }
                     for step in steps {
@@ -273,11 +275,13 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             let query = &self.queries.list[query as usize];
             // The maximum event time that the shard assumes for these rows.
             let clock = match visible {
-                // With this clock, features with and without the current event are in range for any slack.
+                // A read must not be too far behind the clock. One tick before `as_of` is safe even for features that
+                // exclude the current event, which are evaluated at that tick.
                 VisibleRows::HappenedBefore(_) => query.as_of - Span::TICK,
                 // The clock of a table is its newest load, and its rows may be dated ahead of that.
                 _ if self.queries.view_of(query).table.is_some() => query.clock,
-                // A row that is known from its own time may follow a newer one that is not known yet.
+                // Imported and backlog rows are visible from their own event time, so they can be newer than the
+                // query's clock.
                 _ => query.clock.max(newest),
             };
             self.shard.shard.apply_admitted(self.queries.entities[query.entity as usize].view.into(), clock, step_rows);
@@ -296,6 +300,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
                 self.read(self.steps[ended]);
             }
             if self.steps.get(self.begun).is_some_and(|step| step.begins_chain) {
+                // Adding the range again empties the shard.
                 self.shard.shard.add_range(RangeId::WHOLE, PartitionPositions::new());
             }
             self.begun += 1;
@@ -308,6 +313,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
         let entity = &self.queries.entities[query.entity as usize];
         let view = usize::from(entity.view);
         if !matches!(visible, VisibleRows::HappenedBefore(_)) {
+            // Without rows, this only advances the shard's clock.
             shard.apply_admitted(view, query.clock, std::iter::empty());
         }
 
@@ -334,6 +340,7 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
 
 /// The indexes of items by group, in their original order.
 struct IndexGroups {
+    /// Group `g` is `indexes[starts[g]..starts[g + 1]]`.
     starts: Vec<u32>,
     indexes: Vec<u32>,
 }

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 /// Chunks keep reallocation and unused capacity small.
 const CHUNK_BYTES: usize = 16 << 10;
+/// The name of a chunk in codec errors.
 const CHUNK: &str = "chunk of rows";
 
 /// A temporary file that only grows. Several threads use it at the same time.
@@ -61,6 +62,7 @@ impl KeyBuckets {
     #[inline]
     #[must_use]
     pub fn of(self, key: KeyHash) -> usize {
+        // Scales the top 32 bits of the mixed hash to `0..count`, without a division.
         (((key.0.wrapping_mul(self.mixer) >> 32) * u64::from(self.count)) >> 32) as usize
     }
 }
@@ -81,6 +83,7 @@ pub(super) enum DuplicateRule {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct RowOrigin {
     pub(super) partition: PartitionId,
+    /// When the row became visible to reads.
     pub(super) applied_at: Timestamp,
     pub(super) rule: DuplicateRule,
 }
@@ -140,6 +143,7 @@ pub(super) struct RowLists<T> {
     pub(super) lists: Vec<RowList<T>>,
     pub(super) file: Arc<dyn SpillFile>,
     budget: usize,
+    /// The bytes of the rows that are in memory.
     held: usize,
 }
 
@@ -185,12 +189,13 @@ impl<T: Copy + Serialize> RowLists<T> {
 
     /// Moves all rows to the file if they exceed the budget.
     pub(super) fn spill_if_full(&mut self) -> io::Result<()> {
-        // Chunks that are not full may have twice the capacity that they use.
+        // Add the spare capacity: the last chunk of each list may have allocated twice what it uses.
         if self.held.saturating_add(self.held.min(self.lists.len() * CHUNK_BYTES)) <= self.budget {
             return Ok(());
         }
 
         for list in &mut self.lists {
+            // The chunks in memory are the last ones of a list.
             for stored in list.chunks.iter_mut().rev() {
                 let StoredChunk::Held(chunk) = stored else { break };
                 let bytes = codec::encode_unbounded(chunk, CHUNK).map_err(io::Error::other)?;

@@ -3,6 +3,11 @@
 //! A *chain* is a list of queries of one entity in which each sees all rows that the one before it sees. It needs one
 //! replay, with a *step* for each query. A row belongs to the first step that sees it. Most entities have one chain;
 //! tokens from different replicas may need several.
+//!
+//! A *token* is the offsets that a served reply included. An *import* supplies past events from files. A token either
+//! has the number of imported rows, or they are visible by the query's evaluation time.
+//!
+//! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::ops::Range;
 
@@ -29,7 +34,9 @@ pub(super) struct QuerySlice {
 /// The rows that a query sees. All queries of a chain have the same variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum VisibleRows {
+    /// The rows with an earlier event time.
     HappenedBefore(Timestamp),
+    /// The rows that the cluster had made visible by this time.
     AppliedBy(Timestamp),
     /// The index of a token, and the evaluation time, by which the rows of an import are visible.
     Token(u32, Timestamp),
@@ -73,6 +80,8 @@ impl<'a> ReplaySchedule<'a> {
             sorted.clear();
             sorted.extend(entity_queries.iter().map(|query| (schedule.visible_rows(*query), *query)));
             sorted.sort_unstable();
+            // Times are totally ordered, so each variant with a time forms one chain. Tokens are only partially
+            // ordered.
             for alike in
                 sorted.chunk_by_mut(|one, other| std::mem::discriminant(&one.0) == std::mem::discriminant(&other.0))
             {
@@ -98,7 +107,7 @@ impl<'a> ReplaySchedule<'a> {
         let is_table = self.queries.view_of(query).table.is_some();
         let source = self.queries.source_of(query);
         match query.cutoff {
-            // Files do not tell when a change was loaded.
+            // Without a known first load, the changes come from files, which do not tell when they became visible.
             _ if source.has_row_key() && source.past.first_load_end.is_none() => {
                 VisibleRows::HappenedBefore(query.as_of)
             }
@@ -108,7 +117,8 @@ impl<'a> ReplaySchedule<'a> {
             InternedCutoff::Token(token) if !is_table || self.queries.sees_first_load(query) => {
                 VisibleRows::Token(token, query.as_of)
             }
-            // The row of a table is in force from its own time on.
+            // The query has no cutoff, or does not see the first load of its table. A table's row is already in force
+            // at its own time, hence the extra tick.
             _ => VisibleRows::HappenedBefore(if is_table { query.as_of + Span::TICK } else { query.as_of }),
         }
     }
@@ -118,6 +128,7 @@ impl<'a> ReplaySchedule<'a> {
         let view = self.queries.view_of(&self.queries.list[queries[0].1 as usize]);
         let has_import = self.queries.plan.source_of(view).past.import.is_some();
         let import = PartitionId::import(view.source);
+        // A query's token, and the time that limits its imported rows if the token does not.
         let parts = |(visible, _): &(VisibleRows, u32)| match *visible {
             VisibleRows::Token(token, as_of) => {
                 let token = &self.queries.tokens[token as usize];
@@ -165,7 +176,8 @@ impl<'a> ReplaySchedule<'a> {
         let chains = self.find(row.head.view, row.head.hash, row.key)?.chains.clone();
         let plan = &self.queries.plan;
         let is_change = plan.sources.has_row_key(origin.partition.source()) && !enabled(Mutation::U9ByEventTime);
-        // A change of a row counts from the later of its event time and the time of the change.
+        // A change of a row counts from the later of its event time and the time of the change. Subtracting a tick
+        // makes the change visible at exactly that time.
         let ts = if is_change { row.head.ts.max(origin.applied_at - Span::TICK) } else { row.head.ts };
         let offset = row.head.place.offset();
 

@@ -1,7 +1,7 @@
 //! A bounded summary of the event times of a partition, independent of the order of its events.
 //!
-//! An event id expires when a later event of any key arrives. So for rows that count as sorted by time, duplicates
-//! depend on the event that would precede each of them.
+//! Duplicate detection forgets an event id when the partition's maximum event time has advanced far enough, through
+//! events of any key. If the input is treated as sorted by time, the timeline supplies that maximum for each event.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +31,7 @@ struct TimeBucket {
 impl EventTimeline {
     pub(super) fn add(&mut self, time: Timestamp, offset: Offset) {
         self.insert(TimeBucket { first: (time, offset), last: time });
+        // With the current shift, this only enforces `BUCKETS_MAX`.
         self.widen(self.shift);
     }
 
@@ -42,7 +43,8 @@ impl EventTimeline {
         self.widen(self.shift);
     }
 
-    /// The maximum event time before an event, if all are sorted by time and then by offset.
+    /// The maximum event time before an event, if all are sorted by time and then by offset. `Timestamp::MIN` for the
+    /// first event. Inside a bucket, the event's own time serves as an upper bound.
     pub(super) fn max_before(&self, time: Timestamp, offset: Offset) -> Timestamp {
         let mut earlier = self.buckets.range(..=time.0 >> self.shift).rev().map(|(_, bucket)| bucket);
         earlier.find(|bucket| bucket.first < (time, offset)).map_or(Timestamp::MIN, |bucket| bucket.last.min(time))

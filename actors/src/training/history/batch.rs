@@ -13,7 +13,9 @@ use crate::training::drafts::{DraftBatch, DraftRecord};
 /// The records of a batch that were taken from their drafts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AcceptedDrafts {
+    /// The records that have a row in at least one view.
     pub routed: u64,
+    /// The records without any row.
     pub unmatched: u64,
 }
 
@@ -40,6 +42,7 @@ impl TrainingHistory {
         let mut next_row = 0;
         let mut next_item = 0;
         for record in &batch.records {
+            // Decode the records before this draft, including a previous draft that was not usable.
             if next_item < record.origin.item {
                 decode(self, next_item..record.origin.item)?;
             }
@@ -73,7 +76,7 @@ impl TrainingHistory {
         let DraftRecord { origin, log_timestamp, admit, times, .. } = *record;
         let id = origin.partition;
         let Some(partition) = self.partitions.get_mut(&id) else { return false };
-        // Rows of the decoder come first, because duplicates are found in order of offset.
+        // Flush the rows that the decoder still buffers first, because duplicates are found in order of offset.
         if partition.decoder.rows() > 0 || partition.decoder.is_full() {
             self.flush(id);
             return self.accept(batch, record, rows);
@@ -89,12 +92,15 @@ impl TrainingHistory {
             return false;
         }
 
-        let whole = ParsedRecord { offset, log_timestamp, admit, event_time: None, fields: &[] };
+        // `accept_draft` needs no fields. The call returns the maximum event time before the record, or `None` if it is
+        // late.
+        let metadata = ParsedRecord { offset, log_timestamp, admit, event_time: None, fields: &[] };
         let heads = &batch.rows.heads()[record.rows.clone()];
-        let Some(max_before) = partition.decoder.accept_draft(&whole, times, heads) else { return false };
+        let Some(max_before) = partition.decoder.accept_draft(&metadata, times, heads) else { return false };
         partition.note(offset, origin.applied_at, self.known);
         partition.note_times(offset, times, self.retention.order);
 
+        // Fill in what the drafting thread could not know: the final offset and that maximum.
         for row in rows.take(heads.len()) {
             let head = RowHead { place: moved(row.head.place, offset), ..*row.head };
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });

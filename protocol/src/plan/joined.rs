@@ -2,8 +2,8 @@
 //!
 //! A join reads one view, either for the keys of the request or for a `key` that a formula computes.
 //!
-//! Replies and training sets identify what was read by a *read index*, which counts first [`Plan::views`], then
-//! [`Plan::joined_views`], then the joins that have a `key`. A join without `key` has the read index of its view.
+//! Replies and training sets identify what was read by a *read index*, which counts first `Plan::views`, then
+//! `Plan::joined_views`, then the joins that have a `key`. A join without `key` has the read index of its view.
 
 use super::{DerivedFeature, FormulaInput, RequestValue, ResultType, ViewPlan};
 
@@ -27,7 +27,7 @@ pub struct JoinedViewPlan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinPlan {
     pub name: String,
-    /// Index into [`Plan::views`].
+    /// Index into `Plan::views`.
     pub view: usize,
     /// A formula for each join key of the view; `None` if the keys are those of the request.
     pub key: Option<Vec<DerivedFeature>>,

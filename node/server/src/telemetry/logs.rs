@@ -14,7 +14,10 @@ const AUDIT: &str = "featuregrid_access::audit=info";
 
 /// The old and new paths of moved modules. Log targets are module paths, and existing filters may still use the old
 /// ones.
-const MOVED_TARGETS: [(&str, &str); 8] = [
+const MOVED_TARGETS: [(&str, &str); 11] = [
+    ("featuregrid_server::serve::erase", "featuregrid_server::erasure::request"),
+    ("featuregrid_server::serve::feast::read", "featuregrid_server::telemetry::traceparent"),
+    ("featuregrid_server::serve::read::grpc", "featuregrid_server::telemetry::traceparent"),
     ("featuregrid_server::ingest::kafka", "featuregrid_kafka"),
     ("featuregrid_server::object_store", "featuregrid_object_store"),
     ("featuregrid_server::telemetry::obstacles", "featuregrid_base::obstacles"),

@@ -76,7 +76,7 @@ pub struct HistoryContext {
     /// Returns the offsets that are visible to reads.
     pub visible_offsets: Box<dyn Fn() -> OffsetVector + Send + Sync>,
     /// Set if the event history is disabled. Only the sources that [need
-    /// one](featuregrid_protocol::plan::Plan::needs_history) are then written.
+    /// one](featuregrid_protocol::plan::DerivationGraph::needs_history) are then written.
     pub is_minimal: bool,
     /// Requests an immediate round of writes, in which no partition is left to another node.
     pub is_flush_due: Arc<AtomicBool>,

@@ -84,7 +84,7 @@ const TABLE_HISTORY: HistorySettings = HistorySettings { interval: Span::seconds
 
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
-    /// [`Self::reaches`] waits for that, and [`Self::fatal_error`] reports a failure.
+    /// [`NodeServices::reaches`] waits for that, and [`Self::fatal_error`] reports a failure.
     pub async fn start(mut settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;

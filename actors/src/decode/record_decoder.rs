@@ -40,7 +40,7 @@ use featuregrid_protocol::time::Timestamp;
 use self::chunk_builder::ChunkBuilder;
 pub(crate) use self::draft::DraftTimes;
 pub use self::erasure::ErasureMatcher;
-use self::erasure_state::ErasureState;
+use self::erasure_state::DecoderErasures;
 use self::events::EventClassifier;
 use self::kind_state::KindState;
 use self::row_key::ChangeClassifier;
@@ -59,7 +59,7 @@ use super::rounding::RoundingTally;
 pub struct RecordDecoder {
     pub(super) reader: RecordReader,
     kind: KindState,
-    erasures: ErasureState,
+    erasures: DecoderErasures,
     pub(crate) chunk: ChunkBuilder,
     /// While a backfill runs, a second decoder that adds the rows of the views being built.
     prepared: Option<Box<Self>>,
@@ -72,7 +72,7 @@ impl RecordDecoder {
         Self {
             reader: RecordReader::new(Arc::clone(&plan), partition),
             kind: KindState::new(&plan, partition),
-            erasures: ErasureState::new(&plan, partition),
+            erasures: DecoderErasures::new(&plan, partition),
             chunk: ChunkBuilder::new(plan, partition, start),
             prepared: None,
         }

@@ -18,7 +18,7 @@ use featuregrid_protocol::table_log::{TableRecord, TimeRange};
 use featuregrid_protocol::time::Timestamp;
 
 use super::RecordDecoder;
-use super::erasure_state::{ErasureState, RecordSurvey, precedes};
+use super::erasure_state::{DecoderErasures, RecordSurvey, precedes};
 use super::events::EventClassifier;
 use super::kind_state::KindState;
 use super::lookups::fields_with_lookups;
@@ -39,7 +39,7 @@ const LINK_HEADERS: [&str; 4] =
 pub struct ErasureMatcher<'d> {
     reader: &'d mut RecordReader,
     kind: &'d mut KindState,
-    state: &'d mut ErasureState,
+    state: &'d mut DecoderErasures,
 }
 
 impl ErasureMatcher<'_> {

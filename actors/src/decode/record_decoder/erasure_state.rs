@@ -20,7 +20,7 @@ use crate::decode::record::ParsedRecord;
 use crate::decode::record_reader::{RecordReader, source_of};
 
 #[derive(Debug)]
-pub(super) struct ErasureState {
+pub(super) struct DecoderErasures {
     /// The compiled keys, or `None` if no record of the source can belong to an erased key.
     pub(super) filter: Option<Box<ErasureFilter>>,
     /// Whether erased records are replaced by their remains. Off for records that are not in the log yet.
@@ -29,7 +29,7 @@ pub(super) struct ErasureState {
     pub(super) last_remains: Option<TableRecord>,
 }
 
-impl ErasureState {
+impl DecoderErasures {
     pub(super) fn new(plan: &Plan, partition: PartitionId) -> Self {
         Self { filter: filter_of(plan, partition), skips_erased: true, last_remains: None }
     }

@@ -8,7 +8,7 @@ use featuregrid_protocol::table_log::TimeRange;
 use featuregrid_protocol::time::Timestamp;
 
 use super::chunk_builder::ChunkBuilder;
-use super::erasure_state::ErasureState;
+use super::erasure_state::DecoderErasures;
 use super::lookups::{LookupSlots, fields_with_lookups};
 use crate::decode::field::DecodedField;
 use crate::decode::record::{ParsedRecord, RawRecord, RecordOutcome};
@@ -17,7 +17,7 @@ use crate::decode::record_reader::RecordReader;
 pub(super) struct EventClassifier<'d> {
     pub(super) reader: &'d RecordReader,
     pub(super) chunk: &'d mut ChunkBuilder,
-    pub(super) erasures: &'d mut ErasureState,
+    pub(super) erasures: &'d mut DecoderErasures,
     /// The looked-up values, if the source is derived.
     pub(super) lookups: Option<&'d mut LookupSlots>,
 }

@@ -116,7 +116,7 @@ pub(crate) fn read(records: &[SampledRecord], topic: &str, options: &InferenceOp
     Ok(sample)
 }
 
-/// The text of a JSON object, repaired as a source with `reading: 2` does: without a prefix such as a byte order mark,
+/// The text of a JSON object, repaired as for a source with `reading: 2`: without a prefix such as a byte order mark,
 /// and with non-finite numbers quoted. Returns `None` for other payloads.
 fn json_object(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(without_prefix(bytes)).ok()?;

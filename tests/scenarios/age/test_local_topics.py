@@ -114,7 +114,7 @@ def test_rename_warns_if_it_gets_the_records_of_another_table_and_can_be_undone(
     push(node, "b", 777)
     assert apply(servers, node, a=table("x"), b=table("x")).returncode == 0
 
-    assert "`c` does not get the records that `a` had" in apply(servers, node, c=table("x"), **others).stderr
+    assert "`c` does not get the records stored under `a`" in apply(servers, node, c=table("x"), **others).stderr
     assert apply(servers, node, a=table("x"), **others).returncode == 0
     assert node.json("get", "a", "user=u1")[0]["features"] == {"amount": 3}
 
@@ -123,8 +123,8 @@ def test_rename_warns_if_it_gets_the_records_of_another_table_and_can_be_undone(
     "steps, warning",
     [
         ([{}, {"a": "y"}], "`a` gets back the records of its former topic `x`"),
-        ([{"a": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records that `a` had"),
-        ([{"a": "x", "b": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records that `a` had"),
+        ([{"a": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records stored under `a`"),
+        ([{"a": "x", "b": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records stored under `a`"),
         ([{}, {"a": "x"}, {"a": "y"}, {"b": "y"}], None),
     ],
     ids=["added again", "topic reused", "topics swapped", "plain renames"],
@@ -137,6 +137,19 @@ def test_apply_warns_if_records_do_not_stay_with_their_topic(servers, steps, war
     if warning:
         assert warning in applied.pop().stderr
     assert not any("without Kafka" in done.stderr for done in applied)
+
+
+def test_table_that_has_lost_shared_records_skips_no_own_record_after_a_kill(servers):
+    node = start_node(servers, text(a=table("x"), b=table("x"))).ready()
+    push(node, "a")
+    node.command("tables", "sync", "b")
+    assert "push its rows again" in apply(servers, node, a=table("y"), b=table("x")).stderr
+    until("the empty topic is refused", lambda: "the source is refused" in node.log())
+    push(node, "b", 2)
+
+    node.kill()
+    node.start().ready().command("tables", "sync", "b")
+    assert node.json("get", "b", "user=u1")[0]["features"] == {"amount": 2}
 
 
 def test_table_can_join_the_compacted_topic_of_a_source_with_the_same_key(servers):

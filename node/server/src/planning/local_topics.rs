@@ -129,7 +129,7 @@ impl LocalChange<'_> {
             && self.topics.has_records(holder)
         {
             warnings.push(format!(
-                "without Kafka, {described} gets back the records of its former topic `{}`; to start without them, give it a new name too",
+                "without Kafka, {described} gets back the records of its former topic `{}`; to start without them, give it both a name and a topic that were never used",
                 before.topic
             ));
         }
@@ -143,7 +143,7 @@ impl LocalChange<'_> {
                 && history.iter().any(|activation| has_topic(&activation.plan, id))
             {
                 warnings.push(format!(
-                    "without Kafka, {described} does not get the records that `{}` had on the topic `{topic}`, which stay with that name; use that name, or push them again after this change",
+                    "without Kafka, {described} does not get the records stored under `{}`, which has had the topic `{topic}`; if you need them, use that name, or push them again and delete the rows that you no longer want",
                     other.name
                 ));
             }

@@ -59,9 +59,8 @@ impl LocalTopics {
     pub fn may_have_had_another_holder(&self, earlier: &Plan, table: SourceId, holder: SourceId) -> bool {
         let topic = |source: SourceId| earlier.source(source).map(|source| &source.topic);
         let is_other = |other: &SourceId| *other != holder && topic(*other) == topic(table);
-        // In release 0.3.0, a push to a table could move a source with `row_key` from the events to its own partitions.
-        let may_have_shared = holder != table || earlier.sources.has_row_key(table);
-        may_have_shared && topic(table).is_some() && self.filled.iter().any(is_other)
+        // A table that is its own holder now may have shared other records until its first own push.
+        topic(table).is_some() && self.filled.iter().any(is_other)
     }
 
     /// Groups the tables with a topic by their holder.

@@ -3,7 +3,6 @@
 import os
 import re
 import signal
-import sys
 import tempfile
 from contextlib import suppress
 from pathlib import Path
@@ -61,10 +60,9 @@ def package():
 
 
 @pytest.fixture(scope="session")
-def uv(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("uv")
-    run(sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, "uv")
-    return folder / "bin/uv"
+def uv():
+    installed = run("bash", "-c", '. "$0" && install_uv', ROOT / "protocol/python/environment")
+    return Path(installed.stdout.strip()) / "bin/uv"
 
 
 @pytest.fixture(scope="session")

@@ -101,7 +101,9 @@ impl SourceTopics {
     /// A single topic, which belongs to source 0.
     #[must_use]
     pub fn one(topic: &str) -> Self {
-        Self(Arc::new(std::array::from_fn(|at| if at == 0 { topic.to_owned().into() } else { OnceLock::new() })))
+        let slots = [const { OnceLock::new() }; SOURCES_MAX];
+        slots[0].get_or_init(|| topic.to_owned());
+        Self(Arc::new(slots))
     }
 
     /// Adds the topics of the plan's new sources.
@@ -111,11 +113,12 @@ impl SourceTopics {
         }
     }
 
+    /// The sources that have a topic, each with the name of its topic.
     fn iter(&self) -> impl Iterator<Item = (SourceId, &str)> {
-        (0..)
-            .map(SourceId)
-            .zip(self.0.iter().map_while(|topic| topic.get().map(String::as_str)))
-            .filter(|(_, name)| !name.is_empty())
+        // Slots are filled in order, so the first unset slot ends the list.
+        let names = self.0.iter().map_while(|slot| slot.get().map(String::as_str));
+        let sources = (0..).map(SourceId);
+        sources.zip(names).filter(|(_, name)| !name.is_empty())
     }
 
     fn name(&self, partition: PartitionId) -> &str {
@@ -231,14 +234,16 @@ impl EventLog for KafkaLog {
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
         for (source, name) in self.topics.iter() {
-            // Skip a deleted topic, which the consumers detect, and the default id, which means that the brokers are
-            // older than 2.8 and have no topic ids.
-            let reported = found.get(name).copied().flatten().filter(|topic| topic.id != TopicId::default());
-            if let Some(DescribedTopic { id, partitions }) = reported {
-                known.entry(source).or_insert(id);
-                self.cache_partitions(source, partitions as u32);
-                identities.push(TopicIdentity { source, name: name.to_owned(), id, partitions });
+            // A deleted topic is skipped, because the consumers detect the deletion.
+            let Some(DescribedTopic { id, partitions }) = found.get(name).copied().flatten() else { continue };
+            // Brokers older than 2.8 have no topic ids.
+            if id == TopicId::default() {
+                continue;
             }
+
+            known.entry(source).or_insert(id);
+            self.cache_partitions(source, partitions as u32);
+            identities.push(TopicIdentity { source, name: name.to_owned(), id, partitions });
         }
         Ok(identities)
     }

@@ -52,6 +52,7 @@ pub(super) fn setting_names() -> Vec<String> {
     first_column(&String::from_utf8_lossy(table))
 }
 
+/// The setting names in a table with rows such as `client.id | * | ...`. The heading and the rule below it are skipped.
 fn first_column(table: &str) -> Vec<String> {
     let cells = table.lines().filter_map(|line| line.split_once(" | ")).map(|(cell, _)| cell.trim());
     let is_name = |cell: &str| cell.bytes().all(|byte| byte.is_ascii_lowercase() || b"._".contains(&byte));

@@ -38,10 +38,12 @@ pub(super) struct OutgoingRecord<'a> {
 /// The offset of an acknowledged record. It is unknown if the reply was lost and a later one implied it.
 pub(super) type RecordDelivery = Result<Option<Offset>, LogError>;
 
+/// What a delivery report says about one record.
 #[derive(Clone, Copy)]
 enum Report {
     Written(Option<Offset>),
     NotWritten(RDKafkaErrorCode),
+    /// The delivery failed, but the record may be in the log.
     Unknown(RDKafkaErrorCode),
 }
 
@@ -59,14 +61,14 @@ struct State {
 
 /// Identifies a record in its delivery report: by its index, and the append that it belongs to.
 pub(super) struct DeliveryTag {
-    at: usize,
+    index: usize,
     call: Arc<PendingAppend>,
 }
 
 impl PendingAppend {
-    fn complete(&self, at: usize, report: Report) {
+    fn complete(&self, index: usize, report: Report) {
         let mut state = self.state.lock();
-        state.reports[at] = report;
+        state.reports[index] = report;
         state.open -= 1;
         if state.open == 0 {
             self.changed.notify_all();
@@ -83,7 +85,7 @@ impl ProducerContext for ClientDiagnosis {
             Err((error, message)) if native::may_be_written(message) => Report::Unknown(code_of(error)),
             Err((error, _)) => Report::NotWritten(code_of(error)),
         };
-        tag.call.complete(tag.at, report);
+        tag.call.complete(tag.index, report);
     }
 }
 
@@ -134,8 +136,8 @@ pub(super) fn append_while(
     let call =
         Arc::new(PendingAppend { state: Mutex::new(State { reports, open: records.len() }), changed: Condvar::new() });
 
-    for (at, record) in records.iter().enumerate() {
-        let tag = Box::new(DeliveryTag { at, call: Arc::clone(&call) });
+    for (index, record) in records.iter().enumerate() {
+        let tag = Box::new(DeliveryTag { index, call: Arc::clone(&call) });
         let sent = if is_allowed() {
             send(producer, topic, record, tag).map_err(|error| code_of(&error))
         } else {
@@ -144,7 +146,7 @@ pub(super) fn append_while(
         };
         if let Err(code) = sent {
             // Records that were not enqueued get no delivery report.
-            for unsent in at..records.len() {
+            for unsent in index..records.len() {
                 call.complete(unsent, Report::NotWritten(code));
             }
             break;
@@ -153,8 +155,10 @@ pub(super) fn append_while(
 
     let deadline = Instant::now() + APPEND_TIMEOUT;
     let mut state = call.state.lock();
-    while call.changed.wait_while_for(&mut state, |state| state.open > 0, FATAL_ERROR_CHECK_INTERVAL).timed_out() {
-        if producer.client().fatal_error().is_some() || Instant::now() >= deadline {
+    loop {
+        let wait = call.changed.wait_while_for(&mut state, |state| state.open > 0, FATAL_ERROR_CHECK_INTERVAL);
+        let has_all_reports = !wait.timed_out();
+        if has_all_reports || producer.client().fatal_error().is_some() || Instant::now() >= deadline {
             break;
         }
     }

@@ -73,15 +73,19 @@ pub fn create_if_missing(
 
     // Metadata takes a moment to propagate from the controller.
     let deadline = Instant::now() + APPEAR_MAX;
-    let is_ready = |found: TopicLayout| found.has_leaders && found.partitions >= partitions;
     let mut backoff = RetryPolicy::TRANSITION.backoff();
-    while !describe_topic(&client, cluster, topic).is_ok_and(|found| found.is_some_and(is_ready)) {
+    loop {
+        if let Ok(Some(layout)) = describe_topic(&client, cluster, topic)
+            && layout.has_leaders
+            && layout.partitions >= partitions
+        {
+            return Ok(true);
+        }
         if Instant::now() >= deadline {
             return Err(client.unavailable(what, &KafkaError::MetadataFetch(Code::LeaderNotAvailable)));
         }
         backoff.pause_thread();
     }
-    Ok(true)
 }
 
 /// # Errors
@@ -112,6 +116,7 @@ pub(super) fn describe_topic(
     let metadata = client.fetch_metadata(Some(topic), REQUEST_TIMEOUT).map_err(failed)?;
     let Some(found) = metadata.topics().first() else { return Ok(None) };
     match found.error().map(Code::from) {
+        // These errors mean that the topic is missing or not ready, which its partitions show below.
         None | Some(Code::UnknownTopicOrPartition | Code::LeaderNotAvailable) => {}
         Some(code) => return Err(failed(KafkaError::MetadataFetch(code))),
     }
@@ -139,7 +144,8 @@ pub fn missing_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<S
     topics_where(cluster, topics, |found| !found.is_some_and(|found| found.has_leaders))
 }
 
-/// Like [`missing_topics`], without those that only lack a leader, as all do for a moment after an outage.
+/// The topics that do not exist. Unlike [`missing_topics`], this ignores leaders, which every topic lacks for a moment
+/// after an outage.
 pub fn unknown_topics(cluster: &KafkaCluster, topics: &[String]) -> Result<Vec<String>, LogError> {
     topics_where(cluster, topics, |found| found.is_none())
 }

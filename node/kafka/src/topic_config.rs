@@ -27,6 +27,7 @@ pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), Cla
         return Ok(());
     }
 
+    // If the whole request fails, its error becomes the result of every topic.
     let described = describe(cluster, topics).await.unwrap_or_else(|error| vec![Err(error); plan.sources.len()]);
     check_append_time(plan, &described)?;
     advice::warn_of_settings(plan, &described);
@@ -43,6 +44,7 @@ pub fn batch_limit(cluster: &KafkaCluster, topic: &str) -> Option<usize> {
 pub struct TopicCleanup {
     /// `delete.retention.ms`, if the topic is compacted.
     pub tombstone_retention: Option<Span>,
+    /// Whether the cleanup policy includes `delete`, which removes old records.
     pub has_retention: bool,
 }
 
@@ -57,10 +59,10 @@ pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> Result<TopicCleanup
     }
 
     let settings = match describe_one(cluster, topic) {
-        Err(error) if !error.is_permanent() => return Err(error.context(format!("the settings of topic `{topic}`"))),
-        // Treat a refusal as empty settings, which is also how the client library reports the refusal of a single
-        // topic.
-        described => described.unwrap_or_default(),
+        Ok(settings) => settings,
+        // The client library also reports a refusal as empty settings, if it concerns a single topic.
+        Err(error) if error.is_permanent() => TopicConfig::new(),
+        Err(error) => return Err(error.context(format!("the settings of topic `{topic}`"))),
     };
     if settings.is_empty() {
         tracing::warn!(
@@ -75,11 +77,11 @@ pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> Result<TopicCleanup
 impl TopicCleanup {
     fn of(settings: &TopicConfig) -> Self {
         // An unknown policy is assumed to both compact and delete. Kafka retains tombstones for one day by default.
-        let has = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
+        let policy_includes = |word: &str| settings.get("cleanup.policy").is_none_or(|policy| policy.contains(word));
         let millis: i64 = settings.get("delete.retention.ms").and_then(|text| text.parse().ok()).unwrap_or(86_400_000);
         Self {
-            tombstone_retention: has("compact").then_some(Span(millis.saturating_mul(1000))),
-            has_retention: has("delete"),
+            tombstone_retention: policy_includes("compact").then_some(Span(millis.saturating_mul(1000))),
+            has_retention: policy_includes("delete"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Lets a poll wait by parking its thread. Unlike a wait inside librdkafka, that can be ended by other threads too, and
-//! by any of the consumers that the thread polls in turn.
+//! Lets a consumer's poll wait by parking its thread, instead of blocking inside librdkafka. A parked thread can be
+//! woken by any other thread. A thread that polls several consumers in turn is thus woken by a message for any of them.
 
 use std::thread::Thread;
 use std::time::Duration;

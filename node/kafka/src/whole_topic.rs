@@ -26,18 +26,22 @@ pub fn read_newest(
 ) -> Result<(), LogError> {
     let log = KafkaLog::new(cluster, SourceTopics::one(topic))?;
     let partitions = log.partitions()?;
-    let mut ends = log.uncommitted_ends(&partitions)?.0;
-    let share = if offsets == u64::MAX { offsets } else { offsets.div_ceil(partitions.len().max(1) as u64) };
-    let starts = partitions.iter().map(|partition| {
-        let bounds = log.bounds(*partition)?;
-        Ok((*partition, bounds.earliest.max(bounds.end.saturating_sub(share))))
-    });
-    let mut consumer = log.open(&starts.collect::<Result<Vec<_>, LogError>>()?)?;
+    // A partition is removed from `unread_ends` when it has been read to its end.
+    let mut unread_ends = log.uncommitted_ends(&partitions)?.0;
+    unread_ends.retain(|_, end| *end > 0);
 
-    // A partition is removed from `ends` when it has been read to its end.
+    let offsets_per_partition =
+        if offsets == u64::MAX { offsets } else { offsets.div_ceil(partitions.len().max(1) as u64) };
+    let mut starts = Vec::new();
+    for &partition in &partitions {
+        let bounds = log.bounds(partition)?;
+        let start = bounds.end.saturating_sub(offsets_per_partition).max(bounds.earliest);
+        starts.push((partition, start));
+    }
+    let mut consumer = log.open(&starts)?;
+
     let mut progressed = Instant::now();
-    ends.retain(|_, end| *end > 0);
-    while !ends.is_empty() {
+    while !unread_ends.is_empty() {
         consumer.poll(Duration::from_millis(20), &mut |event| {
             let (partition, next) = match event {
                 LogEvent::Record(partition, record) => {
@@ -47,7 +51,9 @@ pub fn read_newest(
                 }
                 LogEvent::End(partition, end) => (partition, end),
             };
-            ends.retain(|other, end| *other != partition || next < *end);
+            if unread_ends.get(&partition).is_some_and(|end| next >= *end) {
+                unread_ends.remove(&partition);
+            }
         })?;
         if progressed.elapsed() > PROGRESS_TIMEOUT {
             let help = "check the brokers, and the topic for a transaction that does not end";

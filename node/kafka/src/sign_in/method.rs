@@ -23,19 +23,24 @@ pub(crate) const SIGN_IN_SETTINGS: &[&str] = &[
 ];
 
 pub(super) enum SignInMethod {
+    /// Requests tokens from an OAuth 2.0 issuer.
     Oidc(Box<OidcIssuer>),
+    /// Signs tokens for Amazon MSK with the node's AWS credentials.
     AwsMskIam { region: Option<String> },
+    /// Reads the token from a file that another program renews.
     File(PathBuf),
 }
 
 impl SignInMethod {
+    /// Returns `None` if featuregrid need not obtain tokens with these settings.
     pub(super) fn of(brokers: &str, settings: &KafkaSettings) -> anyhow::Result<Option<Self>> {
         let is_sasl =
             settings.get("security.protocol").is_some_and(|protocol| protocol.to_lowercase().starts_with("sasl"));
         let mechanism = settings.get("sasl.mechanism").or(settings.get("sasl.mechanisms")).unwrap_or("GSSAPI");
         let method = settings.get("sasl.oauthbearer.method").map(str::to_lowercase).filter(|name| name != "default");
 
-        match (is_sasl.then_some(mechanism), method.as_deref()) {
+        let active_mechanism = is_sasl.then_some(mechanism);
+        match (active_mechanism, method.as_deref()) {
             (Some("GSSAPI"), _) => bail!(
                 "Kerberos (GSSAPI, the default mechanism) is not supported; set sasl.mechanism to SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER"
             ),
@@ -90,9 +95,11 @@ pub(super) fn extensions(settings: &KafkaSettings) -> anyhow::Result<Vec<String>
     let mut all = Vec::new();
     for pair in settings.get("sasl.oauthbearer.extensions").into_iter().flat_map(|list| list.split(',')) {
         let (name, value) = pair.trim().split_once('=').unwrap_or_default();
-        let is_name = !matches!(name, "" | "auth") && name.bytes().all(|byte| byte.is_ascii_alphabetic());
+        // The RFC reserves the name `auth` for the token.
+        let is_valid_name = !matches!(name, "" | "auth") && name.bytes().all(|byte| byte.is_ascii_alphabetic());
+        let is_printable_value = value.bytes().all(|byte| matches!(byte, b' '..=b'~'));
         ensure!(
-            is_name && value.bytes().all(|byte| matches!(byte, b' '..=b'~')),
+            is_valid_name && is_printable_value,
             "sasl.oauthbearer.extensions: `{pair}` is invalid; write for example logicalCluster=lkc-1,identityPoolId=pool-1"
         );
         all.extend([name.to_owned(), value.to_owned()]);

@@ -23,6 +23,7 @@ const REPLY_BYTES_MAX: usize = 1 << 20;
 pub(super) struct OidcIssuer {
     client: HttpClient,
     url: Uri,
+    /// The form fields that are the same in every request.
     form: Vec<(&'static str, String)>,
     credential: ClientCredential,
 }
@@ -34,6 +35,7 @@ enum ClientCredential {
     },
     /// The file is read for each request, because the platform rotates it.
     Assertion {
+        /// The form field in which the file's content is sent.
         field: &'static str,
         file: PathBuf,
     },
@@ -53,7 +55,8 @@ impl OidcIssuer {
 
         // Which settings are required depends on the grant, so each arm applies `?` only to those that it needs.
         let client_id = required(settings, "sasl.oauthbearer.client.id");
-        let credential = match (grant, required(settings, "sasl.oauthbearer.assertion.file")) {
+        let assertion_file = required(settings, "sasl.oauthbearer.assertion.file");
+        let credential = match (grant, assertion_file) {
             (JWT_BEARER, file) => ClientCredential::Assertion { field: "assertion", file: file?.into() },
             (CLIENT_CREDENTIALS, Ok(file)) => {
                 form.push(("client_id", client_id?));

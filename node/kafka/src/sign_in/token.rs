@@ -24,7 +24,11 @@ impl BearerToken {
         ensure!(!value.is_empty() && value.bytes().all(is_allowed), "this is not a bearer token");
 
         let now = clock::wall();
-        let expires = expires.into_iter().chain(claimed_expiry(&value)).min().unwrap_or(now + ASSUMED_LIFETIME);
+        let expires = match (expires, claimed_expiry(&value)) {
+            (Some(stated), Some(claimed)) => stated.min(claimed),
+            (Some(expiry), None) | (None, Some(expiry)) => expiry,
+            (None, None) => now + ASSUMED_LIFETIME,
+        };
         ensure!(expires > now, "the token expired at {expires}");
         Ok(Self { value, expires })
     }

@@ -67,17 +67,23 @@ pub async fn children(store: &dyn ObjectStore, folder: &ObjectPrefix) -> Result<
     let mut children: Vec<ObjectPrefix> = paths.iter().filter_map(|path| folder.child_containing(path)).collect();
     children.sort();
     children.dedup();
+    remove_overlaps(&mut children);
+    Ok(children)
+}
 
-    // Some tools mark a folder with a file of the same name. As a prefix, such a file would include the folder.
+/// Removes prefixes from the sorted `children`, so that no object matches two of them.
+fn remove_overlaps(children: &mut Vec<ObjectPrefix>) {
+    // Some tools mark the folder `a/` with a file `a`. As a prefix, `a` would match the folder's content too.
     let folders: Vec<String> = children.iter().map(ObjectPrefix::path).filter(|path| path.ends_with('/')).collect();
     children.retain(|child| {
         let path = child.path();
-        path.ends_with('/') || !folders.iter().any(|folder| folder.starts_with(&path))
+        let is_file = !path.ends_with('/');
+        let is_folder_marker = is_file && folders.iter().any(|folder| folder.starts_with(&path));
+        !is_folder_marker
     });
 
     // Drop a child that the preceding prefix already covers, such as the file `ab` after the file `a`.
     children.dedup_by(|later, earlier| later.path().starts_with(&earlier.path()));
-    Ok(children)
 }
 
 /// One attempt to delete up to [`DELETE_BATCH_MAX`] objects. Returns whether all of them are certainly gone.

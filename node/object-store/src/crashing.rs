@@ -24,7 +24,8 @@ use super::meter::StoreUsage;
 use super::object::{BoxFuture, ObjectStore};
 use super::snapshot_cache::{SnapshotCache, SnapshotCacheStats};
 
-/// Polls of an upload before the crash. A few KB reach the kernel after two or three; a server's reply takes hundreds.
+/// How often an upload's future is polled before the crash: enough to send a few KB (two or three polls), but too few
+/// to receive the reply (hundreds).
 const POLLS_BEFORE_CRASH: u32 = 8;
 
 #[derive(Debug)]
@@ -61,7 +62,7 @@ impl CrashingStore {
 
 impl ObjectStore for CrashingStore {
     fn perform_within(&self, request: StoreRequest, timeout: Duration) -> BoxFuture<'_, StoreReply> {
-        let key = match &request {
+        let put_key = match &request {
             StoreRequest::Put { key, body, .. } => {
                 if matches!(key, ObjectKey::Manifest(_)) && is_release(body) {
                     crash::at(CrashPoint::InMove);
@@ -71,18 +72,18 @@ impl ObjectStore for CrashingStore {
             _ => None,
         };
 
-        // Tests look for writes that were sent after a simulated freeze of the process. This is checked at send time:
-        // an earlier request may have completed before the freeze, even if its reply is read after it.
+        // A test can freeze the process, and then searches stderr for writes that were sent afterwards. The flag is
+        // read when the request is sent, because the reply to an earlier write may also arrive after the freeze.
         let is_after_freeze = crash::has_frozen() && !is_liveness_probe(&request);
         let is_erasure = is_erasure(&request);
         let answer = self.inner.perform_within(request, timeout);
 
         Box::pin(async move {
-            let reply = match key {
+            let reply = match put_key {
                 Some(ObjectKey::Part(..)) if crash::is_due(CrashPoint::InUpload) => crash_in_flight(answer).await,
                 _ => answer.await,
             };
-            if let (Some(key), StoreReply::Put { outcome, .. }) = (&key, &reply) {
+            if let (Some(key), StoreReply::Put { outcome, .. }) = (&put_key, &reply) {
                 if is_after_freeze && !matches!(key, ObjectKey::Part(..)) {
                     eprintln!("wrote {key} after it stood still: {outcome:?}");
                 }
@@ -133,20 +134,22 @@ fn is_release(manifest: &[u8]) -> bool {
 }
 
 fn is_erasure(request: &StoreRequest) -> bool {
-    matches!(request, StoreRequest::Put { key: ObjectKey::Control(_), body, .. }
-        if codec::decode::<ControlEntry>(body).is_ok_and(|entry| entry.change.erasure().is_some()))
+    let StoreRequest::Put { key: ObjectKey::Control(_), body, .. } = request else { return false };
+    codec::decode::<ControlEntry>(body).is_ok_and(|entry| entry.change.erasure().is_some())
 }
 
 /// Whether a request asks another node for a sign of life, which needs no lease.
 fn is_liveness_probe(request: &StoreRequest) -> bool {
-    matches!(request, StoreRequest::Put { key: ObjectKey::Lease(_), body, .. }
-        if codec::decode::<Lease>(body).is_ok_and(|lease| lease.state == LeaseState::Asked))
+    let StoreRequest::Put { key: ObjectKey::Lease(_), body, .. } = request else { return false };
+    codec::decode::<Lease>(body).is_ok_and(|lease| lease.state == LeaseState::Asked)
 }
 
 /// Crashes while the request is in flight. If the reply arrives first, the next upload crashes instead.
 async fn crash_in_flight(mut answer: BoxFuture<'_, StoreReply>) -> StoreReply {
     for _ in 0..POLLS_BEFORE_CRASH {
-        if let Poll::Ready(reply) = std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await {
+        // Polls the request a single time, without waiting for it.
+        let polled = std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await;
+        if let Poll::Ready(reply) = polled {
             return reply;
         }
         tokio::task::yield_now().await;

@@ -142,13 +142,14 @@ impl StoreFolder {
         }
     }
 
+    /// Returns `Lost` if the condition does not hold, and `Unknown` if a failed write may have taken effect.
     fn put(&self, key: &ObjectKey, body: &[u8], condition: &PutCondition) -> PutOutcome {
         let path = self.root.join(key.path());
         let written = self.locked(|| {
-            let found = version(&path, key)?;
-            let is_condition_met = match (condition, found) {
-                (PutCondition::Absent, found) => found.is_none(),
-                (PutCondition::Matches(etag), found) => found.is_some_and(|found| found == *etag),
+            let current_etag = version(&path, key)?;
+            let is_condition_met = match condition {
+                PutCondition::Absent => current_etag.is_none(),
+                PutCondition::Matches(expected) => current_etag.as_ref() == Some(expected),
             };
             if !is_condition_met {
                 return Ok(PutOutcome::Lost);
@@ -179,8 +180,8 @@ impl StoreFolder {
         let path = self.root.join(key.path());
         let remove = || {
             fs::remove_file(&path)?;
-            // Empty folders of days, hours and imports would pile up, unlike those of snapshot parts. The call fails
-            // while the folder has other files.
+            // Remove the folder with its last file, or empty folders of days, hours and imports would pile up. Folders
+            // of snapshot parts are reused. `remove_dir` fails harmlessly if the folder is not empty.
             if key.is_data()
                 && !matches!(key, ObjectKey::Part(..))
                 && let Some(folder) = path.parent()
@@ -244,9 +245,12 @@ fn read(root: &Path, key: &ObjectKey, range: Option<Range<u64>>) -> io::Result<O
     if !key.is_data() {
         let bytes = read_whole(&mut file, &metadata, OBJECT_BYTES_MAX)?;
         let etag = hash(&bytes);
-        let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
-        let range = range.map_or(0..bytes.len(), |range| within(range.start)..within(range.end));
-        return Ok(Some(StoredObject { bytes: bytes.get(range).unwrap_or_default().into(), etag }));
+        let clamp = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+        let selected = match range {
+            Some(range) => clamp(range.start)..clamp(range.end),
+            None => 0..bytes.len(),
+        };
+        return Ok(Some(StoredObject { bytes: bytes.get(selected).unwrap_or_default().into(), etag }));
     }
 
     let etag = stamp(&metadata);

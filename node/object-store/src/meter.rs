@@ -185,6 +185,7 @@ impl StoreMeter {
 
         self.outcomes[answer].fetch_add(1, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
+        // Called only for its effect: a new mark is set if one is due.
         self.marked(self.total());
     }
 
@@ -285,7 +286,7 @@ impl ObjectStore for MeteredStore {
     }
 
     fn bulk(&self) -> Option<&dyn BulkRequests> {
-        self.inner.bulk().and(Some(self))
+        if self.inner.bulk().is_some() { Some(self) } else { None }
     }
 
     fn location(&self) -> String {

@@ -10,7 +10,7 @@ use super::object::ObjectStore;
 use super::s3;
 use super::settings::{StoreLocation, StoreSettings};
 
-/// Why a store cannot be used. Nothing in it was changed.
+/// Why a store cannot be used. Nothing in it was changed. In all variants, `place` is the URL of the store.
 #[derive(Debug, Error)]
 pub enum OpenStoreError {
     #[error("{place}: {error}; choose a folder with write permission")]
@@ -54,7 +54,10 @@ pub enum OpenStoreError {
 
 /// Opens and probes the configured store, and meters its requests.
 pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn ObjectStore>, OpenStoreError> {
-    let prices = settings.prices.filter(|_| matches!(settings.location, StoreLocation::Bucket { .. }));
+    let prices = match settings.location {
+        StoreLocation::Bucket { .. } => settings.prices,
+        StoreLocation::Folder(_) => None,
+    };
     let meter = Arc::new(StoreMeter::new(prices));
     let store: Arc<dyn ObjectStore> = match &settings.location {
         StoreLocation::Folder(path) => {

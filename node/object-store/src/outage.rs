@@ -38,7 +38,11 @@ impl OutageDetector {
         };
 
         let mut streak = streak.lock();
-        streak.since = has_failed.then(|| streak.since.unwrap_or_else(Instant::now));
+        if !has_failed {
+            streak.since = None;
+        } else if streak.since.is_none() {
+            streak.since = Some(Instant::now());
+        }
 
         if streak.since.is_some_and(|since| since.elapsed() >= OUTAGE_AFTER) {
             let why = store.last_failure().unwrap_or_else(|| "see the log".to_owned());

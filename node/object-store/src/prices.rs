@@ -42,8 +42,13 @@ impl PriceList {
     #[must_use]
     pub fn monthly(self, used: &StoreUsage) -> Option<f64> {
         let seconds = used.recent.time.as_secs_f64();
-        let is_representative = used.total.time > used.recent.time && seconds >= MARK_EVERY.as_secs_f64() / 2.0;
-        is_representative.then(|| self.dollars(&used.recent) * MONTH.as_secs_f64() / seconds)
+        let includes_startup = used.recent.time >= used.total.time;
+        // The recent period normally lasts one to two times `MARK_EVERY`.
+        let is_too_short = seconds < MARK_EVERY.as_secs_f64() / 2.0;
+        if includes_startup || is_too_short {
+            return None;
+        }
+        Some(self.dollars(&used.recent) * MONTH.as_secs_f64() / seconds)
     }
 }
 

@@ -81,14 +81,15 @@ pub async fn get_all(
         while reads.len() < STORE_READS_MAX
             && let Some(key) = waiting.next()
         {
-            reads.push(
-                async move { get(store, &key, None).await.map(|object| object.map(|stored| (key, stored.bytes))) },
-            );
+            reads.push(async move {
+                let result = get(store, &key, None).await;
+                (key, result)
+            });
         }
 
-        let Some(read) = reads.next().await else { return Ok(found) };
-        if let Some((key, bytes)) = read? {
-            found.insert(key, bytes);
+        let Some((key, result)) = reads.next().await else { return Ok(found) };
+        if let Some(object) = result? {
+            found.insert(key, object.bytes);
         }
     }
 }

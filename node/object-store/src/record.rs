@@ -13,7 +13,7 @@ use super::object::ObjectStore;
 use super::read::{get, try_get};
 use super::write::{create, put};
 
-/// After this timeout, node startup fails, whereas the topic watcher retries.
+/// How long `get_or_create` retries its write.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Error)]
@@ -99,11 +99,13 @@ pub async fn amend<T: StoredRecord + Clone + Default + PartialEq>(
     timeout: Duration,
     change: impl Fn(&mut T),
 ) -> Result<(), RecordError> {
-    let changed = |stored: Result<Option<T>, CodecError>| {
-        let stored = stored.unwrap_or_default();
-        let mut changed = stored.clone().unwrap_or_default();
-        change(&mut changed);
-        Ok((stored.as_ref() != Some(&changed)).then_some(changed))
+    let apply_change = |decoded: Result<Option<T>, CodecError>| {
+        let stored: Option<T> = decoded.ok().flatten();
+        let mut record = stored.clone().unwrap_or_default();
+        change(&mut record);
+
+        let is_unchanged = stored.as_ref() == Some(&record);
+        Ok(if is_unchanged { None } else { Some(record) })
     };
-    update(store, key, timeout, changed).await.map(drop)
+    update(store, key, timeout, apply_change).await.map(drop)
 }

@@ -209,8 +209,11 @@ impl SelftestRun {
             let winners = self.race(&key, &condition, round).await?;
             let found = get(&*self.store, &key, None).await.ok()?;
 
-            let is_old_version = |found: &StoredObject| condition == PutCondition::Matches(found.etag.clone());
-            if !winners.is_empty() && found.as_ref().is_none_or(is_old_version) {
+            let is_old_or_missing = match &found {
+                Some(object) => condition == PutCondition::Matches(object.etag.clone()),
+                None => true,
+            };
+            if !winners.is_empty() && is_old_or_missing {
                 findings.stale_reads += 1;
             }
             findings.etag.count(winners.len() as u32, matches_sole_winner(&winners, found.as_ref()));
@@ -237,18 +240,17 @@ impl SelftestRun {
             let begin = Arc::clone(&begin);
             writers.spawn(async move {
                 begin.wait().await;
-                Some(match put(&*store, &key, Arc::clone(&body), condition, ROUND_TIMEOUT).await.ok()? {
-                    WriteVerdict::Done { etag, .. } => Some((etag, body)),
-                    WriteVerdict::Lost { .. } => None,
-                })
+                let verdict = put(&*store, &key, Arc::clone(&body), condition, ROUND_TIMEOUT).await;
+                (verdict, body)
             });
         }
 
         let mut winners = Vec::new();
         while let Some(done) = writers.join_next().await {
             // A panic or a timeout of any writer leaves the round without a result.
-            if let Some(winner) = done.ok()?? {
-                winners.push(winner);
+            let Ok((Ok(verdict), body)) = done else { return None };
+            if let WriteVerdict::Done { etag, .. } = verdict {
+                winners.push((etag, body));
             }
         }
         Some(winners)
@@ -266,7 +268,8 @@ impl SelftestRun {
 
 /// Whether there is exactly one winner and `found` is its write.
 fn matches_sole_winner(winners: &[Winner], found: Option<&StoredObject>) -> bool {
-    matches!((winners, found), ([(etag, body)], Some(found)) if found.etag == *etag && found.bytes == *body)
+    let [(etag, body)] = winners else { return false };
+    found.is_some_and(|object| object.etag == *etag && object.bytes == *body)
 }
 
 #[cfg(test)]

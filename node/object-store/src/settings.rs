@@ -58,12 +58,13 @@ impl StoreLocation {
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Folder(one), Self::Folder(other)) => {
-                let [one, other] = [one, other].map(|path| resolved(path));
-                one.starts_with(&other) || other.starts_with(&one)
+            (Self::Folder(path), Self::Folder(other_path)) => {
+                let path = resolved(path);
+                let other_path = resolved(other_path);
+                path.starts_with(&other_path) || other_path.starts_with(&path)
             }
-            (Self::Bucket { bucket, prefix }, Self::Bucket { bucket: other_bucket, prefix: other }) => {
-                bucket == other_bucket && (prefix.starts_with(other) || other.starts_with(prefix))
+            (Self::Bucket { bucket, prefix }, Self::Bucket { bucket: other_bucket, prefix: other_prefix }) => {
+                bucket == other_bucket && (prefix.starts_with(other_prefix) || other_prefix.starts_with(prefix))
             }
             _ => false,
         }
@@ -89,8 +90,14 @@ pub fn strip_s3_scheme(url: &str) -> Option<&str> {
 
 /// Resolves symbolic links in the longest prefix of `path` that exists.
 fn resolved(path: &Path) -> PathBuf {
-    let below = |folder: &Path| Some(folder.canonicalize().ok()?.join(path.strip_prefix(folder).ok()?));
-    path.ancestors().find_map(below).unwrap_or_else(|| path.to_owned())
+    for ancestor in path.ancestors() {
+        if let Ok(canonical) = ancestor.canonicalize()
+            && let Ok(rest) = path.strip_prefix(ancestor)
+        {
+            return canonical.join(rest);
+        }
+    }
+    path.to_owned()
 }
 
 impl std::fmt::Display for StoreLocation {

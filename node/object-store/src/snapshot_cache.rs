@@ -35,11 +35,16 @@ use super::selftest::is_trial;
 const WAITING_MAX: usize = 1024;
 /// Capacity in bytes, for a cold start that downloads faster than the disk writes. Excess parts are not cached.
 const WAITING_BYTES_MAX: usize = 256 << 20;
-/// A part to cache, and whether this node wrote it, in which case it needs no validation.
-type QueuedPart = (CachedPart, bool);
-
 /// Parts written per transaction.
 const BATCH_MAX: usize = 64;
+
+/// A part that waits to be cached.
+struct QueuedPart {
+    key: ObjectKey,
+    body: Arc<[u8]>,
+    /// Whether this node wrote the part, in which case it needs no validation.
+    is_own: bool,
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotCacheStats {
@@ -82,8 +87,8 @@ impl SnapshotCache {
         Ok(Self { inner, file, queue: Some(queue), writer, waiting, hits, misses })
     }
 
-    /// Empties the cache, and from now on rejects parts that predate `erasure`, because they may contain erased
-    /// entities. Does blocking I/O.
+    /// Empties the cache after an erasure (a requested deletion of all data of some keys). From now on, parts that
+    /// predate `erasure` are rejected, because they may contain erased entities. Does blocking I/O.
     pub fn clear(&self, erasure: ControlIndex) -> std::io::Result<()> {
         self.file.clear(erasure).map_err(std::io::Error::other)
     }
@@ -94,14 +99,14 @@ impl SnapshotCache {
     }
 
     /// Queues a part for caching, unless the queue is full.
-    fn enqueue(&self, key: ObjectKey, body: Arc<[u8]>, is_own: bool) {
-        let bytes = body.len() as u64;
+    fn enqueue(&self, part: QueuedPart) {
+        let bytes = part.body.len() as u64;
         let waiting_bytes = self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes;
         // The queue may use 1/32 of the memory limit, up to `WAITING_BYTES_MAX`.
         let has_room = waiting_bytes <= memory::share(32, WAITING_BYTES_MAX) as u64;
 
         let is_queued = match &self.queue {
-            Some(queue) if has_room => queue.try_send(((key, body), is_own)).is_ok(),
+            Some(queue) if has_room => queue.try_send(part).is_ok(),
             _ => false,
         };
         if !is_queued {
@@ -111,7 +116,8 @@ impl SnapshotCache {
 
     /// Serves the read of a part from the cache. Returns `None` on a miss.
     async fn read(&self, request: &StoreRequest) -> Option<StoreReply> {
-        let StoreRequest::Get { id, key: key @ ObjectKey::Part(_, name), bytes } = request else { return None };
+        let StoreRequest::Get { id, key, bytes: range } = request else { return None };
+        let ObjectKey::Part(_, name) = key else { return None };
         // A part never changes, so its name can serve as its etag.
         let etag = ObjectEtag(name.clone());
         let id = *id;
@@ -120,7 +126,7 @@ impl SnapshotCache {
         if self.file.holds(key) {
             let file = Arc::clone(&self.file);
             let key = key.clone();
-            let range = bytes.clone();
+            let range = range.clone();
             found = tokio::task::spawn_blocking(move || file.read(&key, range)).await.ok().flatten();
         }
 
@@ -153,10 +159,10 @@ impl ObjectStore for SnapshotCache {
                         return reply;
                     }
                     let reply = self.inner.perform_within(request, timeout).await;
-                    if let (Some(key), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) =
-                        (key_to_cache, &reply)
+                    if let Some(key) = key_to_cache
+                        && let StoreReply::Get { outcome: GetOutcome::Found(object), .. } = &reply
                     {
-                        self.enqueue(key, Arc::clone(&object.bytes), false);
+                        self.enqueue(QueuedPart { key, body: Arc::clone(&object.bytes), is_own: false });
                     }
                     reply
                 })
@@ -168,7 +174,7 @@ impl ObjectStore for SnapshotCache {
                 Box::pin(async move {
                     let reply = answer.await;
                     if let StoreReply::Put { outcome: PutOutcome::Done(_), .. } = reply {
-                        self.enqueue(key, body, true);
+                        self.enqueue(QueuedPart { key, body, is_own: true });
                     }
                     reply
                 })
@@ -207,9 +213,9 @@ impl ObjectStore for SnapshotCache {
 fn write(file: &PartFile, receiver: &Receiver<QueuedPart>, waiting: &AtomicU64) {
     while let Ok(first) = receiver.recv() {
         let batch: Vec<QueuedPart> = std::iter::once(first).chain(receiver.try_iter().take(BATCH_MAX - 1)).collect();
-        let bytes = batch.iter().map(|((_, body), _)| body.len() as u64).sum();
-        let valid = batch.into_iter().filter(|((_, body), is_own)| *is_own || read_part(body).is_ok());
-        file.write(clock::monotonic(), &valid.map(|(part, _)| part).collect::<Vec<_>>());
+        let bytes = batch.iter().map(|part| part.body.len() as u64).sum();
+        let valid = batch.into_iter().filter(|part| part.is_own || read_part(&part.body).is_ok());
+        file.write(clock::monotonic(), &valid.map(|part| (part.key, part.body)).collect::<Vec<CachedPart>>());
         waiting.fetch_sub(bytes, Ordering::Relaxed);
     }
 }

@@ -19,7 +19,7 @@ impl LocalStore {
         self.scan(prefix, deadline, |scan| {
             let mut listed = Vec::new();
             scan.add_objects(&scan.prefix.path(), scan.file_system_time(), &mut listed)?;
-            listed.sort_by_cached_key(|listed| listed.key.path());
+            listed.sort_by_cached_key(|object| object.key.path());
             Ok(listed)
         })
         .await
@@ -114,6 +114,7 @@ impl FolderScan {
         Ok(matching)
     }
 
+    /// Adds the objects below `prefix` to `listed`, recursively, and cleans up temporary files on the way.
     fn add_objects(&self, prefix: &str, now: SystemTime, listed: &mut Vec<ListedObject>) -> io::Result<()> {
         for (path, entry) in self.entries(prefix)? {
             self.has_advanced.store(true, Ordering::Relaxed);

@@ -86,7 +86,7 @@ pub(super) async fn unprobed(
         // permanent outage.
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
         .interceptor(RequestCounter(Arc::clone(&meter)));
-    // An endpoint set only in the AWS profile is left unchanged.
+    // Only featuregrid's own setting is passed on. The SDK finds the other endpoints by itself.
     if let Some(endpoint) = &options.endpoint {
         config = config.endpoint_url(endpoint);
     }
@@ -145,7 +145,7 @@ impl S3Store {
         retry::until(deadline, || async {
             let written = self.put_whole(&key, self.body(&b"probe"[..].into()), &PutCondition::Absent).await;
             match written {
-                // An earlier attempt of this loop succeeded.
+                // 412 means that the object exists, so an earlier attempt has succeeded.
                 Err(failure) if failure.status == Some(412) => Ok(()),
                 written => written.map(drop),
             }
@@ -159,8 +159,11 @@ impl S3Store {
 /// Maps common bucket failures to specific errors.
 fn to_open_error(place: String, server: String, failure: S3Failure) -> OpenStoreError {
     let why = failure.to_string();
+    if failure.is_transient() {
+        return OpenStoreError::Unreachable { place, server, why };
+    }
+
     match (failure.code.as_str(), failure.status) {
-        _ if failure.is_transient() => OpenStoreError::Unreachable { place, server, why },
         ("NoSuchBucket", _) => OpenStoreError::NoBucket { place, server },
         (
             "InvalidAccessKeyId"

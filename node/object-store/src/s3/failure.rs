@@ -6,7 +6,7 @@ use featuregrid_actors::ports::{PutCondition, PutOutcome};
 use thiserror::Error;
 use tokio::time::error::Elapsed;
 
-/// A call that did not succeed.
+/// A call that did not succeed. Displayed as `404 NoSuchKey: message`, without the status or the code if it is missing.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}{}{message}", .status.map(|status| format!("{status} ")).unwrap_or_default(), if .code.is_empty() { String::new() } else { format!("{}: ", .code) })]
 pub(crate) struct S3Failure {
@@ -76,9 +76,13 @@ impl S3Failure {
         self.status == Some(429) || self.code == "SlowDown"
     }
 
+    /// Whether the server did not respond, or responded with the status of a temporary problem.
     fn is_busy(&self) -> bool {
-        // 409 is a concurrent request; 501 is an unsupported operation, which is permanent.
-        self.status.is_none_or(|status| matches!(status, 408 | 409 | 429) || (status >= 500 && status != 501))
+        let Some(status) = self.status else { return true };
+        // 501 is an unsupported operation, which is permanent.
+        let is_server_error = status >= 500 && status != 501;
+        // A timeout, a concurrent request and a rate limit.
+        matches!(status, 408 | 409 | 429) || is_server_error
     }
 
     /// Whether the object does not exist, as opposed to its bucket or upload.
@@ -96,8 +100,11 @@ impl S3Failure {
     ///
     /// `Retry` means that the write had no effect and may be sent again, and `Lost` that its condition did not hold.
     pub(super) fn write_outcome(&self, condition: &PutCondition) -> PutOutcome {
+        if !self.was_sent || self.is_throttled() {
+            return PutOutcome::Retry;
+        }
+
         match (self.status, self.code.as_str()) {
-            _ if !self.was_sent || self.is_throttled() => PutOutcome::Retry,
             (Some(412), _) | (Some(200..300), "PreconditionFailed") => PutOutcome::Lost,
             // The condition requires a version, but the object does not exist.
             (Some(404), _) if self.is_absent() && matches!(condition, PutCondition::Matches(_)) => PutOutcome::Lost,

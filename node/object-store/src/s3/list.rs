@@ -134,7 +134,10 @@ impl BulkRequests for S3Store {
 }
 
 fn next_token(page: &ListObjectsV2Output) -> Option<String> {
-    page.next_continuation_token().filter(|_| page.is_truncated() == Some(true)).map(str::to_owned)
+    if page.is_truncated() != Some(true) {
+        return None;
+    }
+    page.next_continuation_token().map(str::to_owned)
 }
 
 /// Not all servers return keys in byte order.
@@ -145,8 +148,10 @@ fn sorted(mut objects: Vec<ListedObject>) -> Vec<ListedObject> {
 
 /// The age of an object by the server's clock; zero if the server reports no time.
 fn age(now: Option<DateTime>, written: Option<&DateTime>) -> Span {
+    let Some(now) = now else { return Span(0) };
+    let Some(written) = written else { return Span(0) };
     let micros = |time: &DateTime| time.as_nanos() / 1000;
-    let age = now.as_ref().zip(written).map_or(0, |(now, written)| micros(now) - micros(written));
+    let age = micros(&now) - micros(written);
     Span(age.clamp(0, i128::from(i64::MAX)) as i64)
 }
 

@@ -39,15 +39,7 @@ impl MultipartUpload {
         };
 
         let outcome = match self.parts(&id, until).await {
-            Ok(parts) => match tokio::time::timeout_at(step_deadline(until), self.complete(&id, parts)).await {
-                Ok(Ok(etag)) => PutOutcome::Done(etag),
-                Ok(Err(failure)) => self.store.failed(
-                    self.name.clone(),
-                    &failure,
-                    self.condition.as_ref().unwrap_or(&PutCondition::Absent),
-                ),
-                Err(_) => PutOutcome::Unknown,
-            },
+            Ok(parts) => self.complete_until(&id, parts, until).await,
             Err(failure) => self.not_written(&failure),
         };
 
@@ -58,6 +50,18 @@ impl MultipartUpload {
         outcome
     }
 
+    /// Makes one attempt to complete the upload, and returns the outcome of the write.
+    async fn complete_until(&self, id: &str, parts: Vec<CompletedPart>, until: Instant) -> PutOutcome {
+        match tokio::time::timeout_at(step_deadline(until), self.complete(id, parts)).await {
+            Ok(Ok(etag)) => PutOutcome::Done(etag),
+            Ok(Err(failure)) => {
+                // Only `Matches` changes the meaning of a failure, so `Absent` also serves for no condition.
+                let condition = self.condition.as_ref().unwrap_or(&PutCondition::Absent);
+                self.store.failed(self.name.clone(), &failure, condition)
+            }
+            Err(_elapsed) => PutOutcome::Unknown,
+        }
+    }
     /// Logs a failure from before the completion. The object cannot have been written, so a retry is safe.
     fn not_written(&self, failure: &S3Failure) -> PutOutcome {
         self.store.failure_log.log(&self.name, failure, "a multipart upload was aborted");
@@ -78,10 +82,12 @@ impl MultipartUpload {
     async fn parts(&self, id: &str, until: Instant) -> Result<Vec<CompletedPart>, S3Failure> {
         let mut sending = JoinSet::new();
         let mut sent = Vec::new();
-        let mut rest = (1..).zip((0..self.body.len()).step_by(PART));
+        let part_starts = (0..self.body.len()).step_by(PART);
+        // S3 numbers the parts from 1.
+        let mut unsent = (1..).zip(part_starts);
         loop {
             while sending.len() < CONCURRENCY
-                && let Some((number, from)) = rest.next()
+                && let Some((number, from)) = unsent.next()
             {
                 let bytes = self.body.slice(from..self.body.len().min(from + PART));
                 let store = self.store.clone();

@@ -42,7 +42,7 @@ where
     F: Future<Output = Result<T, S3Failure>>,
 {
     repeat(deadline, bytes, |timeout| {
-        // The futures of the SDK are large and deeply nested.
+        // Boxed, because the futures of the SDK are large and deeply nested.
         let timed = tokio::time::timeout(timeout, Box::pin(attempt()));
         async { timed.await? }
     })

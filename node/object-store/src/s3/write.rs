@@ -89,25 +89,35 @@ impl S3Store {
         condition: &PutCondition,
         until: Instant,
     ) -> PutOutcome {
-        let known_form = self.etag_form.get();
+        let was_form_known = self.etag_form.get().is_some();
         let outcome = self.send(key, body, condition, until).await;
-        let (PutCondition::Matches(expected), None) = (condition, known_form) else { return outcome };
+        let PutCondition::Matches(expected) = condition else { return outcome };
+        if was_form_known {
+            return outcome;
+        }
 
         match outcome {
-            PutOutcome::Done(_) => _ = self.etag_form.set(EtagForm::Quoted),
-            // The server reports a failed condition. If the ETag does match, the quotes were the cause, and the caller
-            // must retry without them.
-            PutOutcome::Lost => match retry::until(until, || self.head(key)).await {
-                Ok(GetOutcome::Found(found)) if found.etag == *expected => {
-                    let _ = self.etag_form.set(EtagForm::Bare);
-                    return PutOutcome::Retry;
-                }
-                Ok(_) => {}
-                Err(_) => return PutOutcome::Retry,
-            },
-            _ => {}
+            PutOutcome::Done(_) => {
+                let _ = self.etag_form.set(EtagForm::Quoted);
+                outcome
+            }
+            PutOutcome::Lost => self.verify_rejection(key, expected, until).await,
+            PutOutcome::Retry | PutOutcome::Unknown => outcome,
         }
-        outcome
+    }
+
+    /// Finds out why the server rejected a quoted ETag. Returns `Lost` if the object has really changed, and `Retry` if
+    /// the caller must send the write again.
+    async fn verify_rejection(&self, key: &ObjectKey, expected: &ObjectEtag, until: Instant) -> PutOutcome {
+        match retry::until(until, || self.head(key)).await {
+            // The ETag does match, so the quotes were the cause.
+            Ok(GetOutcome::Found(found)) if found.etag == *expected => {
+                let _ = self.etag_form.set(EtagForm::Bare);
+                PutOutcome::Retry
+            }
+            Ok(_) => PutOutcome::Lost,
+            Err(_) => PutOutcome::Retry,
+        }
     }
 
     async fn send(&self, key: &ObjectKey, body: &Arc<[u8]>, condition: &PutCondition, until: Instant) -> PutOutcome {

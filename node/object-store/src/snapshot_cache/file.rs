@@ -40,7 +40,8 @@ pub(super) struct PartFile {
 struct State {
     /// The open database, or `None` if the file cannot be opened.
     database: Option<Database>,
-    /// Incremented on each open, so that a damaged file is discarded only once.
+    /// Incremented on each open, so that a thread that has released the lock can tell whether the file was reopened
+    /// meanwhile.
     generation: u64,
     held: BTreeMap<ObjectKey, CacheEntry>,
     /// The keys by entry number, and thus oldest first.
@@ -113,11 +114,11 @@ impl PartFile {
         let state = self.read_state();
         let held = *state.held.get(key)?;
         let database = state.database.as_ref()?;
-        let range = range.unwrap_or(0..held.bytes);
-        let from = range.start.min(held.bytes);
-        let range = from..range.end.clamp(from, held.bytes);
+        let requested = range.unwrap_or(0..held.bytes);
+        let start = requested.start.min(held.bytes);
+        let end = requested.end.clamp(start, held.bytes);
 
-        match guarded(|| pieces::read(database, key, held, range)) {
+        match guarded(|| pieces::read(database, key, held, start..end)) {
             Ok(bytes) => Some(bytes.into()),
             Err(error) => {
                 let generation = state.generation;
@@ -145,17 +146,21 @@ impl PartFile {
 
         // Reads continue during the write: evicted parts have left the index, and new ones are not in it yet.
         let state = self.read_state();
+        if state.generation != generation {
+            return;
+        }
         let written = match &state.database {
-            _ if state.generation != generation => return,
             Some(database) => guarded(|| pieces::write(database, &gone, &new)),
             None => Err("the cache file cannot be opened".to_owned()),
         };
         drop(state);
 
         let mut state = self.write_state();
-        match written {
+        if state.generation != generation {
             // The file was cleared, or found to be damaged, during the write.
-            _ if state.generation != generation => {}
+            return;
+        }
+        match written {
             Ok(()) => {
                 let was_failing = state.failed.take().is_some();
                 if was_failing {

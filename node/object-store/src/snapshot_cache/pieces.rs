@@ -58,16 +58,19 @@ pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, CacheEntry)>, 
 
     let mut all = Vec::new();
     for row in parts.iter().map_err(redb::Error::from)? {
-        let (number, row) = row.map_err(redb::Error::from)?;
-        let number = number.value();
-        let row = unseal(row.value(), "", number, NO_PIECE)?;
-        let named = row.split_first_chunk().and_then(|(bytes, path)| {
-            let key = ObjectKey::parse(std::str::from_utf8(path).ok()?)?;
-            Some((key, CacheEntry { number, bytes: u64::from_le_bytes(*bytes) }))
-        });
-        all.push(named.ok_or(CacheFileError::Content("a part has an invalid name"))?);
+        let (key, value) = row.map_err(redb::Error::from)?;
+        let number = key.value();
+        let content = unseal(value.value(), "", number, NO_PIECE)?;
+        all.push(decode_part_row(number, content).ok_or(CacheFileError::Content("a part has an invalid name"))?);
     }
     Ok(all)
+}
+
+/// Decodes the size and the path in a row of `parts`.
+fn decode_part_row(number: u64, content: &[u8]) -> Option<(ObjectKey, CacheEntry)> {
+    let (size, path) = content.split_first_chunk()?;
+    let key = ObjectKey::parse(std::str::from_utf8(path).ok()?)?;
+    Some((key, CacheEntry { number, bytes: u64::from_le_bytes(*size) }))
 }
 
 /// Reads `range` of a cached part. The range must lie within the part.
@@ -85,15 +88,17 @@ pub(super) fn read(
 
     let reading = database.begin_read().map_err(redb::Error::from)?;
     let pieces = reading.open_table(PIECES).map_err(redb::Error::from)?;
-    for piece in range.start / PIECE_BYTES..=(range.end - 1) / PIECE_BYTES {
+    let first_piece = range.start / PIECE_BYTES;
+    let last_piece = (range.end - 1) / PIECE_BYTES;
+    for piece in first_piece..=last_piece {
         let place = (entry.number, piece as u32);
         let found =
             pieces.get(place).map_err(redb::Error::from)?.ok_or(CacheFileError::Content("a piece is missing"))?;
         let bytes = unseal(found.value(), &path, entry.number, piece as u32)?;
 
-        let first = piece * PIECE_BYTES;
-        let within = |at: u64| (at.clamp(first, first + PIECE_BYTES) - first) as usize;
-        let wanted = bytes.get(within(range.start)..within(range.end));
+        let piece_start = piece * PIECE_BYTES;
+        let offset_in_piece = |offset: u64| offset.saturating_sub(piece_start).min(PIECE_BYTES) as usize;
+        let wanted = bytes.get(offset_in_piece(range.start)..offset_in_piece(range.end));
         all.extend_from_slice(wanted.ok_or(CacheFileError::Content("a piece is too short"))?);
     }
     Ok(all)
@@ -142,6 +147,8 @@ fn seal(mut bytes: Vec<u8>, path: &str, number: u64, piece: u32) -> Vec<u8> {
 
 /// Verifies and strips the trailing checksum.
 fn unseal<'a>(sealed: &'a [u8], path: &str, number: u64, piece: u32) -> Result<&'a [u8], CacheFileError> {
-    let whole = sealed.split_last_chunk().filter(|(bytes, sum)| checksum(bytes, path, number, piece) == **sum);
-    whole.map(|(bytes, _)| bytes).ok_or(CacheFileError::Content("a checksum is wrong"))
+    match sealed.split_last_chunk::<CHECKSUM_BYTES>() {
+        Some((bytes, stored)) if checksum(bytes, path, number, piece) == *stored => Ok(bytes),
+        _ => Err(CacheFileError::Content("a checksum is wrong")),
+    }
 }

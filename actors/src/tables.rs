@@ -123,9 +123,9 @@ impl TableLoader {
             // Resetting the position makes the next load compare the whole source with the table.
             followed = std::mem::take(&mut cursor.position);
         }
-        // `expired_until` records that expired rows were skipped. Retain it under the same rules: the files of those
-        // rows may be gone, so no comparison would find them again.
-        if previous_rules != rules {
+        // `expired_until` records that expired rows were skipped. A dated table retains it under any rules: the files
+        // of those rows may be gone, so no comparison would find them again.
+        if table_of(source).dated.is_none() {
             cursor.expired_until = None;
         }
         if table.is_row_view() && staging.is_some() && !staging::continues(&cursor.ledger, &plan, staging) {
@@ -222,7 +222,7 @@ impl TableLoader {
 }
 
 fn table_of(source: &SourcePlan) -> &TablePlan {
-    source.table().unwrap_or_else(|| unreachable!("`{}` is loaded, but is no table", source.name))
+    source.table().unwrap_or_else(|| unreachable!("`{}` has a loader, but is not a table", source.name))
 }
 
 #[cfg(test)]

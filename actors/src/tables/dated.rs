@@ -75,6 +75,14 @@ impl TableLoader {
         let times = compared.map(|file| file.facts.times).filter(|times| !times.is_empty());
         let newest = times.map(|times| times.newest - dated.delay).max().filter(|_| !scope.is_whole);
 
+        // After a prune, files that are gone no longer count, and neither do their skipped rows. A staged prune may
+        // still be cancelled.
+        let expired_until = if mode == LoadMode::Prune && self.staging.is_none() {
+            found.expired_until
+        } else {
+            found.expired_until.max(self.head.cursor.expired_until)
+        };
+
         let mut writer = SegmentWriter::new(ports, self);
         // Only the last segment gets a position, so an interrupted load is followed by a full comparison.
         writer.cursor.position = SourcePosition::Unknown;
@@ -82,7 +90,7 @@ impl TableLoader {
         let cursor = &mut writer.cursor;
         cursor.position = position(&files);
         cursor.ledger = ledger;
-        cursor.expired_until = cursor.expired_until.max(found.expired_until);
+        cursor.expired_until = expired_until;
         cursor.arrival_delay = newest.map(|newest| ports.now() - newest).or(cursor.arrival_delay);
         writer.finish().and(outcome)
     }

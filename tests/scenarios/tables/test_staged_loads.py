@@ -53,6 +53,23 @@ def test_rebuild_remembers_that_expired_rows_were_not_loaded(servers):
     assert "past their `ttl`" in train().stderr
 
 
+def test_change_remembers_expired_rows_until_a_prune(servers):
+    files = {"t/old": f"k,ts,v,w\nu1,{hours(-200)},1,1\n", "t/new": f"k,ts,v,w\nu1,{hours(-1)},2,2\n"}
+    t = FileTable(servers, files, "timestamp: ts", "ttl: 1d")
+    fields = VALUE + ", w: { path: w, type: int }"
+
+    def train():
+        return t.training_set([{"k": "u1", "as_of": hours(-190)}], True, "as-happened", check=False)
+
+    t.sync()
+    t.sync(files={"t/old": None})
+    for ttl in ("ttl: 1d", "ttl: 30d"):
+        t.apply(table("timestamp: ts", ttl, fields=fields))
+        assert "past their `ttl`" in train().stderr
+    t.sync("--prune", files=files)
+    assert train().rows == [{"v": 1, "w": 1}]
+
+
 def test_sink_waits_for_the_new_topic_of_a_table(servers, kafka):
     def definitions(topic):
         rows = f"entity: e, kafka: {{ topic: {topic.name} }}, format: json, fields: {{ k: k, {VALUE} }}"

@@ -70,6 +70,7 @@ impl EventClassifier<'_> {
 
             if self.chunk.open.rows.bytes() - bytes_before > RECORD_ROW_BYTES_MAX {
                 // The maximum event time stays advanced: this size depends on the views, and lateness must not.
+                // The counts of inexact lookups stay too: with exact values, the rows might have fitted.
                 self.chunk.open.rows = first_rows(&self.chunk.open.rows, rows_before);
                 self.chunk.open.views = counters_before;
                 if let Some(triggers) = &mut self.chunk.triggers {

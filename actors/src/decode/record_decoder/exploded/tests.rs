@@ -73,6 +73,31 @@ fn too_many_or_too_large_rows_leave_none_behind() {
 }
 
 #[test]
+fn too_large_record_with_inexact_lookups_still_flags_its_views() {
+    let mut text = format!(
+        "project: p
+entities: {{ e: {{ join_keys: [k] }} }}
+tables: {{ t: {{ entity: e, kafka: {{ topic: u }}, format: json, fields: {{ k: k, v: {{ path: v, type: int }} }} }} }}
+sources:
+  s: {{ kafka: {{ topic: t }}, format: json, {ROWS} }}
+  d: {{ from: s, with: {{ found: t }}, fields: {{ v: found.v }} }}
+feature_views:"
+    );
+    let features = "features: { n: { count: true, window: 1h } }";
+    for view in 0..4 {
+        text += &format!("\n  v{view}: {{ entity: e, source: d, where: v is null, {features} }}");
+    }
+    let plan = Arc::new(definition::compile(&text, "rows.yaml", None, ControlIndex(0)).unwrap());
+    let partition = PartitionId::of(plan.sources.id_of("d").unwrap(), 0).unwrap();
+    let mut decoder = RecordDecoder::new(Arc::clone(&plan), partition, PartitionPosition::start(0));
+
+    assert_eq!(send(&mut decoder, &batch(&"a".repeat(1000), &[2; 1024])), RecordOutcome::Dead(DeadReason::TooLarge));
+    let view = plan.view("v0").unwrap();
+    let doubts = view.doubt_counters(&view.ladders[0]).unwrap();
+    assert!(doubts.newest_event_in(&decoder.cut().unwrap().deltas).is_some());
+}
+
+#[test]
 fn fields_are_read_in_the_element_that_their_path_passes() {
     for (explode, path, payload, keys) in [
         ("a", "a", r#"{"a":["x",7]}"#, "x 7"),

@@ -55,8 +55,8 @@ pub(super) struct DlqArguments {
     /// Their reasons are skipped, model, refused, too_large and redefined. A replay sends them to the sink again.
     #[arg(long, conflicts_with = "source")]
     sink: Option<String>,
-    /// Only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, rejected, too_large or
-    /// before_import.
+    /// Only records with this reason: late, future, undecodable, unknown_schema, no_timestamp, undated, rejected,
+    /// too_large or before_import.
     #[arg(long)]
     reason: Option<String>,
     /// Only records of this partition.

@@ -46,7 +46,7 @@ pub fn redefined_services<'p>(old: &'p Plan, new: &Plan) -> impl Iterator<Item =
 /// The owners whose objects `new` removes entirely, as happens when one team applies its files without `--only`.
 pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = &'p str> {
     let mut remaining = new.metadata.owners();
-    // An owner also remains if one of its former objects still exists, whoever owns that object now.
+    // An owner also remains if one of its former objects still exists, even under a different owner.
     for kind in ObjectKind::ALL {
         remaining.extend(new.declared_names(kind).map(|name| old.metadata.owner(kind, name)));
     }

@@ -149,7 +149,7 @@ impl UserBucket {
             let length = PIECE_BYTES.min(file.bytes - from);
             let read = |idle_timeout| self.0.piece(file, from, length, idle_timeout);
             let piece = retry::download(Instant::now() + REQUEST_TIMEOUT, read).await;
-            let piece = piece.map_err(|failure| DownloadError::Request(self.url(&file.name), failure.to_string()))?;
+            let piece = piece.map_err(|failure| self.failed(&file.name, &failure))?;
             out.write_all(&piece).map_err(disk)?;
             progress(length);
         }

@@ -29,8 +29,9 @@ impl PushOutcome {
             | Code::FailedPrecondition
             | Code::PermissionDenied
             | Code::Unauthenticated
-            | Code::ResourceExhausted
             | Code::Unimplemented => Self::NotAppended,
+            // Only the rate limit sends `retry-after`. A proxy or the transport may use this code after the append.
+            Code::ResourceExhausted if status.metadata().contains_key("retry-after") => Self::NotAppended,
             _ => Self::Unknown,
         }
     }
@@ -71,6 +72,14 @@ mod tests {
                 assert_eq!(PushOutcome::of(&outcome.explain(&status)), outcome);
             }
         }
+    }
+
+    #[test]
+    fn exhaustion_is_a_refusal_only_with_retry_after() {
+        let mut status = Status::resource_exhausted("");
+        assert_eq!(PushOutcome::of(&status), PushOutcome::Unknown);
+        status.metadata_mut().insert("retry-after", MetadataValue::from_static("1"));
+        assert_eq!(PushOutcome::of(&status), PushOutcome::NotAppended);
     }
 
     #[test]

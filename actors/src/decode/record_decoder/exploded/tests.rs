@@ -85,7 +85,7 @@ feature_views:"
     );
     let features = "features: { n: { count: true, window: 1h } }";
     for view in 0..4 {
-        text += &format!("\n  v{view}: {{ entity: e, source: d, where: v is null, {features} }}");
+        text += &format!("\n  v{view}: {{ entity: e, source: d, where: is_null(v), {features} }}");
     }
     let plan = Arc::new(definition::compile(&text, "rows.yaml", None, ControlIndex(0)).unwrap());
     let partition = PartitionId::of(plan.sources.id_of("d").unwrap(), 0).unwrap();

@@ -260,3 +260,11 @@ def test_dict_takes_values_of_python_and_its_mistakes_name_their_keys(servers, p
 
     applied = asyncio.run(apply(start(servers, definitions(COUNT)).address))
     assert [it["subject"] for it in applied["changes"]] == ["feature user_spend:spend_7d"]
+
+
+def test_plan_of_two_files_says_that_apply_backfills(servers):
+    files = save(servers, definitions(COUNT)), save(servers, definitions(COUNT, shop=SALES))
+    planned = featuregrid("plan", *files).stdout
+    assert "starts empty" in planned
+    assert "`apply` backfills" not in featuregrid("plan", *files, "--from-now").stdout
+    assert "`apply` backfills" in planned

@@ -241,3 +241,24 @@ fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors:
         *column = folded_name(column).collect();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::definition::compile_at_level;
+    use crate::ids::ControlIndex;
+
+    #[test]
+    fn computed_field_has_metadata_from_level_five() {
+        let text = "project: p
+entities: { e: { join_keys: [k] } }
+tables:
+  t:
+    entity: e
+    files: { connection: c, path: t }
+    fields: { k: k, v: { path: v, type: int }, w: { expr: v + v, description: Doubled } }";
+        let compile = |level| compile_at_level(text, "t.yaml", None, ControlIndex(0), level);
+        assert!(format!("{:?}", compile(FormatLevel::FIVE).unwrap().metadata).contains("Doubled"));
+        assert!(compile(FormatLevel::FOUR).unwrap_err().to_string().contains("needs format level 5"));
+    }
+}

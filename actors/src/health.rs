@@ -83,6 +83,7 @@ pub enum ProfileMeasure {
     /// The hash bucket of a text.
     Text,
     Bool,
+    /// The number of items in a list, a vector or a map of counts.
     Length,
     /// Only whether there is a value. Used for timestamps, which would always drift.
     Presence,
@@ -102,7 +103,13 @@ impl ProfileMeasure {
 
     #[must_use]
     pub fn name(self) -> &'static str {
-        ["number", "text", "bool", "length", "presence"][self as usize]
+        match self {
+            Self::Number => "number",
+            Self::Text => "text",
+            Self::Bool => "bool",
+            Self::Length => "length",
+            Self::Presence => "presence",
+        }
     }
 }
 
@@ -180,7 +187,9 @@ struct ProfileDetails {
 /// represents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureProfile {
+    /// The number of sampled values.
     pub sampled: u64,
+    /// The number of rows with each `ValueStatus`.
     pub statuses: [u64; ValueStatus::ALL.len()],
     /// The count of each flag, in bit order: rounded, inexact input, partial coverage.
     pub flags: [u64; 3],
@@ -196,7 +205,8 @@ impl FeatureProfile {
         self.sampled += 1;
         self.statuses[value.status as usize] += weight;
         for (bit, count) in self.flags.iter_mut().enumerate() {
-            *count += weight * u64::from(value.flags >> bit & 1);
+            let is_set = (value.flags >> bit) & 1;
+            *count += weight * u64::from(is_set);
         }
         if value.measured.is_missing() || value.status == ValueStatus::Defaulted {
             return;
@@ -218,9 +228,11 @@ impl FeatureProfile {
 
     pub fn merge(&mut self, other: &Self) {
         self.sampled += other.sampled;
-        let counts = self.statuses.iter_mut().chain(&mut self.flags);
-        for (count, more) in counts.zip(other.statuses.iter().chain(&other.flags)) {
-            *count += more;
+        for (count, added) in self.statuses.iter_mut().zip(&other.statuses) {
+            *count += added;
+        }
+        for (count, added) in self.flags.iter_mut().zip(&other.flags) {
+            *count += added;
         }
 
         self.values.merge(&other.values);

@@ -35,23 +35,25 @@ impl<'p> JoinedRead<'p> {
     /// requested, so that the offsets in the reply suffice to reproduce any of its results.
     #[must_use]
     pub fn new(plan: &'p Plan, mut requested: Vec<ResultSelection>) -> Self {
-        // Move the joined views out of `requested`.
-        let joined = requested.extract_if(.., |selection| selection.view >= plan.views.len());
-        let evaluator = |selection: ResultSelection| {
-            plan.reads().joined_view(selection.view).map(|view| (selection, JoinedEvaluator::new(plan, view)))
-        };
-        let joined: Vec<_> = joined.filter_map(evaluator).collect();
+        let is_joined = |selection: &mut ResultSelection| selection.view >= plan.views.len();
+        let mut joined = Vec::new();
+        for selection in requested.extract_if(.., is_joined) {
+            if let Some(view) = plan.reads().joined_view(selection.view) {
+                joined.push((selection, JoinedEvaluator::new(plan, view)));
+            }
+        }
         if joined.is_empty() {
             return Self { direct: requested, keyed: Vec::new(), joined };
         }
 
+        // The results to read from each ordinary view: the requested ones, plus the inputs of the joined views.
         let mut results: BTreeMap<usize, BTreeSet<usize>> =
             requested.iter().map(|selection| (selection.view, selection.results.iter().copied().collect())).collect();
         let mut direct: BTreeSet<usize> = results.keys().copied().collect();
         let mut keyed = BTreeSet::new();
         for view in joined.iter().map(|(_, evaluator)| evaluator.view) {
-            for (at, join) in view.joins.iter().enumerate() {
-                let used = view.inputs.iter().filter(|input| input.join == at).map(|input| input.result);
+            for (join_index, join) in view.joins.iter().enumerate() {
+                let used = view.inputs.iter().filter(|input| input.join == join_index).map(|input| input.result);
                 results.entry(join.view).or_default().extend(used);
                 let round = if join.key.is_some() { &mut keyed } else { &mut direct };
                 round.insert(join.view);

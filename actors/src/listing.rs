@@ -72,7 +72,7 @@ pub fn path_below(path: &str, name: &str) -> String {
     if name.is_empty() || path.is_empty() { [path, name].concat() } else { format!("{path}/{name}") }
 }
 
-/// How many times a name begins with `../`, and its rest.
+/// Counts and strips the leading `../` of a name: `../../a` becomes `(2, "a")`.
 #[must_use]
 pub fn split_ascent(name: &str) -> (usize, &str) {
     let rest = name.trim_start_matches("../");
@@ -101,7 +101,8 @@ impl FolderListing {
         Self { files, success: all.iter().find(|file| file.name == SUCCESS).cloned() }
     }
 
-    /// Why the files may not be one whole export, and what to do.
+    /// Advice for the user if the export may be unfinished. Returns `None` for a single file, and for a folder whose
+    /// `_SUCCESS` marker is at least as new as all data files.
     #[must_use]
     pub fn incompleteness(&self) -> Option<String> {
         let Some(success) = &self.success else {
@@ -119,6 +120,7 @@ impl FolderListing {
 /// Lists one path repeatedly. Commit logs are read again only if the files have changed.
 #[derive(Debug, Default)]
 pub struct FolderLister {
+    /// The raw files of the previous call, and the listing that was computed from them.
     last: Option<(Vec<SourceFile>, FolderListing)>,
 }
 
@@ -127,7 +129,9 @@ impl FolderLister {
     /// See [`ListingError`].
     pub fn list(&mut self, tree: &impl FileTree) -> Result<FolderListing, ListingError> {
         let all = tree.files()?;
-        if let Some((_, listing)) = self.last.as_ref().filter(|(known, _)| *known == all) {
+        if let Some((previous_files, listing)) = &self.last
+            && *previous_files == all
+        {
             return Ok(listing.clone());
         }
 
@@ -136,8 +140,8 @@ impl FolderLister {
         let logs = CommitLogs::read(tree, &all)?;
         logs.retain_committed(&mut listing.files)?;
 
-        // A log above the path can commit a file without any change below it.
-        self.last = (!logs.is_above).then(|| (all, listing.clone()));
+        // A commit log in a parent folder can commit a file while `all` stays the same, so that case is not cached.
+        self.last = if logs.is_above { None } else { Some((all, listing.clone())) };
         Ok(listing)
     }
 }

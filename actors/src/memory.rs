@@ -30,19 +30,23 @@ pub fn eviction_threshold(budget: usize) -> usize {
 }
 
 impl MemoryLoad {
-    /// The state size at which entities are evicted now: the current size, plus the process's headroom or minus its
-    /// excess, and at most the usual threshold.
+    /// The state size at which entities are evicted now. The state may grow, or must shrink, until the process uses
+    /// `EVICT_PERCENT` of its limit, but never exceeds the threshold of its own budget.
     #[must_use]
     pub fn state_allowed(&self) -> usize {
-        (self.state + self.limit / 100 * EVICT_PERCENT).saturating_sub(self.used).min(eviction_threshold(self.budget))
+        let process_target = self.limit / 100 * EVICT_PERCENT;
+        let state_at_target = (self.state + process_target).saturating_sub(self.used);
+        state_at_target.min(eviction_threshold(self.budget))
     }
 
     /// A process limit under which this load would cause no eviction, assuming the default state budget of half the
     /// limit.
     #[must_use]
     pub fn needed_limit(&self) -> usize {
-        let for_state = self.state / STATE_EVICT_PERCENT * 100 * 2;
-        for_state.max(self.used / EVICT_PERCENT * 100).next_multiple_of(ADVICE_STEP)
+        let needed_budget = self.state / STATE_EVICT_PERCENT * 100;
+        let limit_for_state = needed_budget * 2;
+        let limit_for_process = self.used / EVICT_PERCENT * 100;
+        limit_for_state.max(limit_for_process).next_multiple_of(ADVICE_STEP)
     }
 }
 

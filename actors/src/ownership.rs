@@ -1,13 +1,21 @@
 //! Range ownership (protocol C): leases, claims, commits, transfers and takeovers. [`engine`] runs them for one node,
 //! together with the [`control`] log (protocol B) and the [`garbage`] collector; [`placement`] selects the owners.
 //!
-//! A node may act on a range only while its lease is valid and the range's manifest names it as owner.
+//! A *range* is an interval of key hashes, and its *manifest* is the stored object with its owner and its snapshot. A
+//! *lease* is the time-limited right of one process to write. A node may act on a range only while its lease is valid
+//! and the range's manifest names it as owner.
 //!
-//! [`LeaseHolder`] renews this incarnation's lease; [`LeaseObserver`] and [`LeaseTakeover`] fence that of a failed one.
-//! Per range, [`RangeClaim`] acquires ownership, [`ManifestCommit`] writes a snapshot or releases the range,
-//! [`transfer`] hands it over, and [`RangeOwnership`] runs one of these at a time. [`RangeRestore`] reads a snapshot
-//! back. The positions of idle ranges are stored in the lease, so fencing freezes them (traces C4 to C6).
-//! `lease_survey` finds the open leases, and `lease_collector` deletes old ones.
+//! Leases:
+//! - [`LeaseHolder`] renews the lease of this process.
+//! - [`LeaseObserver`] and [`LeaseTakeover`] detect a failed process and end (*fence*) its lease.
+//! - `lease_survey` finds the open leases, and `lease_collector` deletes old ones.
+//!
+//! Ranges:
+//! - [`RangeClaim`] acquires ownership.
+//! - [`ManifestCommit`] writes a snapshot or releases the range.
+//! - [`transfer`] hands the range over to another node.
+//! - [`RangeOwnership`] runs one of these three at a time.
+//! - [`RangeRestore`] reads a snapshot back.
 
 pub mod claim;
 pub mod commit;

@@ -1,4 +1,5 @@
-//! Counters of senders and receivers: metrics in the server, coverage marks in the simulator.
+//! Counters of the feed, which sends *frames* of decoded rows from a partition's log reader to the nodes that subscribe
+//! to them. The server exports the counters as metrics, and the simulator uses them to measure test coverage.
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FeedStatistics {
@@ -6,7 +7,7 @@ pub struct FeedStatistics {
     pub frames: u64,
     /// Replays opened.
     pub replays: u64,
-    /// Subscriptions that fell out of the ring buffer for lack of credit.
+    /// Subscriptions that fell out of the ring buffer of recent rows, because they acknowledged too slowly.
     pub fell_behind: u64,
     /// Times the live decoder was rewound.
     pub rereads: u64,
@@ -18,8 +19,9 @@ pub struct FeedStatistics {
     pub gaps: u64,
     /// Resends requested, whatever the reason.
     pub nacks: u64,
+    /// Frames that belonged to a subscription that is no longer current.
     pub stale_generation_frames: u64,
-    /// Frames decoded under an index that is not in force over their interval.
+    /// Frames decoded under definitions that do not apply at their offsets.
     pub other_index_frames: u64,
     /// Times a leading group of ranges began to wait for a lagging one.
     pub join_waits: u64,

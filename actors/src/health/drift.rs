@@ -29,11 +29,13 @@ pub fn stability_index(served: &FeatureProfile, reference: &FeatureProfile, meas
     }
 
     // The finer comparisons of texts and vectors apply only if their statistics cover all values on both sides.
-    if both.iter().all(|profile| profile.details.texts.weight == profile.values.total()) {
-        index =
-            index.max(served.details.texts.stability_index(&reference.details.texts, both.map(FeatureProfile::rows)));
+    let has_text_details = both.iter().all(|profile| profile.details.texts.weight == profile.values.total());
+    if has_text_details {
+        let rows = both.map(FeatureProfile::rows);
+        index = index.max(served.details.texts.stability_index(&reference.details.texts, rows));
     }
     if let [Some(served_norms), Some(reference_norms)] = both.map(FeatureProfile::of_norms) {
+        // Only rows with a value have a direction, so its drift is weighted by their share.
         let present_share = 1.0 - served.missing_ratio()?.max(reference.missing_ratio()?);
         index = index.max(index_of_histograms(&served_norms, &reference_norms, ProfileMeasure::Number));
         index = index.max(present_share * served.details.vectors.direction_index(&reference.details.vectors));
@@ -46,29 +48,37 @@ fn index_of_histograms(served: &FeatureProfile, reference: &FeatureProfile, meas
     // Bring both histograms to the coarser resolution, so that their bucket ids match.
     let shift = served.values.shift.max(reference.values.shift);
     let edges = bin_edges(reference.values.coarsened(shift));
-    index_of_shares([served, reference].map(|profile| {
+
+    let bin_shares = |profile: &FeatureProfile| {
         let values = profile.values.coarsened(shift);
-        let mut shares = match measure {
-            ProfileMeasure::Text => {
-                shares(profile, &values, TEXT_BUCKETS as usize, |bucket| values.number(bucket) as usize)
-            }
-            _ => shares(profile, &values, edges.len() + 1, |bucket| edges.range(..bucket).count()),
+        let mut by_bin = if measure == ProfileMeasure::Text {
+            shares(profile, &values, TEXT_BUCKETS as usize, |bucket| values.number(bucket) as usize)
+        } else {
+            // A bucket's bin is the number of edges below it.
+            shares(profile, &values, edges.len() + 1, |bucket| edges.range(..bucket).count())
         };
-        shares.extend(profile.missing_ratio());
-        shares
-    }))
+        by_bin.extend(profile.missing_ratio());
+        by_bin
+    };
+    index_of_shares([bin_shares(served), bin_shares(reference)])
 }
 
 /// The last bucket of each bin for numbers. The bins are the distinct deciles, plus one below and one above the range
 /// of `values`. A value with more than half of the weight gets its own bin, and the deciles are computed without it.
 fn bin_edges(mut values: ValueHistogram) -> BTreeSet<i32> {
     let mut edges = BTreeSet::new();
-    if let Some(common) = values.bucket_at(50).filter(|median| values.buckets[median] * 2 > values.total()) {
-        values.buckets.remove(&common);
-        edges.extend([common - 1, common]);
+    // A bucket with more than half of the weight must contain the median.
+    if let Some(median) = values.bucket_at(50)
+        && values.buckets[&median] * 2 > values.total()
+    {
+        values.buckets.remove(&median);
+        // One bin ends just before this bucket, and the next ends with it.
+        edges.extend([median - 1, median]);
     }
 
-    edges.extend(values.buckets.keys().next().map(|lowest| lowest - 1));
+    if let Some(lowest) = values.buckets.keys().next() {
+        edges.insert(lowest - 1);
+    }
     edges.extend((1..=10).filter_map(|tenth| values.bucket_at(10 * tenth)));
     edges
 }
@@ -88,6 +98,7 @@ fn shares(profile: &FeatureProfile, values: &ValueHistogram, bins: usize, bin_of
     weights.into_iter().map(|weight| weight as f64 / profile.rows().max(1) as f64).collect()
 }
 
+/// One bar of the chart: the shares of the served and the reference rows whose value is in `from..to`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct DistributionBar {
     pub from: f64,
@@ -105,21 +116,37 @@ pub fn bars(served: &FeatureProfile, reference: &FeatureProfile) -> Vec<Distribu
         return Vec::new();
     };
 
-    let are_whole = both
-        .iter()
-        .all(|profile| profile.values.buckets.keys().all(|bucket| profile.values.number(*bucket).fract() == 0.0));
-    // For integer values, each bar must cover the same number of integers.
-    let (count, width) = match (high - low + 1.0) / BARS_MAX as f64 {
-        width if are_whole || high == low => (((high - low + 1.0) / width.ceil()).ceil() as usize, width.ceil()),
-        _ => (BARS_MAX, (high - low) / BARS_MAX as f64),
-    };
-    let count = count.clamp(1, BARS_MAX);
+    let are_integers = both.into_iter().all(has_only_integers);
+    let (count, width) = bar_count_and_width(low, high, are_integers);
 
-    let [now, then] = both.map(|profile| {
-        shares(profile, &profile.values, count, |bucket| ((profile.values.number(bucket) - low) / width) as usize)
+    let [served_shares, reference_shares] = both.map(|profile| {
+        let bar_of = |bucket| ((profile.values.number(bucket) - low) / width) as usize;
+        shares(profile, &profile.values, count, bar_of)
     });
-    let edge = |at: usize| low + width * at as f64;
+    let edge = |bar: usize| low + width * bar as f64;
     (0..count)
-        .map(|at| DistributionBar { from: edge(at), to: edge(at + 1), share: now[at], reference_share: then[at] })
+        .map(|bar| DistributionBar {
+            from: edge(bar),
+            to: edge(bar + 1),
+            share: served_shares[bar],
+            reference_share: reference_shares[bar],
+        })
         .collect()
+}
+
+fn has_only_integers(profile: &FeatureProfile) -> bool {
+    profile.values.buckets.keys().all(|bucket| profile.values.number(*bucket).fract() == 0.0)
+}
+
+/// Divides `low..=high` into bars. Integers get a whole width, so that each bar covers equally many of them: 1 to 50
+/// becomes 17 bars of width 3. A single value gets one bar of width 1.
+fn bar_count_and_width(low: f64, high: f64, are_integers: bool) -> (usize, f64) {
+    if are_integers || high == low {
+        let integers = high - low + 1.0;
+        let width = (integers / BARS_MAX as f64).ceil();
+        let count = (integers / width).ceil() as usize;
+        (count.clamp(1, BARS_MAX), width)
+    } else {
+        (BARS_MAX, (high - low) / BARS_MAX as f64)
+    }
 }

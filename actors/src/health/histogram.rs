@@ -81,7 +81,9 @@ impl ValueHistogram {
 
     /// The edge of a bucket that is nearest to zero, so that small whole numbers are exact.
     pub(super) fn number(&self, bucket: i32) -> f64 {
-        f64::from(bucket.signum()) * f64::from_bits(u64::from(bucket.unsigned_abs().saturating_sub(1)) << self.shift)
+        // The inverse of `add`: remove the offset of one, and fill the dropped bits with zeros.
+        let leading_bits = u64::from(bucket.unsigned_abs().saturating_sub(1));
+        f64::from(bucket.signum()) * f64::from_bits(leading_bits << self.shift)
     }
 
     #[must_use]
@@ -92,7 +94,8 @@ impl ValueHistogram {
     /// Whether a decoded histogram is within all limits, and every bucket denotes a finite number.
     pub(super) fn is_consistent(&self) -> bool {
         let fits = |(bucket, weight): (&i32, &u64)| {
-            u64::from(bucket.unsigned_abs()) <= (f64::MAX.to_bits() >> self.shift) + 1 && *weight < WEIGHT_MAX
+            let largest_finite_bucket = (f64::MAX.to_bits() >> self.shift) + 1;
+            u64::from(bucket.unsigned_abs()) <= largest_finite_bucket && *weight < WEIGHT_MAX
         };
         (SHIFT_MIN..64).contains(&self.shift) && self.buckets.len() <= BUCKETS_MAX && self.buckets.iter().all(fits)
     }

@@ -87,14 +87,21 @@ impl TextProfile {
         frequent_hashes.sort_unstable();
         frequent_hashes.dedup();
 
-        let unseen = self.unseen_shares(reference, &frequent_hashes).unwrap_or_default();
-        index_of_shares([0, 1].map(|side| {
-            let mut weights: Vec<f64> = frequent_hashes.iter().map(|hash| both[side].weight_of(*hash) as f64).collect();
-            let rare = both[side].weight as f64 - weights.iter().sum::<f64>();
-            // Three more bins: rare texts that the reference lacks, other rare texts, and missing values.
-            weights.extend([rare * unseen[side], rare * (1.0 - unseen[side]), (rows[side] - both[side].weight) as f64]);
-            weights.into_iter().map(|weight| weight / rows[side] as f64).collect()
-        }))
+        let [unseen, expected] = self.unseen_shares(reference, &frequent_hashes).unwrap_or_default();
+        index_of_shares([
+            self.bin_shares(&frequent_hashes, unseen, rows[0]),
+            reference.bin_shares(&frequent_hashes, expected, rows[1]),
+        ])
+    }
+
+    /// The share of `rows` in each bin. The bins are each `frequent` text, the rare texts that the reference lacks
+    /// (`unseen_share` of all rare ones), the other rare texts, and missing values.
+    fn bin_shares(&self, frequent: &[u32], unseen_share: f64, rows: u64) -> Vec<f64> {
+        let mut weights: Vec<f64> = frequent.iter().map(|hash| self.weight_of(*hash) as f64).collect();
+        let rare = self.weight as f64 - weights.iter().sum::<f64>();
+        let missing = (rows - self.weight) as f64;
+        weights.extend([rare * unseen_share, rare * (1.0 - unseen_share), missing]);
+        weights.into_iter().map(|weight| weight / rows as f64).collect()
     }
 
     fn weight_of(&self, hash: u32) -> u64 {
@@ -105,14 +112,16 @@ impl TextProfile {
     /// chance would explain. The latter is the Good-Turing estimate: the reference's rows whose text occurs exactly
     /// once. Returns `None` unless the first share is significantly larger.
     fn unseen_shares(&self, reference: &Self, frequent: &[u32]) -> Option<[f64; 2]> {
-        let last = self.sampled_up_to().min(reference.sampled_up_to());
+        let last_hash = self.sampled_up_to().min(reference.sampled_up_to());
+        let has_all_texts = last_hash == u32::MAX;
+        // A confidence bound on the share of a profile's rare rows whose text satisfies `is_counted`.
         let share = |profile: &Self, margin: f64, is_counted: &dyn Fn(u32) -> bool| {
-            let rare = profile.sample.range(..=last).filter(|(hash, _)| !frequent.contains(hash));
-            let rows: u64 = rare.clone().map(|(_, rows)| rows).sum();
-            let counted: u64 = rare.clone().filter(|(hash, _)| is_counted(**hash)).map(|(_, rows)| rows).sum();
+            let rare = profile.sample.range(..=last_hash).filter(|(hash, _)| !frequent.contains(hash));
+            let rows: u64 = rare.clone().map(|(_, count)| count).sum();
+            let counted: u64 = rare.clone().filter(|(hash, _)| is_counted(**hash)).map(|(_, count)| count).sum();
             // All rows of a text enter the sample together, so a truncated sample has only one independent draw per
             // text.
-            let draws = if last == u32::MAX { rows } else { rare.count() as u64 };
+            let draws = if has_all_texts { rows } else { rare.count() as u64 };
             (rows > 0).then(|| wilson_bound(counted as f64 / rows as f64, draws as f64, margin))
         };
 

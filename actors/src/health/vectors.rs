@@ -25,16 +25,18 @@ pub struct SampledVector {
 impl SampledVector {
     pub(super) fn of(numbers: &[f32]) -> Self {
         let mut folded = [0.0; DIMENSIONS];
-        for (block, numbers) in (0_u64..).zip(numbers.chunks(DIMENSIONS)) {
-            let signs = xxh3_64(&block.to_le_bytes());
-            for (at, number) in numbers.iter().enumerate() {
-                folded[at] += f64::from(if signs >> at & 1 == 0 { *number } else { -number });
+        for (block_index, block) in (0_u64..).zip(numbers.chunks(DIMENSIONS)) {
+            // Each bit of the hash is the sign for one dimension.
+            let signs = xxh3_64(&block_index.to_le_bytes());
+            for (dimension, number) in block.iter().enumerate() {
+                let keeps_sign = (signs >> dimension) & 1 == 0;
+                folded[dimension] += f64::from(if keeps_sign { *number } else { -number });
             }
         }
 
         // The lower bound keeps the scale finite for a zero vector.
-        let scale = UNIT / libm::sqrt(squares(folded)).max(f64::MIN_POSITIVE * UNIT);
-        let norm = libm::sqrt(squares(numbers.iter().copied().map(f64::from))).min(f32::MAX.into());
+        let scale = UNIT / libm::sqrt(sum_of_squares(folded)).max(f64::MIN_POSITIVE * UNIT);
+        let norm = libm::sqrt(sum_of_squares(numbers.iter().copied().map(f64::from))).min(f32::MAX.into());
         Self {
             length: numbers.len(),
             norm: f64::from_bits((norm.to_bits() + NORM_STEP / 2) / NORM_STEP * NORM_STEP),
@@ -43,7 +45,7 @@ impl SampledVector {
     }
 }
 
-fn squares(numbers: impl IntoIterator<Item = f64>) -> f64 {
+fn sum_of_squares(numbers: impl IntoIterator<Item = f64>) -> f64 {
     numbers.into_iter().map(|number| number * number).sum()
 }
 
@@ -85,9 +87,12 @@ impl VectorProfile {
     /// variance of the directions, whichever is less. The population stability index of normal distributions has the
     /// same form.
     pub(super) fn direction_index(&self, reference: &Self) -> f64 {
-        let distance = squares(self.mean_direction().zip(reference.mean_direction()).map(|(now, then)| now - then));
-        let squared_length = squares(self.mean_direction().chain(reference.mean_direction())) / 2.0;
+        let distance =
+            sum_of_squares(self.mean_direction().zip(reference.mean_direction()).map(|(now, then)| now - then));
+        // The average over the two profiles.
+        let squared_length = sum_of_squares(self.mean_direction().chain(reference.mean_direction())) / 2.0;
         // For unit vectors, the variance is one minus the squared length of their mean.
-        distance / (SCALE_MIN + squared_length.min(1.0 - squared_length).max(0.0))
+        let variance = 1.0 - squared_length;
+        distance / (SCALE_MIN + squared_length.min(variance).max(0.0))
     }
 }

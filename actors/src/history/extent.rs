@@ -23,7 +23,7 @@ pub struct HistoryExtent {
     pub bookmark: Option<HistoryLink>,
     /// The offset up to which the partition is reported as archived, which is recorded separately from the bookmark.
     pub end: Offset,
-    /// The history of a table begins at offset 0, and is never trimmed (trace T15).
+    /// Whether the source is a table, whose history begins at offset 0 and is never trimmed.
     pub is_table: bool,
     /// The events in the files before `start` that were replayed after an import had covered their times.
     pub replayed: Option<ReplayedEvents>,
@@ -32,7 +32,7 @@ pub struct HistoryExtent {
 /// Consecutive records that are in no history file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryGap {
-    /// An upper bound on the times of the missing events.
+    /// An upper bound on the times of the missing events, or `Timestamp::MAX` if none is known.
     pub newest_missing: Timestamp,
     /// The first offset after the gap.
     pub end: Offset,
@@ -59,29 +59,41 @@ impl HistoryExtent {
     /// file covers no offsets, so its loss is not a gap.
     #[must_use]
     pub fn gap(&self, before: Option<&HistoryLink>, after: Option<&HistoryLink>) -> Option<HistoryGap> {
-        let bookmarked = self.bookmark.map(|link| link.next);
-        // The offset at which the gap would end.
-        let to = match (before, after) {
-            (_, Some(after)) => after.next,
-            (Some(before), None) => self.end.max(bookmarked.unwrap_or(0)).max(before.next),
-            // `end` is also recorded for partitions that never had a file, so it is used only if `start` is known.
-            (None, None) => bookmarked.or(self.start.map(|_| self.end))?,
-        };
-        if before.is_some_and(|before| before.next == to) {
+        let end = self.gap_end(before, after)?;
+        if before.is_some_and(|link| link.next == end) {
             return None;
         }
 
         // Overlapping files also break the chain, and are reported as a loss.
-        let is_overlap = before.is_some_and(|before| before.next > to);
-        let lost = self.file_after(before).filter(|file| file.from < to || is_overlap);
-        // Without a link at the gap's end, the bound is `MAX` (unknown) for a lost file, and otherwise `MIN` (nothing
-        // is missing).
-        let newest_missing = match after.or(self.bookmark.as_ref().filter(|link| link.next >= to)) {
-            Some(link) => link.max,
-            None if lost.is_some() => Timestamp::MAX,
-            None => Timestamp::MIN,
-        };
-        (lost.is_some() || newest_missing > Timestamp::MIN).then_some(HistoryGap { newest_missing, end: to, lost })
+        let is_overlap = before.is_some_and(|link| link.next > end);
+        let lost = self.file_after(before).filter(|file| file.from < end || is_overlap);
+
+        // Any link at or after the gap's end bounds the times of the missing events.
+        let later_bookmark = self.bookmark.as_ref().filter(|link| link.next >= end);
+        let time_bound = after.or(later_bookmark).map(|link| link.max);
+        if lost.is_some() {
+            return Some(HistoryGap { newest_missing: time_bound.unwrap_or(Timestamp::MAX), end, lost });
+        }
+
+        // No file is lost, but there may have been events before the history begins.
+        let newest_missing = time_bound?;
+        let had_events = newest_missing > Timestamp::MIN;
+        had_events.then_some(HistoryGap { newest_missing, end, lost: None })
+    }
+
+    /// The offset at which a gap between the two links would end, or `None` if no file is expected at all.
+    fn gap_end(&self, before: Option<&HistoryLink>, after: Option<&HistoryLink>) -> Option<Offset> {
+        if let Some(next_file) = after {
+            return Some(next_file.next);
+        }
+
+        let bookmarked = self.bookmark.map(|link| link.next);
+        if let Some(newest_file) = before {
+            return Some(self.end.max(bookmarked.unwrap_or(0)).max(newest_file.next));
+        }
+
+        // `end` is also recorded for partitions that never had a file, so it is used only if `start` is known.
+        bookmarked.or(self.start.is_some().then_some(self.end))
     }
 
     /// The extent for a derived source, which enriches the events of a parent source from `start` on. Before `start`,
@@ -92,11 +104,12 @@ impl HistoryExtent {
         // Until the derived source has files of its own, its history ends at `start`, provided that the parent had
         // events.
         let seam = HistoryLink { next: start.next, max: start.max, logged: start.max, applied: Timestamp::MIN };
+        let parent_had_events = start.max > Timestamp::MIN;
         Self {
             start: parent.start.filter(|first| first.from < start.next),
-            bookmark: derived_bookmark.or((start.max > Timestamp::MIN).then_some(seam)),
+            bookmark: derived_bookmark.or(parent_had_events.then_some(seam)),
             // Until its first record, a partition has an end but no files.
-            end: derived_bookmark.map_or(0, |_| self.end),
+            end: if derived_bookmark.is_some() { self.end } else { 0 },
             is_table: false,
             replayed: parent.replayed,
         }

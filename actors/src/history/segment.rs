@@ -24,8 +24,8 @@ pub struct HistorySegment {
     /// The end of the interval so far. The offset and the maximum event time are taken from `interpreter` at the end.
     to: HistoryLink,
     events: u64,
-    /// The bounds of the replayed dead letters (`admit`) whose times an import had already covered, so that the
-    /// imported files may lack them.
+    /// The bounds of the events that were first rejected and later replayed, after a bulk import had already covered
+    /// their times. The imported files may lack these events.
     replayed: Option<ReplayedEvents>,
 }
 
@@ -55,7 +55,7 @@ impl HistorySegment {
     }
 
     /// Processes the next record, which became visible at `applied_at`. If it is an event, calls `keep` with its fields
-    /// and visibility time; with `explode`, for each of its rows.
+    /// and visibility time. If the source expands a record into several rows (`explode`), `keep` is called for each.
     pub fn record(
         &mut self,
         record: &RawRecord<'_>,
@@ -75,10 +75,11 @@ impl HistorySegment {
         let applied = applied_at.max(self.to.applied);
         let partition = self.interpreter.partition();
         let inspect = |event: &ParsedRecord<'_>| {
-            let is_replayed = |time: &Timestamp| {
-                event.admit && self.plan.imports().arrives_after_import(partition, event.offset, *time)
-            };
-            if let Some(time) = event.event_time.filter(is_replayed) {
+            // `admit` marks a rejected record (dead letter) that was replayed.
+            if let Some(time) = event.event_time
+                && event.admit
+                && self.plan.imports().arrives_after_import(partition, event.offset, time)
+            {
                 self.replayed = Some(ReplayedEvents::one(event.offset, time).with(self.replayed));
             }
             keep(event, applied);

@@ -205,7 +205,8 @@ impl ShardHandle {
             };
             if loaded.is_err() {
                 // Discard the partly restored range.
-                return self.remove(range).map(|()| loaded);
+                self.remove(range)?;
+                return Ok(loaded);
             }
         }
         Ok(Ok(()))

@@ -26,6 +26,7 @@ pub(super) struct ShardMailbox {
 
 #[derive(Debug, Default)]
 struct FrameBuffer {
+    /// The batch that is being filled, and the permit that counts it towards the limit of unapplied batches.
     open: Option<(FrameBatch, OwnedSemaphorePermit)>,
     /// Offsets that requests in the shard wait for. A frame that reaches one is sent at once.
     awaited: Vec<Weak<OffsetVector>>,

@@ -61,7 +61,9 @@ impl PartialEq for AnswerCharge {
 
 impl Drop for AnswerCharge {
     fn drop(&mut self) {
-        if let Some(meter) = self.meter.as_ref().filter(|_| self.bytes > 0) {
+        if let Some(meter) = &self.meter
+            && self.bytes > 0
+        {
             meter.refund(self.bytes);
         }
     }

@@ -58,6 +58,13 @@ pub struct ShardStart {
 /// A waiting request: the ranges, the offsets that they must reach, and where to reply.
 type PositionsRequest = (Vec<RangeId>, Arc<OffsetVector>, oneshot::Sender<RangePositions>);
 
+/// Caches the offsets of a *frontier*, the log positions that several ranges share, during one read.
+struct CachedFrontier {
+    id: usize,
+    offsets: Arc<OffsetVector>,
+    /// Whether `offsets` are at least those that the read requires.
+    is_caught_up: bool,
+}
 pub struct ShardActor;
 
 pub struct ShardState {
@@ -135,11 +142,8 @@ impl Actor for ShardActor {
                 let mut evaluations = Vec::new();
                 for task in tasks {
                     let hashes = sink.entities(state.shard.shard(), &task);
-                    evaluations.extend(sink.evaluate(
-                        state.shard.with_entities(hashes.iter().copied())?,
-                        &task,
-                        &hashes,
-                    ));
+                    let shard = state.shard.with_entities(hashes.iter().copied())?;
+                    evaluations.extend(sink.evaluate(shard, &task, &hashes));
                 }
                 let _ = reply.send(evaluations);
                 state.enforce_memory_limit()?;
@@ -191,7 +195,7 @@ impl Actor for ShardActor {
                 let hash = KeyHash::of(&query.key);
                 let shard = state.shard.with_entities(once(hash))?;
                 let is_current = shard.range_of(hash).and_then(|range| shard.index(range)) == Some(index);
-                let explanation = is_current.then(|| shard.reader().explain(&query)).flatten();
+                let explanation = if is_current { shard.reader().explain(&query) } else { None };
                 state.enforce_memory_limit()?;
                 drop(permit);
                 let _ = reply.send(explanation);
@@ -269,8 +273,8 @@ impl ShardState {
     /// Replies to the requests for positions whose offsets are reached, and discards abandoned ones.
     fn report_positions(&mut self) {
         let shard = self.shard.shard();
-        let held =
-            |range: RangeId| shard.ranges_within(range).filter_map(|range| Some((range, shard.positions(range)?)));
+        // A requested range may have been split, so look up each of its parts that the shard holds.
+        let held = |range: RangeId| shard.ranges_within(range).filter_map(|part| Some((part, shard.positions(part)?)));
         let is_due = |(ranges, at_least, reply): &mut PositionsRequest| {
             reply.is_closed() || ranges.iter().copied().flat_map(held).all(|(_, at)| offsets(at).covers(at_least))
         };
@@ -327,26 +331,25 @@ impl ShardState {
         let mut refusal = None;
         // The shard counts expression steps cumulatively, so the limit is relative to the current count.
         let steps_max = shard.reader().derivation_steps() + READ_STEPS_MAX;
-        let mut last = None;
+        let mut last_read = None;
 
-        // Most ranges share their positions (a frontier), and callers sort by range. So cache the last frontier, its
-        // offsets, and whether these cover `at_least`.
-        let mut cached_frontier: Option<(usize, Arc<OffsetVector>, bool)> = None;
+        // Callers sort by range, so consecutive items usually have the same frontier.
+        let mut cached_frontier: Option<CachedFrontier> = None;
         // Returns `None` if the shard lacks the item's range or view.
         let mut answer = |shard: &mut Shard, ShardReadItem { entity, selection, hash }| {
             if refusal.is_some() {
                 return refusal;
             }
-            let frontier = shard.frontier_of(hash)?;
-            let (_, reached, is_reached) = match &mut cached_frontier {
-                Some(known) if known.0 == frontier => known,
-                other => {
+            let frontier_id = shard.frontier_of(hash)?;
+            let frontier = match &mut cached_frontier {
+                Some(cached) if cached.id == frontier_id => cached,
+                cache => {
                     let reached = offsets(shard.positions(shard.range_of(hash)?)?);
-                    let is_reached = reached.covers(&read.at_least);
-                    other.insert((frontier, Arc::new(reached), is_reached))
+                    let is_caught_up = reached.covers(&read.at_least);
+                    cache.insert(CachedFrontier { id: frontier_id, offsets: Arc::new(reached), is_caught_up })
                 }
             };
-            if !*is_reached {
+            if !frontier.is_caught_up {
                 return Some(ShardReadOutcome::Behind);
             }
 
@@ -357,20 +360,20 @@ impl ShardState {
             // Consecutive items often read the same entity, as when one user is scored against many candidates. The
             // shard can then reuse the windows that it has just evaluated.
             let current = Some((hash, selection, *as_of, key));
-            let previous = last.take();
+            let previous = last_read.take();
             if previous == current {
                 shard.reader().repeat_read();
             }
             let context =
                 shard.reader().read_into(*view, results, HashedKey { hash, key }, *as_of, sent, &mut answers)?;
-            last = current;
+            last_read = current;
 
             if shard.reader().derivation_steps() > steps_max {
                 refusal = Some(ShardReadOutcome::TooManySteps);
             } else if !charge.follow(answers.bytes()) {
                 refusal = Some(ShardReadOutcome::NoMemory);
             }
-            Some(ShardReadOutcome::Answered(answers.end_row(first, context, reached)))
+            Some(ShardReadOutcome::Answered(answers.end_row(first, context, &frontier.offsets)))
         };
 
         let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
@@ -386,7 +389,7 @@ impl ShardState {
             outcomes.fill(refusal);
         }
 
-        // A read adds memory if it reloads evicted entities, or caches merged tiles.
+        // A read adds memory if it reloads evicted entities, or caches merged aggregates.
         if self.shard.shard().statistics().page_bytes() > bytes_before {
             self.enforce_memory_limit()?;
         }

@@ -65,8 +65,12 @@ impl<'p> JoinedEvaluator<'p> {
         let compile =
             |formulas: &[DerivedFeature]| DerivedEvaluators::of_formulas(formulas, |at| view.formula_input(at));
         let without_events = view.inputs.iter().map(|input| {
-            let joined = &plan.views[view.joins[input.join].view];
-            joined.features.get(input.result).map_or(NULL, |feature| AnswerSpec::of(joined, feature).without_events())
+            let read_view = &plan.views[view.joins[input.join].view];
+            match read_view.features.get(input.result) {
+                Some(feature) => AnswerSpec::of(read_view, feature).without_events(),
+                // The results after a view's features are its derived features.
+                None => NULL,
+            }
         });
 
         let formulas = JoinFormulas {
@@ -85,28 +89,29 @@ impl<'p> JoinedEvaluator<'p> {
     #[must_use]
     pub fn key(&self, join: usize, row: JoinedRow<'_, '_>) -> Option<Vec<u8>> {
         let inputs = self.inputs(row);
-        let parts = self.formulas.keys[join].iter().map(|part| match evaluate(part, &inputs, row).value {
+        let text_of = |formula: &DerivedEvaluator| match evaluate(formula, &inputs, row).value {
             Value::Null => None,
-            Value::Text(text) => Some(text.into_string()).filter(|text| text.len() <= KEY_PART_BYTES_MAX),
+            Value::Text(text) if text.len() > KEY_PART_BYTES_MAX => None,
+            Value::Text(text) => Some(text.into_string()),
             number => Some(number.to_string()),
-        });
-        let parts: Vec<String> = parts.collect::<Option<_>>()?;
+        };
+        let parts: Vec<String> = self.formulas.keys[join].iter().map(text_of).collect::<Option<_>>()?;
 
         let view = &self.plan.views[self.view.joins[join].view];
+        let key = self.plan.key_encoder().encode_read_key(view, parts.iter().map(String::as_str));
         // A key that the view treats as null encodes as empty.
-        Some(self.plan.key_encoder().encode_read_key(view, parts.iter().map(String::as_str)))
-            .filter(|key| !key.is_empty())
+        if key.is_empty() { None } else { Some(key) }
     }
 
     /// All results, after all joins have been read.
     #[must_use]
     pub fn results(&self, row: JoinedRow<'_, '_>) -> Vec<FeatureReading> {
         let mut known = self.inputs(row);
-        // A value is no more certain than the key under which it was read.
-        for (at, JoinInput { join, .. }) in self.view.inputs.iter().enumerate() {
-            for part in self.formulas.keys[*join].iter() {
-                let part = evaluate(part, &known, row);
-                inherit(&mut known[at], &part, part.status);
+        // An input that was read under a computed key inherits the flags and the status of each part of that key.
+        for (input, JoinInput { join, .. }) in self.view.inputs.iter().enumerate() {
+            for formula in self.formulas.keys[*join].iter() {
+                let key_part = evaluate(formula, &known, row);
+                inherit(&mut known[input], &key_part, key_part.status);
             }
         }
 
@@ -118,7 +123,7 @@ impl<'p> JoinedEvaluator<'p> {
     }
 
     fn inputs<'r>(&self, row: JoinedRow<'_, 'r>) -> SmallVec<[JoinReading<'r>; 4]> {
-        let input = |(input, empty): (&JoinInput, &FeatureReading)| {
+        let read_input = |(input, empty): (&JoinInput, &FeatureReading)| {
             let reading =
                 (row.reading)(self.view.joins[input.join].read, input.result).unwrap_or_else(|| NULL.map(Cow::Owned));
             match reading.status {
@@ -129,7 +134,7 @@ impl<'p> JoinedEvaluator<'p> {
                 _ => reading,
             }
         };
-        self.view.inputs.iter().zip(&self.formulas.without_events).map(input).collect()
+        self.view.inputs.iter().zip(&self.formulas.without_events).map(read_input).collect()
     }
 }
 
@@ -141,7 +146,8 @@ fn evaluate(formula: &DerivedEvaluator, known: &[JoinReading<'_>], row: JoinedRo
     reading
 }
 
-/// Passes the flags of a value, and a status that limits its meaning, to a value that depends on it.
+/// Adds the flags of `used` to `reading`, which was computed from it. `reading` also takes `status` if that is more
+/// severe than its own.
 fn inherit(
     reading: &mut FeatureReading<impl Borrow<Value>>,
     used: &FeatureReading<impl Borrow<Value>>,

@@ -30,6 +30,7 @@ pub(super) struct CommitLogs {
 struct FolderJobs {
     /// The committed files of each job that has a marker.
     added: BTreeMap<String, BTreeSet<String>>,
+    /// The files that any job's commit has removed.
     removed: BTreeSet<String>,
 }
 
@@ -51,7 +52,8 @@ impl CommitLogs {
         let own_name = components.last().copied().unwrap_or_default().to_owned();
         let mut logs = Self { own_name, ..Self::default() };
 
-        let mut batches: BTreeMap<&str, Vec<SourceFile>> = BTreeMap::new();
+        // The files of each streaming log, by the path prefix that the log covers.
+        let mut stream_logs: BTreeMap<&str, Vec<SourceFile>> = BTreeMap::new();
         for file in files {
             let (folder, _) = split_name(&file.name);
             let (parent, last) = split_name(folder);
@@ -59,8 +61,9 @@ impl CommitLogs {
                 continue;
             }
             if last == STREAM_LOG {
-                // The key is the sink's output folder with its trailing slash, or empty for the listed path itself.
-                batches.entry(&folder[..folder.len() - last.len()]).or_default().push(file.clone());
+                // `out/` for the folder `out/_spark_metadata`, or empty if the log is directly in the listed path.
+                let sink_prefix = &folder[..folder.len() - STREAM_LOG.len()];
+                stream_logs.entry(sink_prefix).or_default().push(file.clone());
             } else if !is_hidden_folder(last) {
                 logs.add_marker(tree, folder, file)?;
             }
@@ -72,11 +75,11 @@ impl CommitLogs {
             if !found.is_empty() {
                 logs.is_above = true;
                 // The empty prefix covers all listed files. The nearest log wins.
-                batches.entry("").or_insert(found);
+                stream_logs.entry("").or_insert(found);
             }
         }
-        for (folder, batches) in batches {
-            logs.streams.insert(folder.to_owned(), committed_by_stream(tree, &batches)?);
+        for (sink_prefix, log_files) in stream_logs {
+            logs.streams.insert(sink_prefix.to_owned(), committed_by_stream(tree, &log_files)?);
         }
 
         // If the path is a single file of a Databricks job, its markers are next to it.
@@ -97,10 +100,11 @@ impl CommitLogs {
         let (_, name) = split_name(&file.name);
         let Some(job) = name.strip_prefix(STARTED).or(name.strip_prefix(COMMITTED)) else { return Ok(()) };
         let FolderJobs { added, removed } = self.jobs.entry(folder.to_owned()).or_default();
-        let added = added.entry(job.to_owned()).or_default();
+        // A job that has only started gets an empty set, which excludes all of its files.
+        let job_files = added.entry(job.to_owned()).or_default();
         if name.starts_with(COMMITTED) {
             let commit: JobCommit = serde_json::from_str(&tree.read_text(file)?).map_err(|_| damaged(file))?;
-            added.extend(commit.added);
+            job_files.extend(commit.added);
             removed.extend(commit.removed);
         }
         Ok(())
@@ -137,12 +141,19 @@ impl CommitLogs {
         }
 
         let Some(jobs) = self.jobs.get(folder) else { return Ok(true) };
-        // Databricks deletes the markers of old jobs, together with their uncommitted files.
-        let added = job_of(name).and_then(|job| jobs.added.get(job));
-        Ok(!jobs.removed.contains(name) && added.is_none_or(|added| added.contains(name)))
+        if jobs.removed.contains(name) {
+            return Ok(false);
+        }
+        match job_of(name).and_then(|job| jobs.added.get(job)) {
+            Some(committed) => Ok(committed.contains(name)),
+            // No marker covers the file. Databricks deletes the markers of old jobs together with their uncommitted
+            // files, so the remaining files are committed.
+            None => Ok(true),
+        }
     }
 }
 
+/// The Databricks job id in a file name: `42` in `part-00000-tid-42-abc.parquet`.
 fn job_of(file: &str) -> Option<&str> {
     file.split_once("-tid-")?.1.split('-').next()
 }
@@ -150,8 +161,9 @@ fn job_of(file: &str) -> Option<&str> {
 /// The names of the files that a streaming log has committed, without their folders. Spark puts a UUID into each name,
 /// so the log stays valid if the folder is moved.
 fn committed_by_stream(tree: &impl FileTree, log: &[SourceFile]) -> Result<BTreeSet<String>, ListingError> {
-    let number = |file: &SourceFile| split_name(&file.name).1.trim_end_matches(".compact").parse::<u64>().ok();
-    let batches: BTreeMap<u64, &SourceFile> = log.iter().filter_map(|file| Some((number(file)?, file))).collect();
+    let batch_number = |file: &SourceFile| split_name(&file.name).1.trim_end_matches(".compact").parse::<u64>().ok();
+    let batches: BTreeMap<u64, &SourceFile> = log.iter().filter_map(|file| Some((batch_number(file)?, file))).collect();
+    // The newest compacted file includes all earlier batches.
     let first = batches.iter().rfind(|(_, file)| file.name.ends_with(".compact")).map_or(0, |(number, _)| *number);
 
     let mut committed = BTreeSet::new();

@@ -38,11 +38,13 @@ fn stands_for_folder(file: &SourceFile, names: &BTreeSet<&str>) -> bool {
 
 /// Whether the file is a manifest or the metadata of an export.
 ///
-/// Athena names its side files after the id of the query or after its result. Redshift writes `PREFIXmanifest` beside
-/// `PREFIX0000_part_00` or `PREFIX000`. A user's `shipping_manifest` has no such neighbour, and is read.
+/// - Athena writes `RESULT.metadata` next to the file `RESULT`, or `QUERY_ID.metadata` and `QUERY_ID-manifest.csv`.
+/// - Redshift writes `PREFIXmanifest` next to `PREFIX0000_part_00` or `PREFIX000`.
+///
+/// A user's `shipping_manifest` has no `shipping_000` next to it, and so counts as data.
 fn describes_result(path: &str, names: &BTreeSet<&str>) -> bool {
     // A query id is a UUID, which the schema id parser recognizes.
-    let is_query_id = |path: &str| matches!(SchemaId::parse(split_name(path).1), Some(SchemaId::Guid(_)));
+    let is_query_id = |stem: &str| matches!(SchemaId::parse(split_name(stem).1), Some(SchemaId::Guid(_)));
     if let Some(result) = path.strip_suffix(".metadata") {
         return names.contains(result) || is_query_id(result);
     }

@@ -46,14 +46,17 @@ pub(super) fn refuse(tree: &impl FileTree, files: &[SourceFile]) -> Result<(), L
     Ok(())
 }
 
-/// The format and the folder of the log that a file belongs to. Logs in hidden folders describe no listed file.
+/// If the file is part of a table's log, returns the format and the log's folder: `t/_delta_log` for
+/// `t/_delta_log/0.json`. A table inside a hidden folder is ignored, because its data files are not listed.
 fn format_of_log(name: &str) -> Option<(&'static str, &str)> {
     let mut start = 0;
     for (end, _) in name.match_indices('/') {
         let folder = &name[start..end];
-        let format = LOG_FOLDERS.iter().find(|(log, _)| *log == folder).map(|(_, format)| *format);
-        if let Some(format) = format.or((folder == ICEBERG_LOG && is_of_iceberg(name)).then_some(ICEBERG)) {
+        if let Some(&(_, format)) = LOG_FOLDERS.iter().find(|(log, _)| *log == folder) {
             return Some((format, &name[..end]));
+        }
+        if folder == ICEBERG_LOG && is_of_iceberg(name) {
+            return Some((ICEBERG, &name[..end]));
         }
         if is_hidden_folder(folder) {
             return None;

@@ -163,7 +163,11 @@ impl RangeClaim {
                     GetOutcome::Absent => None,
                     GetOutcome::Found(object) => Some(object),
                 };
-                if let Some(phase) = self.evaluate_manifest(range, found, fenced, out) {
+                let next_phase = match found {
+                    Some(object) => self.on_manifest_found(range, object, fenced, out),
+                    None => self.on_manifest_absent(range, out),
+                };
+                if let Some(phase) = next_phase {
                     self.phase = phase;
                 }
                 true
@@ -182,10 +186,9 @@ impl RangeClaim {
                     })),
                     Some(WriteVerdict::Lost { found }) => {
                         let key = ObjectKey::Manifest(self.range);
-                        found
-                            .as_ref()
-                            .and_then(|object| decode_or_report(&key, object, out))
-                            .map(|found| refused(&found))
+                        let winner: Option<Manifest> =
+                            found.as_ref().and_then(|object| decode_or_report(&key, object, out));
+                        winner.as_ref().map(refused)
                     }
                 };
                 // A manifest that vanished or does not decode is read again.
@@ -197,49 +200,62 @@ impl RangeClaim {
         }
     }
 
-    /// Chooses the next phase from the manifest of `range`, which is the claimed range or its parent. Returns `None` if
+    /// Chooses the next phase when `read_range`, the claimed range or its parent, has no manifest. Returns `None` if
     /// the read must be repeated.
-    fn evaluate_manifest(
+    fn on_manifest_absent(&self, read_range: RangeId, out: &mut Vec<OwnershipEffect>) -> Option<ClaimPhase> {
+        if let RangeOrigin::OwnedParent(parent_manifest) = &self.claimant.origin {
+            return self.begin_write(self.next_manifest(parent_manifest), PutCondition::Absent, out);
+        }
+
+        match self.claimant.origin.parent() {
+            None => self.begin_write(self.first_manifest(), PutCondition::Absent, out),
+            Some(parent) if read_range == self.range => {
+                Some(ClaimPhase::Reading { range: parent, reading: None, due: MonotonicTime::MIN })
+            }
+            // The parent's manifest is missing too.
+            Some(_) => None,
+        }
+    }
+
+    /// Like `on_manifest_absent`, when `object` is the manifest of `read_range`.
+    fn on_manifest_found(
         &self,
-        range: RangeId,
-        found: Option<&StoredObject>,
+        read_range: RangeId,
+        object: &StoredObject,
         fenced: &FencedNodes,
         out: &mut Vec<OwnershipEffect>,
     ) -> Option<ClaimPhase> {
+        let is_parent = read_range != self.range;
+        let mut found: Manifest = decode_or_report(&ObjectKey::Manifest(read_range), object, out)?;
+        if found.owner == Some(self.claimant.me) && !is_parent {
+            let known = VersionedManifest { manifest: found, etag: object.etag.clone() };
+            return Some(ClaimPhase::Ended(ClaimOutcome::Acquired(known)));
+        }
+        if !self.may_claim(&found, fenced) {
+            return Some(ClaimPhase::Ended(refused(&found)));
+        }
+
+        // For an idle range, the last owner may have recorded newer offsets only in its lease. Adopt them, because
+        // retention may have deleted the records at the manifest's offsets.
+        if let Some(lease_offsets) = found.owner.and_then(|owner| fenced.get(&owner))
+            && !enabled(Mutation::C6RecordIgnored)
+            && !(is_parent && enabled(Mutation::H5ChildLacksIdlePositions))
+        {
+            lease_offsets.raise(&mut found);
+        }
+
+        let condition = if is_parent { PutCondition::Absent } else { PutCondition::Matches(object.etag.clone()) };
+        self.begin_write(self.next_manifest(&found), condition, out)
+    }
+
+    /// The phase that writes the claimed range's manifest, or `None` if `manifest` cannot be encoded.
+    fn begin_write(
+        &self,
+        manifest: Manifest,
+        condition: PutCondition,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Option<ClaimPhase> {
         let key = ObjectKey::Manifest(self.range);
-        let (manifest, condition) = match (found, &self.claimant.origin, self.claimant.origin.parent()) {
-            (None, RangeOrigin::OwnedParent(parent), _) => (self.next_manifest(parent), PutCondition::Absent),
-            (None, _, Some(parent)) => {
-                // The claimed range has no manifest, so read its parent's. If that is the one missing, retry.
-                let reading = ClaimPhase::Reading { range: parent, reading: None, due: MonotonicTime::MIN };
-                return (range == self.range).then_some(reading);
-            }
-            (None, _, None) => (self.first_manifest(), PutCondition::Absent),
-            (Some(object), ..) => {
-                let is_parent = range != self.range;
-                let mut found: Manifest = decode_or_report(&ObjectKey::Manifest(range), object, out)?;
-                if found.owner == Some(self.claimant.me) && !is_parent {
-                    let known = VersionedManifest { manifest: found, etag: object.etag.clone() };
-                    return Some(ClaimPhase::Ended(ClaimOutcome::Acquired(known)));
-                }
-                if !self.may_claim(&found, fenced) {
-                    return Some(ClaimPhase::Ended(refused(&found)));
-                }
-
-                // For an idle range, the last owner may have recorded newer offsets only in its lease. Adopt them,
-                // because retention may have deleted the records at the manifest's offsets.
-                if let Some(record) = found.owner.and_then(|owner| fenced.get(&owner))
-                    && !enabled(Mutation::C6RecordIgnored)
-                    && !(is_parent && enabled(Mutation::H5ChildLacksIdlePositions))
-                {
-                    record.raise(&mut found);
-                }
-                let condition =
-                    if is_parent { PutCondition::Absent } else { PutCondition::Matches(object.etag.clone()) };
-                (self.next_manifest(&found), condition)
-            }
-        };
-
         let write = ConditionalWrite::new(key.clone(), encode_or_report(&key, &manifest, out)?, condition);
         Some(ClaimPhase::Writing { write, manifest: Box::new(manifest) })
     }

@@ -139,12 +139,14 @@ pub enum CommitOutcome {
 /// A commit in progress.
 #[derive(Clone, Debug)]
 pub struct ManifestCommit {
+    /// The manifest to store.
     next: Manifest,
     /// The upload of the part, until it has finished.
     part: Option<ConditionalWrite>,
+    /// The write of `next`, which starts after the upload.
     write: ConditionalWrite,
     releases: bool,
-    /// Whether to delete the part after an unknown outcome: the mutation of trace C2.
+    /// Whether to delete the part after an unknown outcome. Set only by a deliberate bug.
     deletes_part: bool,
 }
 
@@ -167,7 +169,8 @@ impl ManifestCommit {
             ManifestChange::State(snapshot) => part = Some(add_snapshot(&mut next, snapshot, name)?),
             ManifestChange::Release(snapshot, to) => {
                 part = Some(add_snapshot(&mut next, snapshot, name)?);
-                (next.owner, next.released_to) = (None, Some(to));
+                next.owner = None;
+                next.released_to = Some(to);
             }
         }
 
@@ -268,7 +271,11 @@ impl ManifestCommit {
 }
 
 /// Adds a snapshot to the manifest and prepares the upload of its part.
-fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> Result<ConditionalWrite, CommitError> {
+fn add_snapshot(
+    next: &mut Manifest,
+    snapshot: EncodedSnapshot,
+    part_nonce: Nonce,
+) -> Result<ConditionalWrite, CommitError> {
     let range = next.range;
     if snapshot.replaces_deltas {
         // Keep only the base, which is the first part.
@@ -277,8 +284,9 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
 
     let parts_end = next.parts_offsets();
     let snapshot_offsets = all_offsets(&snapshot.positions);
-    if let Some((partition, want)) =
-        all_offsets(&next.positions).0.into_iter().find(|(at, want)| snapshot_offsets.get(*at) < *want)
+    let committed_offsets = all_offsets(&next.positions);
+    let behind = committed_offsets.0.into_iter().find(|(partition, want)| snapshot_offsets.get(*partition) < *want);
+    if let Some((partition, want)) = behind
         && !enabled(Mutation::C7VRegresses)
     {
         return Err(CommitError::Behind { range, partition, have: snapshot_offsets.get(partition), want });
@@ -290,10 +298,14 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
     next.positions = snapshot.positions;
     next.index = snapshot.index;
 
-    // A part's name records the latest erasure applied to it, and an erasure completes only when all parts name it. So
-    // a delta inherits the erasure of its base.
-    let of_base = next.base_erasure().filter(|_| snapshot.since.is_some()).unwrap_or(ControlIndex(0));
-    let name = SnapshotPart::name_after(ObjectKey::part_name(name), snapshot.erasure.max(of_base));
+    // An erasure (the removal of a key's data) is complete only when the name of every part records that erasure. A
+    // delta only has changes since its base, so it inherits the erasure of the base.
+    let is_delta = snapshot.since.is_some();
+    let erasure = match next.base_erasure() {
+        Some(base_erasure) if is_delta => snapshot.erasure.max(base_erasure),
+        _ => snapshot.erasure,
+    };
+    let name = SnapshotPart::name_after(ObjectKey::part_name(part_nonce), erasure);
     let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v: snapshot_offsets };
     match &snapshot.since {
         None => next.parts = vec![part],

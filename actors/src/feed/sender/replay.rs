@@ -26,11 +26,11 @@ impl FeedSender {
         // The requested chunk has arrived, so another may be requested.
         *pulled = false;
 
-        let fits = chunk.from == subscription.cursor.next && chunk.to > chunk.from;
+        let continues_at_cursor = chunk.from == subscription.cursor.next && chunk.to > chunk.from;
+        // An index identifies a version of the feature definitions. The active version applies from its offset on.
         let (active_index, activation_offset) = self.active;
-        // The chunk was decoded under definitions that no longer apply at its offsets.
-        let outdated = chunk.index < active_index && chunk.to > activation_offset;
-        if !fits || outdated {
+        let has_outdated_definitions = chunk.index < active_index && chunk.to > activation_offset;
+        if !continues_at_cursor || has_outdated_definitions {
             self.update_stage(generation, out);
         } else {
             self.send(now, generation, chunk, out);
@@ -62,17 +62,14 @@ impl FeedSender {
     /// Opens replays for queued subscriptions, up to the limit.
     pub(super) fn open_queued(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
         while self.replays.len() < REPLAYS_MAX {
-            let waits = |stage: SubscriptionStage| stage == SubscriptionStage::Queued;
-            let Some((generation, subscription)) =
-                self.subscriptions.iter_mut().find(|(_, waiting)| waits(waiting.stage))
-            else {
-                return;
-            };
+            let next_queued =
+                self.subscriptions.iter_mut().find(|(_, subscription)| subscription.stage == SubscriptionStage::Queued);
+            let Some((generation, subscription)) = next_queued else { return };
             let generation = *generation;
 
             self.replay_last += 1;
             let id = ReplayId(self.replay_last);
-            // Replay to the head, because the tail advances meanwhile.
+            // Replay up to the newest end of the ring buffer, because its oldest chunks are dropped meanwhile.
             let until = self.ring.head().next;
             subscription.stage = SubscriptionStage::Replay { id, until, pulled: false };
             self.replays.insert(id, generation);

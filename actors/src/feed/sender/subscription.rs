@@ -32,6 +32,7 @@ pub(super) enum SubscriptionStage {
 #[derive(Clone, Debug)]
 pub(super) struct FeedSubscription {
     pub(super) subscriber: Incarnation,
+    /// The key ranges whose rows the subscriber receives.
     pub(super) set: RangeSet,
     /// `set` in the form that is used to filter rows by key hash.
     pub(super) coverage: HashCoverage,

@@ -8,9 +8,11 @@ use super::subscription::SubscriptionStage;
 use super::{FeedSender, SenderEffect};
 
 impl FeedSender {
-    /// Activates entry `index` at `at`. Chunks decoded past it under the old index are dropped and read again.
+    /// Activates the definitions of control log entry `index` at offset `at`. Chunks that were decoded past that offset
+    /// under the old definitions are dropped and read again.
     pub fn activate(&mut self, now: Timestamp, index: ControlIndex, at: Offset, out: &mut Vec<SenderEffect>) {
-        if index <= self.active.0 {
+        let (active_index, _) = self.active;
+        if index <= active_index {
             return;
         }
 
@@ -21,7 +23,7 @@ impl FeedSender {
         }
 
         // Restart the replays that would cross the activation offset under the old definitions.
-        let past: Vec<Generation> = self
+        let crossing: Vec<Generation> = self
             .subscriptions
             .iter()
             .filter(
@@ -29,7 +31,7 @@ impl FeedSender {
             )
             .map(|(generation, _)| *generation)
             .collect();
-        for generation in past {
+        for generation in crossing {
             self.update_stage(generation, out);
         }
         self.open_queued(now, out);

@@ -12,9 +12,12 @@ use super::{FeedSender, SenderEffect};
 impl FeedSender {
     /// Expires silent subscriptions and sends idle frames. Call this at least every [`IDLE_FRAME_EVERY`].
     ///
-    /// A subscription that was sent nothing for that long gets an empty frame at its cursor, even without credit,
-    /// unless it is at rest (fully acknowledged and recently active). The frame reveals a lost last frame as a gap, and
-    /// its acknowledgement replaces lost ones.
+    /// An *idle frame* is an empty frame for a subscriber that was sent nothing for that long. If the previous frame
+    /// was lost, the subscriber notices the gap. If an acknowledgement was lost, the subscriber sends a new one. Idle
+    /// frames are exempt from flow control.
+    ///
+    /// A subscription *at rest* (fully acknowledged and recently active) gets no idle frame. The subscriber then has
+    /// nothing to answer, so time at rest does not count as silence.
     pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
         for subscription in self.subscriptions.values_mut() {
             if subscription.is_at_rest(now) {
@@ -41,8 +44,9 @@ impl FeedSender {
             subscription.last_sent = now;
             let next = subscription.cursor.next;
             let max = subscription.cursor.max;
+            let (active_index, _) = self.active;
             let chunk = DecodedChunk {
-                index: self.active.0,
+                index: active_index,
                 from: next,
                 to: next,
                 max_before: max,

@@ -235,8 +235,8 @@ impl ControlCoordinator {
                     self.surveyed.iter().copied().filter(|holder| !ended.has_stopped(now, *holder)).collect();
                 Some(CoordinatorPhase::Checking(read_manifests(&self.proposal.ranges)))
             }
-            CoordinatorPhase::Checking(manifests) => {
-                let manifests = manifests_of(manifests.done()?, out);
+            CoordinatorPhase::Checking(fetch) => {
+                let manifests = manifests_of(fetch.done()?, out);
                 self.check_manifests(manifests, out)
             }
             CoordinatorPhase::Creating(write) => match write.verdict()? {
@@ -245,8 +245,8 @@ impl ControlCoordinator {
             },
             CoordinatorPhase::Listing { leases, since } => {
                 let since = *since;
-                let leases = leases.finish(now, &mut self.proposal.ended_leases, out)?;
-                self.listed(since, &leases, out)
+                let listed = leases.finish(now, &mut self.proposal.ended_leases, out)?;
+                self.on_leases_listed(since, &listed, out)
             }
             CoordinatorPhase::Collecting { .. }
                 if self.expected.iter().all(|incarnation| self.reports.contains_key(incarnation)) =>
@@ -258,8 +258,8 @@ impl ControlCoordinator {
                 self.decide(ControlDecision::Aborted, out)
             }
             CoordinatorPhase::Collecting { .. } => None,
-            CoordinatorPhase::Reading(manifests) => {
-                let manifests = manifests_of(manifests.done()?, out);
+            CoordinatorPhase::Reading(fetch) => {
+                let manifests = manifests_of(fetch.done()?, out);
                 match manifests {
                     Some(manifests) => {
                         self.record_manifests(&manifests);
@@ -274,7 +274,7 @@ impl ControlCoordinator {
                 self.decide(self.decision(&joined), out)
             }
             CoordinatorPhase::Deciding { write, decision } => {
-                let decision = match write.verdict()? {
+                let stored = match write.verdict()? {
                     WriteVerdict::Done { .. } => decision.clone(),
                     // Another node decided first; the stored decision is final.
                     WriteVerdict::Lost { found } => {
@@ -282,41 +282,40 @@ impl ControlCoordinator {
                     }
                 };
                 self.notify_participants(out);
-                Some(CoordinatorPhase::Concluded(ProposalOutcome::Decided(decision)))
+                Some(CoordinatorPhase::Concluded(ProposalOutcome::Decided(stored)))
             }
             CoordinatorPhase::Concluded(_) => None,
         }
     }
 
     /// Creates the entry only if all manifests store the active index: no range may fall more than one activation
-    /// behind.
+    /// behind. `manifests` is `None` if one of them is undecodable.
     fn check_manifests(
         &mut self,
         manifests: Option<BTreeMap<RangeId, Manifest>>,
         out: &mut Vec<OwnershipEffect>,
     ) -> Option<CoordinatorPhase> {
+        let (active_index, _) = self.proposal.active;
         if let Some(manifests) = &manifests {
             self.record_manifests(manifests);
-            self.ready_ranges = manifests.values().filter(|manifest| manifest.index >= self.proposal.active.0).count();
+            self.ready_ranges = manifests.values().filter(|manifest| manifest.index >= active_index).count();
         }
+        let readable = manifests.unwrap_or_default();
 
         // A split needs an owned manifest for every range. After a split, no entry is created until every child has a
         // manifest of its own (PROTOCOLS H4).
-        let is_missing = |range: &&RangeId| match manifests.as_ref().and_then(|manifests| manifests.get(range)) {
+        let blocks_entry = |range: &&RangeId| match readable.get(*range) {
             Some(manifest) => self.is_split() && manifest.owner.is_none(),
             None => self.is_split() || self.proposal.have_parents,
         };
-        if let Some(range) = self.proposal.ranges.iter().find(is_missing) {
+        if let Some(range) = self.proposal.ranges.iter().find(blocks_entry) {
             return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(*range)));
         }
 
-        let behind = manifests.and_then(|manifests| {
-            manifests.values().find(|manifest| manifest.index < self.proposal.active.0).map(|manifest| manifest.range)
-        });
-        if let Some(range) = behind
+        if let Some(behind) = readable.values().find(|manifest| manifest.index < active_index)
             && !self.proposal.overridden
         {
-            return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(range)));
+            return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(behind.range)));
         }
 
         let key = ObjectKey::Control(self.index());
@@ -338,8 +337,8 @@ impl ControlCoordinator {
     /// The ranges whose manifests may have advanced beyond all reports since they were read.
     fn uncovered_ranges(&self) -> Vec<RangeId> {
         // A node that does not report may have received any range meanwhile, and committed it (trace B11).
-        let have_all_reported = self.listed.is_subset(&self.surveyed)
-            && self.writers.iter().all(|writer| self.reports.contains_key(writer));
+        let has_no_new_node = self.listed.is_subset(&self.surveyed);
+        let have_all_reported = has_no_new_node && self.writers.iter().all(|writer| self.reports.contains_key(writer));
 
         let mut ranges = self.proposal.ranges.clone();
         if self.are_reports_trusted() && (have_all_reported || enabled(Mutation::B11TrustsOldManifests)) {
@@ -352,9 +351,13 @@ impl ControlCoordinator {
     /// release 0.4.0 may report less than it has committed.
     fn are_reports_trusted(&self) -> bool {
         let ControlProposal { level, entry, upgraded_nodes, .. } = &self.proposal;
+        if *level >= FormatLevel::TRUSTED_REPORTS {
+            return true;
+        }
+
+        // Older nodes may be running. Rely on the known releases only if rereading all manifests would take too long.
         let is_upgraded = |node: &Incarnation| *node == entry.coordinator || upgraded_nodes.contains(node);
-        // Below that level, rely on the nodes' releases only if rereading all manifests would take too long.
-        *level >= FormatLevel::TRUSTED_REPORTS || (self.has_many_ranges() && self.reports.keys().all(is_upgraded))
+        self.has_many_ranges() && self.reports.keys().all(is_upgraded)
     }
 
     fn has_owner_reported(&self, range: &RangeId) -> bool {
@@ -370,7 +373,7 @@ impl ControlCoordinator {
     }
 
     /// Records which incarnations must report, from the leases listed after the entry was created.
-    fn listed(
+    fn on_leases_listed(
         &mut self,
         since: MonotonicTime,
         leases: &ListedLeases,
@@ -388,8 +391,9 @@ impl ControlCoordinator {
 
     /// Computes the activation offsets, or aborts. `joined` holds the incarnations that started during the hold.
     fn decision(&self, joined: &BTreeSet<Incarnation>) -> ControlDecision {
-        let held = |incarnation: &Incarnation| self.reports.contains_key(incarnation) || joined.contains(incarnation);
-        if !self.owners.values().all(held) {
+        let is_paused =
+            |incarnation: &Incarnation| self.reports.contains_key(incarnation) || joined.contains(incarnation);
+        if !self.owners.values().all(is_paused) {
             return ControlDecision::Aborted;
         }
         // A split needs a report from every range's owner, so that no parent's manifest can still change.
@@ -407,6 +411,7 @@ impl ControlCoordinator {
             level = level.max(*to);
         }
 
+        // In each partition, take the maximum of the reports, the manifests and the previous activation.
         let mut at = ActivationPoint::default();
         for frontier in self.reports.values() {
             at.raise(frontier);

@@ -52,26 +52,28 @@ impl ActivationHistory {
 
         // A derived source repeats the events of another source, its parent, with looked-up fields. A derived partition
         // and its parent partition must switch together, at the greater of their offsets.
-        let mut at = latest.plan.derivations().aligned(&at.into()).offsets;
-        // The caller's `at` is at least the previous activation's unaligned offsets. Raise each derived partition and
-        // its parent to the aligned ones too, so that no offset falls.
-        for (partition, next) in latest.at.0.iter().filter(|(id, _)| latest.plan.sources.is_derived(id.source())) {
-            at.raise(&OffsetVector(
-                [*partition, latest.plan.sources.root_partition(*partition)].map(|id| (id, *next)).into(),
-            ));
+        let mut aligned = latest.plan.derivations().aligned(&at.into()).offsets;
+
+        // The previous activation was raised in the same way, which `at` does not reflect. Do not fall below it.
+        let sources = &latest.plan.sources;
+        for (&partition, &previous_offset) in &latest.at.0 {
+            if sources.is_derived(partition.source()) {
+                let parent = sources.root_partition(partition);
+                aligned.raise(&OffsetVector([(partition, previous_offset), (parent, previous_offset)].into()));
+            }
         }
         debug_assert!(
-            at.covers(&latest.at)
+            aligned.covers(&latest.at)
                 || featuregrid_protocol::mutations::enabled(
                     featuregrid_protocol::mutations::Mutation::B9WithoutPrevious
                 ),
             "A never falls: {:?} after {:?}",
-            at,
+            aligned,
             latest.at
         );
 
         self.plans.push(Arc::clone(&plan));
-        self.activations.push(Arc::new(PlanActivation { index, at, plan }));
+        self.activations.push(Arc::new(PlanActivation { index, at: aligned, plan }));
     }
 
     /// Gives the latest plan the metadata of an amendment.
@@ -99,10 +101,14 @@ impl ActivationHistory {
     pub fn earlier_formats(&self, source: SourceId) -> Vec<EarlierFormat> {
         let changes = self.iter().zip(self.iter().skip(1)).filter_map(|(before, after)| {
             let format = &before.plan.source(source)?.format;
+            if *format == after.plan.source(source)?.format {
+                return None;
+            }
+
+            // In each partition, the old format ends where the next plan is activated.
             let source_offsets = after.at.0.iter().filter(|(partition, _)| partition.source() == source);
             let ends = source_offsets.map(|(partition, end)| (partition.number(), *end));
-            (*format != after.plan.source(source)?.format)
-                .then(|| EarlierFormat { format: format.clone(), ends: ends.collect() })
+            Some(EarlierFormat { format: format.clone(), ends: ends.collect() })
         });
         changes.collect()
     }
@@ -128,8 +134,10 @@ impl ActivationHistory {
     /// has the index at `from`.
     #[must_use]
     pub fn index_over(&self, partition: PartitionId, from: Offset, to: Offset) -> Option<ControlIndex> {
-        let index = self.index_at(partition, from);
-        self.next_switch(partition, from).is_none_or(|(switch, _)| switch >= to).then_some(index)
+        match self.next_switch(partition, from) {
+            Some((switch, _)) if switch < to => None,
+            _ => Some(self.index_at(partition, from)),
+        }
     }
 
     /// The latest activation; reads use its plan.

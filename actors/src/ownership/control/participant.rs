@@ -45,11 +45,12 @@ pub struct ControlPosition {
     pub active: (ControlIndex, ActivationPoint),
     /// The latest entry that is active or an amendment.
     pub revision: ControlIndex,
+    /// The cluster-wide version of stored data and messages.
     pub level: FormatLevel,
     pub layout: RangeLayout,
 }
 
-/// One incarnation's view of the control log.
+/// The view of the control log of one incarnation (one run of a node's process).
 #[derive(Clone, Debug)]
 pub struct ControlParticipant {
     me: Incarnation,
@@ -103,6 +104,45 @@ struct Hold {
 impl Hold {
     fn is_split(&self) -> bool {
         matches!(self.entry.change, ControlChange::Split { .. })
+    }
+
+    /// Sends the report to the coordinator, and repeats it periodically, since messages may be lost.
+    fn report_if_due(&mut self, now: MonotonicTime, level: FormatLevel, out: &mut Vec<OwnershipEffect>) {
+        let has_stopped = self.frontier.is_some() && !self.awaits_writes;
+        if !has_stopped || now < self.report_due {
+            return;
+        }
+
+        self.report_due = now + REPORT_EVERY;
+        let index = self.entry.index;
+        // At format level 1, a report has only offsets. Later levels add the maximum event times.
+        let message = match level {
+            FormatLevel::ONE => OwnershipMessage::Report { index, frontier: self.report.offsets.clone() },
+            _ => OwnershipMessage::ReportAt { index, frontier: self.report.clone() },
+        };
+        out.push(OwnershipEffect::Send { to: self.entry.coordinator, message });
+    }
+
+    /// Prepares an `Aborted` decision after `HOLD_MAX`. Any node may abort, because the coordinator may have failed.
+    fn abort_if_overdue(&mut self, now: MonotonicTime, me: Incarnation, out: &mut Vec<OwnershipEffect>) {
+        if self.ignored || now - self.since < HOLD_MAX {
+            return;
+        }
+        if enabled(Mutation::B1HoldTimesOut) {
+            self.ignored = true;
+            out.push(OwnershipEffect::Abort { index: self.entry.index });
+            return;
+        }
+        if self.entry.coordinator != me && enabled(Mutation::B8OnlyCoordinatorAborts) {
+            return;
+        }
+
+        let key = ObjectKey::Decision(self.entry.index);
+        if self.abort.is_none()
+            && let Some(body) = encode_or_report(&key, &ControlDecision::Aborted, out)
+        {
+            self.abort = Some(ConditionalWrite::new(key, body, PutCondition::Absent));
+        }
     }
 }
 
@@ -235,31 +275,8 @@ impl ControlParticipant {
     /// next poll.
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let ParticipantState::Holding(hold) = &mut self.state {
-            if hold.frontier.is_some() && !hold.awaits_writes && hold.report_due <= now {
-                hold.report_due = now + REPORT_EVERY;
-                let index = hold.entry.index;
-                // At format level 1, a report has only offsets. Later levels add the maximum event times.
-                let message = match self.level {
-                    FormatLevel::ONE => OwnershipMessage::Report { index, frontier: hold.report.offsets.clone() },
-                    _ => OwnershipMessage::ReportAt { index, frontier: hold.report.clone() },
-                };
-                out.push(OwnershipEffect::Send { to: hold.entry.coordinator, message });
-            }
-
-            // Any node may abort an overdue entry, because the coordinator may have failed.
-            if !hold.ignored && now - hold.since >= HOLD_MAX {
-                if enabled(Mutation::B1HoldTimesOut) {
-                    hold.ignored = true;
-                    out.push(OwnershipEffect::Abort { index: hold.entry.index });
-                } else if hold.entry.coordinator == self.me || !enabled(Mutation::B8OnlyCoordinatorAborts) {
-                    let key = ObjectKey::Decision(hold.entry.index);
-                    if hold.abort.is_none()
-                        && let Some(body) = encode_or_report(&key, &ControlDecision::Aborted, out)
-                    {
-                        hold.abort = Some(ConditionalWrite::new(key, body, PutCondition::Absent));
-                    }
-                }
-            }
+            hold.report_if_due(now, self.level, out);
+            hold.abort_if_overdue(now, self.me, out);
             if let Some(abort) = &mut hold.abort {
                 let request = abort.poll(now, &mut self.requests);
                 out.extend(request.map(OwnershipEffect::Store));

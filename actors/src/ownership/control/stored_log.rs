@@ -57,7 +57,8 @@ pub enum ControlLogDamage {
 /// Why a range has no snapshot that fits the control log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SnapshotLoss {
-    /// A start rebuilds the range. Until the first claim, this is the state of a new cluster.
+    /// The range has no manifest, but can be rebuilt at startup. This is normal in a new cluster, until a node claims
+    /// the range.
     #[error("{0} is missing, so a start needs all records since the cluster began; {RESTORE}")]
     Unclaimed(ObjectKey),
     #[error(
@@ -264,7 +265,10 @@ impl StoredControlLog {
             ObjectKey::Decision(index) => *index >= self.undecided,
             _ => false,
         };
-        objects.keys().find(is_later).map_or(Ok(()), |later| Err(self.ends_before(later)))
+        match objects.keys().find(is_later) {
+            Some(witness) => Err(self.ends_before(witness)),
+            None => Ok(()),
+        }
     }
 
     fn begin(genesis: ControlEntry) -> Result<Self, ControlLogDamage> {
@@ -329,8 +333,8 @@ impl StoredControlLog {
         ControlLogDamage::Missing { key: self.next_object.clone(), witness: witness.clone() }
     }
 
-    /// Fails if the manifest depends on an entry that the log lacks. Checking the index is not enough: the first
-    /// manifest of a child has the index of its parent, and a lease advances offsets without an index.
+    /// Fails if the manifest depends on an entry that the log lacks: the entry that it names, a later backfill or a
+    /// later split. The last two can show in a manifest that still names an older entry.
     fn check_manifest(&self, manifest: &Manifest) -> Result<(), ControlLogDamage> {
         let key = ObjectKey::Manifest(manifest.range);
         self.plan_of(manifest.index, &key)?;
@@ -350,8 +354,9 @@ impl StoredControlLog {
     /// The range whose manifest `range` is restored from: itself, or else its parent.
     fn origin(&self, range: RangeId, manifests: &StoredManifests) -> Option<RangeId> {
         let parent = self.split.map(|split| range.with_bits(split.parent_bits));
-        std::iter::once(range).chain(parent).find(|range| {
-            manifests.readable.contains_key(range) || manifests.undecodable.contains_key(&ObjectKey::Manifest(*range))
+        std::iter::once(range).chain(parent).find(|candidate| {
+            manifests.readable.contains_key(candidate)
+                || manifests.undecodable.contains_key(&ObjectKey::Manifest(*candidate))
         })
     }
 
@@ -366,20 +371,26 @@ impl StoredControlLog {
         };
 
         let manifest = manifests.readable.get(&origin)?;
+        let uses_parent = origin != range;
         if all_offsets(&manifest.positions).covers(&backfills.required) {
             // No entry follows a split until all children have manifests (PROTOCOLS H4). So if one has followed, a
             // child that has only its parent's manifest has lost its own.
-            let was_claimed = self.split.is_some_and(|split| split.index < self.history.latest().index);
-            return (origin != range && was_claimed).then_some(SnapshotLoss::Unclaimed(key));
+            let has_entry_after_split = self.split.is_some_and(|split| split.index < self.history.latest().index);
+            return (uses_parent && has_entry_after_split).then_some(SnapshotLoss::Unclaimed(key));
         }
 
         // The snapshot lacks backfilled rows. Either the child's own manifest is lost, or the lease with the newer
         // offsets is lost, or the manifest is too old.
-        Some(match manifest.owner.filter(|owner| manifests.without_lease.contains(owner)) {
-            _ if origin != range => SnapshotLoss::Missing(key),
-            Some(owner) => SnapshotLoss::Lease { lease: ObjectKey::Lease(owner), manifest: key },
-            None => SnapshotLoss::Outdated { manifest: key, backfill: backfills.switched.last()?.0 },
-        })
+        if uses_parent {
+            return Some(SnapshotLoss::Missing(key));
+        }
+        if let Some(owner) = manifest.owner
+            && manifests.without_lease.contains(&owner)
+        {
+            return Some(SnapshotLoss::Lease { lease: ObjectKey::Lease(owner), manifest: key });
+        }
+        let last_backfill = backfills.switched.last()?;
+        Some(SnapshotLoss::Outdated { manifest: key, backfill: last_backfill.0 })
     }
 }
 

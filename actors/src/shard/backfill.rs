@@ -39,9 +39,17 @@ struct BackfillStep {
     /// The offsets whose rows the range applies.
     offsets: Range<Offset>,
     /// Whether the backfill catches up with this frame, so that live frames feed the prepared views afterwards.
-    joins: bool,
+    catches_up: bool,
     /// The range's new position in the backfill partition.
     position: PartitionPosition,
+}
+
+/// A range's move from one frontier to another. Both are indexes into the shard's frontiers.
+#[derive(Clone, Copy)]
+struct FrontierMove {
+    from: usize,
+    to: usize,
+    catches_up: bool,
 }
 
 impl RangeState {
@@ -70,33 +78,40 @@ impl RangeState {
         chunk: &DecodedChunk,
         positions: &PartitionPositions,
     ) -> Option<BackfillStep> {
-        let backfill = self.layout.plan.backfill();
-        let backfill =
-            backfill.filter(|backfill| backfill.index == chunk.index || enabled(Mutation::G5CancelledFrame))?;
+        let backfill = self.layout.plan.backfill()?;
+        let is_of_other_backfill = backfill.index != chunk.index;
+        if is_of_other_backfill && !enabled(Mutation::G5CancelledFrame) {
+            return None;
+        }
         let next = backfill.cursor(partition, positions)?.next;
         let end = backfill.end(partition, positions)?;
 
         // The backfill has caught up if the chunk reaches the live offset or the start of the tail.
-        let joins = chunk.to >= end || self.tails.get(&partition).is_some_and(|tail| tail.from <= chunk.to);
-        // The chunk is usable if it leaves no gap, and either brings new offsets or catches up.
-        let continues = (chunk.from <= next || enabled(Mutation::G4FrameAfterGap)) && (next < chunk.to || joins);
+        let catches_up = chunk.to >= end || self.tails.get(&partition).is_some_and(|tail| tail.from <= chunk.to);
+        let leaves_gap = chunk.from > next && !enabled(Mutation::G4FrameAfterGap);
+        let makes_progress = next < chunk.to || catches_up;
+        if leaves_gap || !makes_progress {
+            return None;
+        }
         let until = if enabled(Mutation::G3PassesLive) { chunk.to } else { chunk.to.min(end) };
 
-        let mut position = backfill.position((!joins).then_some(LogCursor { next: chunk.to, max: chunk.max_after }));
+        let cursor = if catches_up { None } else { Some(LogCursor { next: chunk.to, max: chunk.max_after }) };
+        let mut position = backfill.position(cursor);
         // In a backfill partition, `counters.views` does not count views but *doubts*: events that an approximate
         // lookup may have assigned to the wrong entity. Frames may overlap, so each counter is only set to 1 instead of
         // being summed.
-        let earlier =
+        let earlier_doubts =
             positions.get(&partition.backfill()).into_iter().flat_map(|previous| previous.counters.views.keys());
-        for doubt in earlier.chain(chunk.deltas.views.keys()) {
+        for doubt in earlier_doubts.chain(chunk.deltas.views.keys()) {
             position.counters.views.entry(*doubt).or_default().rows = 1;
         }
-        continues.then_some(BackfillStep { offsets: next..until, joins, position })
+        Some(BackfillStep { offsets: next..until, catches_up, position })
     }
 }
 
 impl ShardRanges {
-    /// The entities that must be in memory for [`super::Shard::apply`].
+    /// The entities that must be in memory for [`super::Shard::apply`]: those of the frame's rows and, for a backfill
+    /// frame, those of the tails that it reaches.
     pub(super) fn entities_of<'s>(&'s self, frame: &'s Frame) -> impl Iterator<Item = KeyHash> + 's {
         let ranges = if frame.partition.is_backfill() { &self[..] } else { &[] };
         let tails = ranges.iter().filter_map(|state| state.tails.get(&frame.partition.live()));
@@ -111,28 +126,31 @@ impl FrameApplier<'_> {
     pub(super) fn apply_backfill(&mut self, frame: &Frame, ranges: &RangeSet) -> usize {
         let partition = frame.partition.live();
         let step = |state: &RangeState| {
-            let positions = self.frontiers.positions(state.frontier);
-            (!state.is_loading && ranges.contains(state.range))
-                .then(|| state.backfill_step(partition, &frame.chunk, positions))?
+            if state.is_loading || !ranges.contains(state.range) {
+                return None;
+            }
+            state.backfill_step(partition, &frame.chunk, self.frontiers.positions(state.frontier))
         };
         let steps: Vec<Option<BackfillStep>> = self.ranges.iter().map(step).collect();
 
         let mut bounds_of = None;
         let mut rows = 0;
         for row in &frame.chunk.rows {
-            let is_taken =
-                |at: &usize| steps[*at].as_ref().is_some_and(|step| step.offsets.contains(&row.head.place.offset()));
-            if let Some(at) = self.ranges.find(row.head.hash).filter(is_taken) {
+            if let Some(at) = self.ranges.find(row.head.hash)
+                && let Some(step) = &steps[at]
+                && step.offsets.contains(&row.head.place.offset())
+            {
                 rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
             }
         }
 
         // Ranges that have caught up also apply the rest of their tails.
         for (at, step) in steps.iter().enumerate() {
-            let Some(BackfillStep { offsets, joins: true, .. }) = step else { continue };
+            let Some(BackfillStep { offsets, catches_up: true, .. }) = step else { continue };
             let Some(tail) = self.ranges[at].tails.remove(&partition) else { continue };
             // `offsets.start` is the greater one if the range was already past the end of the chunk.
-            for row in tail.rows.iter().filter(|row| row.head.place.offset() >= offsets.end.max(offsets.start)) {
+            let first_unapplied = offsets.end.max(offsets.start);
+            for row in tail.rows.iter().filter(|row| row.head.place.offset() >= first_unapplied) {
                 rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
             }
         }
@@ -141,8 +159,8 @@ impl FrameApplier<'_> {
         rows
     }
 
-    /// Applies a row to the range at `at`, and returns the number of rows applied, 0 or 1. `bounds_of` is the range for
-    /// which `scratch.bounds` was computed last.
+    /// Applies a row to the range at `at`, and returns the number of rows applied, 0 or 1. `scratch.bounds` caches the
+    /// times at which rows are merged and expire, and `bounds_of` is the range for which they were computed last.
     fn apply_prepared(
         &mut self,
         at: usize,
@@ -151,9 +169,9 @@ impl FrameApplier<'_> {
         bounds_of: &mut Option<usize>,
     ) -> usize {
         let state = &self.ranges[at];
-        let is_alike =
+        let has_same_bounds =
             |other: &RangeState| other.frontier == state.frontier && Arc::ptr_eq(&other.layout, &state.layout);
-        if !bounds_of.is_some_and(|other| is_alike(&self.ranges[other])) {
+        if !bounds_of.is_some_and(|other| has_same_bounds(&self.ranges[other])) {
             state.layout.bounds(self.frontiers.clocks(state.frontier), &mut self.scratch.bounds);
             *bounds_of = Some(at);
         }
@@ -174,20 +192,23 @@ impl FrameApplier<'_> {
 
     /// Stores the new backfill position of each range that has a step. Ranges with equal positions share a frontier.
     fn move_frontiers(&mut self, partition: PartitionId, steps: Vec<Option<BackfillStep>>) {
-        // The previous range's ((old frontier, joins), new frontier). Most ranges make the same move.
-        let mut last: Option<((usize, bool), usize)> = None;
+        // Most ranges make the same move as the range before them.
+        let mut last_move: Option<FrontierMove> = None;
         for (state, step) in self.ranges.iter_mut().zip(steps) {
-            let Some(BackfillStep { joins, position, .. }) = step else { continue };
+            let Some(BackfillStep { catches_up, position, .. }) = step else { continue };
             let from = state.frontier;
-            if let Some((_, to)) = last.filter(|(known, _)| *known == (from, joins)) {
-                self.frontiers.follow(from, to);
-                state.frontier = to;
+            if let Some(last) = last_move
+                && last.from == from
+                && last.catches_up == catches_up
+            {
+                self.frontiers.follow(from, last.to);
+                state.frontier = last.to;
             } else {
                 let mut positions = self.frontiers.positions(from).clone();
                 positions.insert(partition, position);
                 state.frontier = self.frontiers.join(positions);
                 self.frontiers.leave(from);
-                last = Some(((from, joins), state.frontier));
+                last_move = Some(FrontierMove { from, to: state.frontier, catches_up });
             }
             state.expire_ids(partition.live(), self.frontiers.positions(state.frontier));
         }

@@ -54,8 +54,8 @@ pub trait EvictionStore: Debug + Send {
     /// An I/O error or a missing record.
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>>;
 
-    /// Moves more records to new storage, if the old one retains deleted bytes. Returns whether more remain. After
-    /// the last slice, nothing is left of the records that were deleted before the first.
+    /// Runs one slice of a compaction, which copies the live records to new storage. Returns whether more slices
+    /// remain. Records that were deleted before the compaction began then leave no bytes on disk.
     ///
     /// # Errors
     /// As [`Self::write`].
@@ -121,6 +121,7 @@ pub struct MemoryBound {
     pub store: Box<dyn EvictionStore>,
 }
 
+/// A shard together with the store of its evicted entities.
 #[derive(Debug)]
 pub struct BoundedShard {
     shard: Shard,
@@ -255,12 +256,14 @@ impl BoundedShard {
         }
 
         let was_above = bytes > limit;
+        // Evict for as long as pages, which are all the bytes beyond the index, are left.
         while bytes > limit && self.shard.statistics().index_bytes() < bytes {
             let had_room = self.evict((bytes - limit).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX))?;
             if !had_room {
                 break;
             }
-            let before = std::mem::replace(&mut bytes, self.shard.statistics().bytes());
+            let before = bytes;
+            bytes = self.shard.statistics().bytes();
             if bytes >= before {
                 // Only index and event ids are left.
                 break;
@@ -327,7 +330,7 @@ impl BoundedShard {
         self.switch_in_slices(plan, at, &|slice| slice())
     }
 
-    /// Like [`Self::switch`]. `run` must call its argument, which converts one range.
+    /// Like [`Self::switch`], but passes the conversion of each range as a closure to `run`, which must call it.
     pub(crate) fn switch_in_slices(
         &mut self,
         plan: &Arc<Plan>,
@@ -369,18 +372,20 @@ impl BoundedShard {
     }
 
     fn reload(&mut self, numbers: &[u64]) -> io::Result<&mut Shard> {
-        for numbers in numbers.chunks(RELOAD_BATCH_MAX) {
-            let records = self.read(numbers)?;
+        for batch in numbers.chunks(RELOAD_BATCH_MAX) {
+            let records = self.read(batch)?;
             self.shard.evictor().reload(records).map_err(io::Error::other)?;
-            self.reloaded += numbers.len() as u64;
+            self.reloaded += batch.len() as u64;
         }
         Ok(&mut self.shard)
     }
 
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<EvictedRecord>> {
-        let Some(MemoryBound { store, .. }) = self.bound.as_mut().filter(|_| !numbers.is_empty()) else {
+        let Some(MemoryBound { store, .. }) = &mut self.bound else { return Ok(Vec::new()) };
+        if numbers.is_empty() {
             return Ok(Vec::new());
-        };
+        }
+
         let sealed = store.read(numbers)?;
         let record = |(number, bytes): (&u64, Vec<u8>)| {
             let pages = unseal_pages(&bytes).map_err(io::Error::other)?;

@@ -1,4 +1,8 @@
 //! The buffers that a shard reuses between calls, so that neither updates nor reads allocate.
+//!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time.
+//! *Folding* a page merges its old rows into tiles, at the times given by the ladder's *bounds*. A *frame* has the rows
+//! of an interval of offsets.
 
 use featuregrid_protocol::ids::ControlIndex;
 use smallvec::SmallVec;
@@ -11,6 +15,7 @@ use crate::window::{LadderBounds, WindowResults};
 /// The working state for applying rows and folding pages.
 #[derive(Debug, Default)]
 pub(super) struct WriteBuffers {
+    /// The number of retractions that found no row to subtract. Each indicates a bug.
     pub(super) unmatched_retractions: u64,
     /// Working space for folding a page.
     pub(super) leaving: Vec<u64>,
@@ -18,9 +23,12 @@ pub(super) struct WriteBuffers {
     pub(super) bounds: Vec<LadderBounds>,
     /// Per range: whether the frame advances it.
     pub(super) moving: Vec<bool>,
-    /// Cached row translations for the pair of plans in `translated`.
+    /// Converts rows that were decoded under another plan than their range's. For each view of the rows' plan: the
+    /// view's index in the range's plan and a translation per ladder, or `None` if the view was removed.
     pub(super) translations: Vec<Option<(usize, Vec<Option<RowTranslation>>)>>,
+    /// The plans for which `translations` was computed: the rows' plan, then the range's plan.
     pub(super) translated: Option<(ControlIndex, ControlIndex)>,
+    /// The values of the row that was translated last.
     pub(super) values: TranslatedValues,
     /// Rows since the last hot-key sample.
     pub(super) rows_since_sample: u32,
@@ -33,6 +41,7 @@ pub(super) struct ReadBuffers {
     pub(super) leaving: Vec<u64>,
     /// One result per window group of the view being read. Only the groups marked in `wanted` are valid.
     pub(super) window_results: Vec<WindowResults>,
+    /// Per window group (windows that are evaluated in one pass): whether the read needs it.
     pub(super) wanted: Vec<bool>,
     /// The index bucket of each ladder's page, for the entity being read.
     pub(super) buckets: SmallVec<[Option<usize>; 4]>,

@@ -120,8 +120,7 @@ impl RangeState {
     /// (partition, offset).
     fn ids_by_key(&self, view: ViewId, positions: &PartitionPositions) -> BTreeMap<KeyHash, Vec<u8>> {
         let mut ids: BTreeMap<KeyHash, Vec<u8>> = BTreeMap::new();
-        let known = self.known_ids(positions);
-        for (partition, _, known) in known.filter(|(_, id_view, _)| *id_view == view) {
+        for (partition, _, known) in self.known_ids(positions).filter(|(_, id_view, _)| *id_view == view) {
             let bytes = ids.entry(known.key).or_default();
             put(bytes, partition.0.into());
             put(bytes, known.place.word().into());

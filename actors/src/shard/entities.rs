@@ -44,7 +44,7 @@ impl Shard {
 
         for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {
             for entry in table.iter_hash_mut(spread(hash.0)).filter(|entry| entry.hash == hash.0) {
-                // `canonical` compacts the page, so a running snapshot scan must capture it first.
+                // `canonical` compacts the page before encoding it, so a running snapshot scan must capture it first.
                 if let Some(scan) = &mut state.scan {
                     scan.before_change(ladder, &state.layout, entry, slab);
                 }
@@ -98,8 +98,9 @@ impl EntityDirectory<'_> {
         state.layout.views[view].ladders.clone().flat_map(of_ladder).collect()
     }
 
-    /// Whether a row that the range has already processed was a duplicate. For a row from before the snapshot that the
-    /// range was restored from, that is known only while the id is retained (trace S12).
+    /// Whether a row that the range has already processed was a duplicate: either the row is among the recent
+    /// duplicates, or an earlier row has the same event id. After a restore, only the second test covers the rows from
+    /// before the snapshot, and only while their ids are retained (trace S12).
     pub(crate) fn was_duplicate(&self, partition: PartitionId, view: ViewId, head: &RowHead, id: EventId) -> bool {
         let Some(state) = self.ranges.find(head.hash).map(|at| &self.ranges[at]) else { return false };
         let horizon = DedupHorizon::of(id.max_before, head.place.offset(), id_rules(&state.layout.plan, partition));
@@ -112,6 +113,7 @@ impl EntityDirectory<'_> {
 }
 
 impl ShardReader<'_> {
+    /// Whether a resident entity has an event within `times` in any ladder of the view.
     pub(crate) fn has_event_in(&mut self, view: usize, key: &[u8], times: &Range<Timestamp>) -> bool {
         let hash = KeyHash::of(key);
         let Some(state) = self.ranges.find(hash).map(|at| &mut self.ranges[at]) else { return false };

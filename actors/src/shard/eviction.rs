@@ -60,6 +60,7 @@ struct EvictedEntity {
 #[derive(Debug, Default)]
 pub(crate) struct EvictedIndex {
     entities: HashTable<EvictedEntity>,
+    /// The sum of the entities' `keys`.
     keys: usize,
     /// An entry `n -> e` means that the records from number `n` on were evicted after erasure `e`.
     erasures: BTreeMap<u64, ControlIndex>,
@@ -144,11 +145,13 @@ impl EvictedIndex {
     /// Whether `plan` has erased a page of a record since its eviction.
     fn is_erased(&self, plan: &Plan, number: u64, page: &SnapshotPage) -> bool {
         let since = self.erasure_at(number);
-        plan.erasures.last_index() > since
-            && plan
-                .all_views()
-                .any(|view| view.id == page.view && plan.erasure_rules().erases_entity(view, &page.key, since))
-            && !enabled(Mutation::X2EvictedReturns)
+        if plan.erasures.last_index() <= since {
+            return false;
+        }
+        let has_erased_key = plan
+            .all_views()
+            .any(|view| view.id == page.view && plan.erasure_rules().erases_entity(view, &page.key, since));
+        has_erased_key && !enabled(Mutation::X2EvictedReturns)
     }
 
     /// The pages of a record that `plan` has not erased.
@@ -184,9 +187,8 @@ impl EvictionState {
     /// Like [`ShardRanges::evicted_records_in`], but only the records that contain a page of a view that a backfill is
     /// building.
     pub(super) fn prepared_records_in(&self, ranges: &ShardRanges, range: RangeId) -> Vec<u64> {
-        let is_prepared = |evicted: &EvictedEntity| self.origins.get(evicted.origins).is_prepared;
-        let prepared = |at: usize| ranges[at].evicted.records_where(is_prepared);
-        ranges.find_range(range).map(prepared).unwrap_or_default()
+        let Some(at) = ranges.find_range(range) else { return Vec::new() };
+        ranges[at].evicted.records_where(|evicted| self.origins.get(evicted.origins).is_prepared)
     }
 
     /// The hashes of the evicted entities of a range that have a page of `source`.
@@ -317,13 +319,13 @@ impl EntityEvictor<'_> {
         let goal = self.slab.used_bytes().saturating_sub(bytes);
         let buckets = self.ranges.iter().flat_map(|state| &state.tables).map(HashTable::num_buckets).sum::<usize>();
         // Two rounds, because the first only clears the bit of recently used pages.
-        let mut left = 2 * buckets;
+        let mut buckets_left = 2 * buckets;
         // `bounds`, the times at which rows become tiles and tiles expire, is computed for each range that the hand
         // enters.
         let mut bounds_range = None;
         let mut bounds: Vec<LadderBounds> = Vec::new();
 
-        while left > 0 && self.slab.used_bytes() > goal {
+        while buckets_left > 0 && self.slab.used_bytes() > goal {
             let ClockHand { range, ladder, bucket } = self.records.hand;
             let Some(state) = self.ranges.get_mut(range) else {
                 self.records.hand = ClockHand::default();
@@ -339,7 +341,7 @@ impl EntityEvictor<'_> {
             }
 
             self.records.hand.bucket += 1;
-            left -= 1;
+            buckets_left -= 1;
             let Some(entry) = table.get_bucket_mut(bucket) else { continue };
             if entry.mark.is_used() {
                 entry.mark = entry.mark.unused();
@@ -402,8 +404,8 @@ impl EntityEvictor<'_> {
                     let expires_at = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).expires_at();
                     evicted.expires_at = evicted.expires_at.max(expires_at);
                     evicted.mark = evicted.mark.later(entry.mark);
-                    let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
-                    evicted.keys += u16::from(!pages.iter().any(is_known));
+                    let is_new_key = !pages.iter().any(|other| other.view == page.view && other.key == page.key);
+                    evicted.keys += u16::from(is_new_key);
                     origins.is_prepared |= layout.plan.backfill().is_some_and(|backfill| backfill.prepares(page.view));
                     origins.add(layout.view_of_ladder(ladder).source);
                     pages.push(page);
@@ -417,8 +419,10 @@ impl EntityEvictor<'_> {
 
         evicted.origins = self.records.origins.intern(origins);
         self.records.next += 1;
-        if state.evicted.erasure_at(evicted.number) < layout.plan.erasures.last_index() {
-            state.evicted.erasures.insert(evicted.number, layout.plan.erasures.last_index());
+        let last_erasure = layout.plan.erasures.last_index();
+        if state.evicted.erasure_at(evicted.number) < last_erasure {
+            // This is the range's first record since that erasure.
+            state.evicted.erasures.insert(evicted.number, last_erasure);
         }
         state.evicted.insert(evicted);
         Some(EvictedRecord { number: evicted.number, pages })

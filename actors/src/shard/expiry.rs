@@ -48,6 +48,7 @@ pub(super) struct SweepCursor {
     bucket: usize,
 }
 
+/// The hash index of a range that the sweep is in. The variants are in the order of the sweep.
 #[derive(Clone, Copy, Debug, Default)]
 enum SweptIndex {
     #[default]
@@ -96,9 +97,9 @@ impl ExpirySweeper<'_> {
             let next_range = SweepCursor { range: range + 1, ..SweepCursor::default() };
             let start_of = |index| SweepCursor { range, index, bucket: 0 };
 
-            // `end` is the number of buckets to sweep in the current index, and `next` is where the cursor goes
-            // afterwards.
-            let (end, next) = match index {
+            // `next` is where the cursor goes after the current index. With a `bucket_count` of 0, it goes there
+            // immediately.
+            let (bucket_count, next) = match index {
                 _ if state.is_loading => (0, next_range),
                 // No clock has advanced since the last visit, so nothing more has expired.
                 SweptIndex::NotBegun if state.swept_at == clocks => (0, next_range),
@@ -109,6 +110,7 @@ impl ExpirySweeper<'_> {
                 SweptIndex::Evicted => (state.evicted.buckets(), start_of(SweptIndex::Ladder(0))),
                 SweptIndex::Ladder(ladder) => match state.tables.get(ladder) {
                     Some(table) => (table.num_buckets(), start_of(SweptIndex::Ladder(ladder + 1))),
+                    // All ladders of the range are done.
                     None => {
                         state.shrink();
                         state.evicted.shrink();
@@ -116,13 +118,13 @@ impl ExpirySweeper<'_> {
                     }
                 },
             };
-            if bucket >= end {
+            if bucket >= bucket_count {
                 *self.cursor = next;
                 buckets_left -= 1;
                 continue;
             }
 
-            let buckets = bucket..end.min(bucket + buckets_left);
+            let buckets = bucket..bucket_count.min(bucket + buckets_left);
             buckets_left -= buckets.len();
             self.cursor.bucket = buckets.end;
             let freed_here = match index {

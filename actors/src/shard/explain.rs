@@ -49,6 +49,7 @@ pub struct EntityExplanation {
     pub reading: ViewReading,
     /// The evaluation time before it is rounded.
     pub requested: Timestamp,
+    /// Whether the requested time is too far in the past to be evaluated.
     pub is_out_of_range: bool,
     /// The positions in the partitions of the view's source.
     pub positions: BTreeMap<PartitionId, LogCursor>,
@@ -58,6 +59,7 @@ pub struct EntityExplanation {
     pub windows: Vec<FeatureWindows>,
     /// The tiles, oldest first, if the result is an aggregate.
     pub tiles: Vec<TileFacts>,
+    /// For a table: the version of the row that is valid at the evaluation time.
     pub version: Option<VersionFacts>,
 }
 
@@ -99,8 +101,8 @@ impl ShardReader<'_> {
         let at = self.ranges.find(hash)?;
         let layout = Arc::clone(&self.ranges[at].layout);
         let view = &layout.views[query.view];
-        let plan = layout.plan.views.get(query.view)?;
-        let source = layout.plan.source_of(plan);
+        let view_plan = layout.plan.views.get(query.view)?;
+        let source = layout.plan.source_of(view_plan);
 
         let t_max = view.t_max(self.frontiers.clocks(self.ranges[at].frontier));
         // Finds the entity's newest event times, and leaves the location of each of its pages in `scratch.buckets`.
@@ -113,20 +115,21 @@ impl ShardReader<'_> {
             let feature = view.features.get(*result)?;
             // `Current` excludes the current event, by evaluating one tick earlier.
             let time = if feature.shift == WindowShift::Current { requested - Span::TICK } else { requested };
+            if !is_in_range(time) {
+                return None;
+            }
+
             let shape = &layout.shapes[view.ladders.start + feature.ladder];
             let bounds = |WindowAccess { group, target, .. }: &WindowAccess| {
                 self.scratch.window_results[*group].bounds(&shape.groups[target.group], target.window)
             };
-            is_in_range(time).then(|| {
-                let window = bounds(&feature.own);
-                let needed_from = needed_from(&plan.features[*result], window.start, reading.evaluation_time);
-                let baseline = feature.baseline.as_ref().map(bounds);
-                FeatureWindows {
-                    needed_from: baseline.iter().map(|baseline| baseline.start).fold(needed_from, Ord::min),
-                    own: window,
-                    baseline,
-                }
-            })
+            let window = bounds(&feature.own);
+            let mut earliest = needed_from(&view_plan.features[*result], window.start, reading.evaluation_time);
+            let baseline = feature.baseline.as_ref().map(bounds);
+            if let Some(baseline) = &baseline {
+                earliest = earliest.min(baseline.start);
+            }
+            Some(FeatureWindows { own: window, baseline, needed_from: earliest })
         };
         let dependencies = query.result.and_then(|result| view.dependencies.get(result));
         let windows: Vec<_> = dependencies.into_iter().flatten().filter_map(windows_of).collect();
@@ -138,9 +141,9 @@ impl ShardReader<'_> {
             .filter(|(partition, _)| partition.source() == view.source && !partition.is_import());
         let mut explanation = EntityExplanation {
             requested,
-            is_out_of_range: plan.table.is_none() && !is_in_range(requested),
+            is_out_of_range: view_plan.table.is_none() && !is_in_range(requested),
             positions: positions
-                .map(|(partition, at)| (*partition, LogCursor { next: at.next, max: at.max }))
+                .map(|(partition, position)| (*partition, LogCursor { next: position.next, max: position.max }))
                 .collect(),
             partitions: BTreeSet::new(),
             windows,
@@ -148,9 +151,23 @@ impl ShardReader<'_> {
             version: None,
             reading,
         };
+        self.explain_pages(at, query, t_max, &mut explanation);
+        Some(explanation)
+    }
 
-        // Add what the pages contain: the version of a table's row, or the partitions and the tiles of an aggregate.
-        let aggregate = query.result.and_then(|result| view.features.get(result).zip(plan.features.get(result)));
+    /// Adds what the entity's pages contain: the version of a table's row, or the partitions and the tiles of an
+    /// aggregate. `at` is the index of the entity's range, and `scratch.buckets` must locate the pages.
+    fn explain_pages(
+        &mut self,
+        at: usize,
+        query: &ExplainQuery,
+        t_max: Timestamp,
+        explanation: &mut EntityExplanation,
+    ) {
+        let layout = Arc::clone(&self.ranges[at].layout);
+        let view = &layout.views[query.view];
+        let view_plan = &layout.plan.views[query.view];
+
         for (nth, (ladder, bucket)) in view.ladders.clone().zip(&self.scratch.buckets).enumerate() {
             let shape = &layout.shapes[ladder];
             let Some(entry) = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket)) else {
@@ -171,9 +188,12 @@ impl ShardReader<'_> {
             }
 
             explanation.partitions.extend(page.inspect().positions.iter().map(|last| last.position.partition));
-            let Some((feature, feature_plan)) = aggregate.filter(|(feature, _)| feature.ladder == nth) else {
-                continue;
-            };
+
+            // Tiles are listed only if the result is an aggregate, and only from that aggregate's ladder.
+            let Some(result) = query.result else { continue };
+            let Some(feature) = view.features.get(result).filter(|feature| feature.ladder == nth) else { continue };
+            let feature_plan = &view_plan.features[result];
+            // An aggregate depends only on itself, so the list has at most one element.
             let windows = explanation.windows.first();
             let part_view = PartView {
                 column: feature.column,
@@ -188,7 +208,6 @@ impl ShardReader<'_> {
                 });
             explanation.tiles = parts.into_iter().map(|part| tile(part, feature, feature_plan, windows)).collect();
         }
-        Some(explanation)
     }
 }
 
@@ -204,11 +223,18 @@ fn needed_from(feature: &FeaturePlan, start: Timestamp, time: Timestamp) -> Time
 
 /// Cuts `tile_times` at the edges of the windows, and returns the piece that contains `time`.
 fn cut(tile_times: Range<Timestamp>, time: Timestamp, windows: Option<&FeatureWindows>) -> Range<Timestamp> {
-    let all = windows.into_iter().flat_map(|windows| [&windows.own].into_iter().chain(&windows.baseline));
-    all.flat_map(|window| [window.start, window.end]).fold(tile_times, |part, edge| match edge <= time {
-        true => part.start.max(edge)..part.end,
-        false => part.start..part.end.min(edge),
-    })
+    let Some(windows) = windows else { return tile_times };
+    let mut piece = tile_times;
+    for window in [&windows.own].into_iter().chain(&windows.baseline) {
+        for edge in [window.start, window.end] {
+            if edge <= time {
+                piece.start = piece.start.max(edge);
+            } else {
+                piece.end = piece.end.min(edge);
+            }
+        }
+    }
+    piece
 }
 
 fn tile(
@@ -224,13 +250,12 @@ fn tile(
     let in_window = windows.is_some_and(|windows| windows.own.contains(&part.times.start));
     // Ages count from the end of the window, as in the feature itself.
     let end = windows.map_or(part.times.end, |windows| windows.own.end.max(part.times.end));
+    let value = if needs_whole_window { None } else { Some(answer(&feature.answer, &part.rows, collected, end).value) };
 
     TileFacts {
         kind: part.kind,
         events: part.rows.n,
-        value: (!needs_whole_window)
-            .then(|| answer(&feature.answer, &part.rows, collected, end).value)
-            .filter(|value| value.bytes() <= TILE_VALUE_BYTES_MAX),
+        value: value.filter(|value| value.bytes() <= TILE_VALUE_BYTES_MAX),
         in_window,
         times: part.times,
     }

@@ -32,12 +32,13 @@ impl FrameBatch {
         let previous = self.frames.iter().rposition(|(other, _)| other.partition == frame.partition);
         // Merge only if the offsets are adjacent, and the definitions (`index`) and the ranges are the same.
         let continued = previous.filter(|at| {
-            let (Frame { chunk, .. }, other) = &self.frames[*at];
-            chunk.to == next.from && chunk.index == next.index && Arc::ptr_eq(other, ranges)
+            let (Frame { chunk, .. }, previous_ranges) = &self.frames[*at];
+            chunk.to == next.from && chunk.index == next.index && Arc::ptr_eq(previous_ranges, ranges)
         });
         let at = match continued {
             Some(at) => at,
             None => {
+                // Start an empty frame, into which the new one is merged below.
                 let chunk = DecodedChunk { deltas: Default::default(), rows: RowBatch::default(), ..*next };
                 self.frames.push((Frame { chunk, ..*frame }, Arc::clone(ranges)));
                 self.frames.len() - 1

@@ -15,9 +15,8 @@ type Clocks = SmallVec<[Timestamp; 2]>;
 
 fn clocks(positions: &PartitionPositions) -> Clocks {
     // Partitions sort by source, so the last one has the highest source id. The ids that track backfills do not count.
-    let last_source =
-        positions.keys().rfind(|partition| !partition.is_backfill()).map(|partition| partition.source().0);
-    (0..last_source.map_or(0, |last_source| last_source + 1)).map(|source| t_max(positions, SourceId(source))).collect()
+    let Some(last) = positions.keys().rfind(|partition| !partition.is_backfill()) else { return Clocks::new() };
+    (0..=last.source().0).map(|source| t_max(positions, SourceId(source))).collect()
 }
 
 /// The maximum event time of one source, or `Timestamp::MIN` if it has had no event.
@@ -119,14 +118,20 @@ impl FrontierTable {
 
     /// Merges frontier `moved` into one with equal positions, if any. Returns (old index, new index).
     pub(crate) fn merge_equal(&mut self, moved: usize) -> Option<(usize, usize)> {
-        let mine = &self.0[moved];
-        let equal = self.0.iter().enumerate().position(|(at, other)| {
-            at != moved && other.members > 0 && mine.members > 0 && other.positions == mine.positions
-        })?;
+        let frontier = &self.0[moved];
+        if frontier.members == 0 {
+            return None;
+        }
+        let equal = self
+            .0
+            .iter()
+            .enumerate()
+            .position(|(at, other)| at != moved && other.members > 0 && other.positions == frontier.positions)?;
         self.0[equal].members += std::mem::take(&mut self.0[moved].members);
         Some((moved, equal))
     }
 
+    /// Stores a frontier in a free slot or a new one, and returns its index.
     fn put(&mut self, frontier: SharedFrontier) -> usize {
         match self.0.iter().position(|free| free.members == 0) {
             Some(at) => {

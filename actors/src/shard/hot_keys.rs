@@ -60,12 +60,17 @@ impl HotKeyTracker {
 
     /// The hot keys, hottest first. Empty if no key dominates.
     pub(super) fn hot_keys(&self) -> Vec<HotKey> {
-        let min_share = |counter: &KeyCounter| (counter.count - counter.overcount) * 1000 / self.rows.max(SAMPLES_MIN);
-        let is_hot = |per_mille: u32| per_mille >= 1000 / TRACKED_KEYS as u32;
-        let hot_keys =
-            self.counters.iter().map(|counter| HotKey { key: counter.key.to_vec(), per_mille: min_share(counter) });
-        let mut hot_keys: Vec<HotKey> =
-            hot_keys.filter(|hot_key| self.rows >= SAMPLES_MIN && is_hot(hot_key.per_mille)).collect();
+        if self.rows < SAMPLES_MIN {
+            return Vec::new();
+        }
+
+        let mut hot_keys = Vec::new();
+        for counter in &self.counters {
+            let per_mille = (counter.count - counter.overcount) * 1000 / self.rows;
+            if per_mille >= 1000 / TRACKED_KEYS as u32 {
+                hot_keys.push(HotKey { key: counter.key.to_vec(), per_mille });
+            }
+        }
         hot_keys.sort_by(|a, b| b.per_mille.cmp(&a.per_mille).then_with(|| a.key.cmp(&b.key)));
         hot_keys
     }

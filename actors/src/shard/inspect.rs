@@ -1,4 +1,6 @@
 //! Diagnostic information about the state of one entity in one view.
+//!
+//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time.
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
@@ -13,7 +15,7 @@ use crate::entity::{EntityPage, PageFacts};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActorFacts {
     pub range: RangeId,
-    /// The range's control index.
+    /// The control log entry whose definitions the range uses.
     pub index: ControlIndex,
     /// The range's offsets.
     pub v: OffsetVector,
@@ -32,6 +34,7 @@ impl ShardReader<'_> {
         let layout = std::sync::Arc::clone(&self.ranges[at].layout);
         let view_layout = layout.views.get(view)?;
         let t_max = view_layout.t_max(self.frontiers.clocks(self.ranges[at].frontier));
+        // Brings the pages up to `t_max`, the maximum event time, and leaves their locations in `scratch.buckets`.
         self.fold_entity(at, &layout, view_layout, t_max, hash, key);
 
         let mut ladders = Vec::with_capacity(view_layout.ladders.len());

@@ -73,14 +73,14 @@ impl Shard {
     pub fn install(
         &mut self,
         parts: &[RangeSnapshot],
-        plan: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
+        plan_at: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
     ) -> Result<(), InstallError> {
         let Some(range) = parts.first().map(|base| base.head.range) else { return Ok(()) };
         self.remove_range(range);
 
         let installed = parts.iter().enumerate().try_for_each(|(number, part)| {
             let found = part.head.index;
-            let plan = plan(found).filter(|plan| plan.index == found);
+            let plan = plan_at(found).filter(|plan| plan.index == found);
             self.apply_part(range, number, part, plan.ok_or(InstallError::Index { range, found })?)
         });
         if installed.is_err() {
@@ -94,7 +94,7 @@ impl Shard {
         let Some(at) = self.ranges.find_range(range) else { return };
         let state = &mut self.ranges[at];
         let mut positions = positions.clone();
-        // Backfills have positions too, under partition ids of their own, which `live` maps back to the log's.
+        // Backfills have positions too, under partition ids of their own. `live` maps such an id to the log partition.
         pass_ended_backfills(&state.layout.plan, &mut positions);
         for partition in positions.keys() {
             state.expire_ids(partition.live(), &positions);
@@ -115,7 +115,9 @@ impl Shard {
         let head = &part.head;
         // The offsets before this part. Event ids below them are already installed.
         let before = self.positions(range).map(all_offsets).unwrap_or_default();
-        if head.range != range || !head.follows(self.index(range).map(|index| (&before, index))) {
+        // `None` if no part has been installed yet, in which case only a base may follow.
+        let installed = self.index(range).map(|index| (&before, index));
+        if head.range != range || !head.follows(installed) {
             return Err(InstallError::Order { range, number });
         }
         self.register_plan(Arc::clone(&plan));
@@ -133,7 +135,8 @@ impl Shard {
             }
         }
 
-        if number == 0 {
+        let is_base = number == 0;
+        if is_base {
             // `add_range` uses the newest plan, so replace the new state by one with the part's layout.
             self.add_range(range, head.positions.clone());
             let Some(at) = self.ranges.find_range(range) else { return Ok(()) };
@@ -151,9 +154,9 @@ impl Shard {
             insert_page(state, &mut self.slab, page, mark)?;
         }
         for list in &head.ids {
-            let first =
-                if number == 0 { 0 } else { first_id_after(&state.layout.plan, list.partition, list.view, &before) };
-            for known in list.known.iter().filter(|known| known.place.offset() >= first) {
+            let first_new_offset =
+                if is_base { 0 } else { first_id_after(&state.layout.plan, list.partition, list.view, &before) };
+            for known in list.known.iter().filter(|known| known.place.offset() >= first_new_offset) {
                 state.ids.insert(list.partition, list.view, *known);
             }
         }
@@ -170,13 +173,14 @@ impl Shard {
 pub(super) fn decode_page(
     range: RangeId,
     layout: &PlanLayout,
-    SnapshotPage { view, ladder, key, bytes }: &SnapshotPage,
+    stored: &SnapshotPage,
 ) -> Result<(usize, StandalonePage), InstallError> {
-    let unknown = InstallError::Unknown { range, view: *view, ladder: *ladder };
-    let ladders = layout.view(*view).map(|view| layout.views[view].ladders.clone());
-    let ladder = ladders.and_then(|mut ladders| ladders.nth((*ladder).into())).ok_or(unknown)?;
-    let page =
-        decode(&layout.shapes[ladder], key, bytes).map_err(|damaged| InstallError::Damaged { range, damaged })?;
+    let unknown = || InstallError::Unknown { range, view: stored.view, ladder: stored.ladder };
+    let view = layout.view(stored.view).ok_or_else(unknown)?;
+    // A snapshot numbers the ladders within each view, while the layout counts across all views.
+    let ladder = layout.views[view].ladders.clone().nth(stored.ladder.into()).ok_or_else(unknown)?;
+    let page = decode(&layout.shapes[ladder], &stored.key, &stored.bytes)
+        .map_err(|damaged| InstallError::Damaged { range, damaged })?;
     Ok((ladder, page))
 }
 

@@ -1,4 +1,5 @@
-//! The plans that a shard knows. Rows from before an activation arrive under the older plan.
+//! The plans (compiled definitions) that a shard knows, by their index in the control log. Old plans are needed because
+//! rows from before the activation of a new plan still arrive under the older one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use featuregrid_protocol::shared::SharedList;
 pub(super) struct KnownPlans {
     /// All plans up to the latest restore of a range, oldest first. The list is shared with the rest of the node.
     history: SharedList<Arc<Plan>>,
+    /// The plans that were registered with this shard one by one.
     added: BTreeMap<ControlIndex, Arc<Plan>>,
 }
 
@@ -23,6 +25,7 @@ impl KnownPlans {
         self.added.insert(plan.index, plan);
     }
 
+    /// Adopts `history` if it is longer, and so newer, than the current list.
     pub(super) fn add_history(&mut self, history: SharedList<Arc<Plan>>) {
         if history.len() > self.history.len() {
             self.history = history;

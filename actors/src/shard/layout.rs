@@ -82,6 +82,7 @@ pub(crate) struct FeatureLayout {
 /// A window that a feature reads.
 #[derive(Debug)]
 pub(crate) struct WindowAccess {
+    /// The window's group within its ladder, and its index in that group.
     pub(crate) target: WindowIndex,
     /// The index of its group among all groups of the view.
     pub(crate) group: usize,
@@ -128,32 +129,22 @@ impl PlanLayout {
         let mut places = Vec::new();
         for (view, source) in (0..).map_while(|index| plan.view_of_rows(index)) {
             let first = shapes.len();
-            let clock_floor = source.past.clock_floor;
             shapes.extend((0..view.ladders.len()).map(|ladder| LadderShape::new(source, view, ladder)));
             places.extend((0..view.ladders.len()).map(|ladder| (view.id, ladder as u16)));
 
             let features = features(&plan, view, &shapes[first..]);
-            let id = view.id;
-            let source = view.source;
-            let max_age = view.max_age;
-            let dependencies = dependencies(view);
-            let all = (0..view.results().count()).collect();
-            let derivations = DerivedEvaluators::new(view);
-            let ladders = first..shapes.len();
-
-            let ids = if enabled(Mutation::G1IdsNotHandedOver) { id } else { view.ids() };
             views.push(ViewLayout {
-                id,
-                ids,
-                clock_floor,
-                source,
-                ladders,
-                max_age,
+                id: view.id,
+                ids: if enabled(Mutation::G1IdsNotHandedOver) { view.id } else { view.ids() },
+                clock_floor: source.past.clock_floor,
+                source: view.source,
+                ladders: first..shapes.len(),
+                max_age: view.max_age,
                 missing: view.missing,
                 features,
-                dependencies,
-                all,
-                derivations,
+                dependencies: dependencies(view),
+                all: (0..view.results().count()).collect(),
+                derivations: DerivedEvaluators::new(view),
             });
         }
         Self { plan, views, shapes, places }
@@ -173,8 +164,12 @@ impl PlanLayout {
 
     /// The view of a ladder, if an erasure after control entry `since` may affect its keys.
     pub(crate) fn erased_view(&self, ladder: usize, since: ControlIndex) -> Option<&ViewPlan> {
-        let erasures = Some(&self.plan.erasures).filter(|erasures| erasures.last_index() > since)?;
-        let (view, _) = self.plan.view_of_rows(self.view(self.places[ladder].0)?)?;
+        let erasures = &self.plan.erasures;
+        if erasures.last_index() <= since {
+            return None;
+        }
+        let (view_id, _) = self.places[ladder];
+        let (view, _) = self.plan.view_of_rows(self.view(view_id)?)?;
         view.keys.iter().any(|(name, _)| erasures.join_keys().contains(name)).then_some(view)
     }
 
@@ -201,11 +196,13 @@ fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
     let mut dependencies: Vec<Vec<usize>> = (0..view.features.len()).map(|feature| vec![feature]).collect();
     for derived in &view.derived {
         let mut inputs: Vec<usize> = Vec::new();
-        let results = derived.formula.inputs().into_iter().filter_map(|(input, _)| match view.formula_input(input) {
-            FormulaInput::Result(result) => dependencies.get(result),
-            FormulaInput::Request(_) => None,
-        });
-        inputs.extend(results.flatten());
+        for (input, _) in derived.formula.inputs() {
+            if let FormulaInput::Result(result) = view.formula_input(input)
+                && let Some(needed) = dependencies.get(result)
+            {
+                inputs.extend(needed);
+            }
+        }
         // Add the result's own index. Inputs have lower indexes, so sorting gives the evaluation order.
         inputs.push(dependencies.len());
         inputs.sort_unstable();
@@ -221,6 +218,7 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
         let groups_before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
         let access = |window: Window, requested: Option<CollectionKind>| {
             let target = shape.target(window, feature.shift);
+            // A last-n window stores its rows, and builds the requested collection from them at each read.
             let collected = window.last_n().map(CollectionKind::LastRows).or(requested);
             WindowAccess {
                 target,
@@ -240,15 +238,17 @@ fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<Feature
         let marks = FeatureMarks::new(view, feature, shape, groups_before);
         // The fast path supports no collections, no decay, and no exclusion of the current event.
         let is_plain = needs_only_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
+        let basic = if is_plain && marks.is_none() {
+            shape.cells.basic_slots(row, feature.column, feature.operator)
+        } else {
+            None
+        };
 
         FeatureLayout {
             ladder: feature.ladder,
             column: feature.column,
             shift: feature.shift,
-            basic: shape
-                .cells
-                .basic_slots(row, feature.column, feature.operator)
-                .filter(|_| is_plain && marks.is_none()),
+            basic,
             marks,
             own: main_window,
             baseline: baseline.map(|baseline| access(baseline.window, None)),

@@ -92,15 +92,14 @@ impl RestoreStage {
                 continue;
             };
             let since = before.plan.index;
-            if self
-                .layout
-                .erased_view(*to, since)
-                .is_some_and(|view| self.layout.plan.erasure_rules().erases_entity(view, &decoded.key, since))
+            if let Some(view) = self.layout.erased_view(*to, since)
+                && self.layout.plan.erasure_rules().erases_entity(view, &decoded.key, since)
             {
                 continue;
             }
 
-            let [old, new] = [&before.shapes[*from], &self.layout.shapes[*to]];
+            let old = &before.shapes[*from];
+            let new = &self.layout.shapes[*to];
             if !columns.is_identity(old, new) {
                 decoded.page = remap(&EntityPage::open(old, &mut decoded.page), new, columns);
             }
@@ -119,6 +118,7 @@ impl RestoreStage {
 #[derive(Debug)]
 pub struct RangeAssembler {
     range: RangeId,
+    /// The range's initial state, until the first slice takes it.
     start: Option<Box<RangeStart>>,
     /// One stage for each snapshot part, then one for each later plan.
     stages: Vec<RestoreStage>,
@@ -142,11 +142,12 @@ impl RangeAssembler {
             let (layout, moves) = match stages.last().map(|stage| &stage.layout) {
                 // The plan is not newer than the previous stage's, so nothing needs converting.
                 Some(before) if plan.index <= before.plan.index => (Arc::clone(before), None),
-                before => {
+                Some(before) => {
                     let layout = shard.layout_of(plan);
-                    let moves = before.map(|before| ladder_moves(before, &layout));
-                    (layout, moves)
+                    let moves = ladder_moves(before, &layout);
+                    (layout, Some(moves))
                 }
+                None => (shard.layout_of(plan), None),
             };
             let mut bounds = Vec::new();
             layout.bounds(clocks, &mut bounds);
@@ -174,6 +175,7 @@ impl RangeAssembler {
             if let Some(before) = number.checked_sub(1) {
                 stage.convert(&self.stages[before].layout, &mut self.entity);
             }
+            // The pages of this stage's part replace those of earlier parts.
             while let Some((_, stored)) = versions.next_if(|(part, _)| *part == number) {
                 let (ladder, page) = decode_page(self.range, &stage.layout, &stored)?;
                 self.entity.retain(|older| (older.ladder, &older.key) != (ladder, &stored.key));

@@ -3,9 +3,10 @@
 //! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A page
 //! starts with a header, and its raw rows grow backwards from its end. An *item* is one row to apply or one read.
 //!
-//! A page is three dependent loads away: the entry of the index, the header, and the raw rows that the header locates.
-//! Each is prefetched one block of items before the next is loaded. The small tables on the way cannot be prefetched;
-//! a loop over a whole block lets their cache misses overlap.
+//! Reaching a page takes three dependent loads: the index entry, the page header, and the raw rows that the header
+//! locates. So items pass through a pipeline of three *stages*, in blocks. Step n prefetches the index entries of block
+//! n, the headers of block n - 1 and the raw rows of block n - 2. Handling a whole block in one loop also lets the
+//! remaining cache misses overlap.
 
 use branches::prefetch_read_data;
 use featuregrid_protocol::key::KeyHash;
@@ -39,9 +40,9 @@ pub(super) struct PageAccess {
 }
 
 impl PageAccess {
-    /// The header with its positions; the new row and the one before it.
+    /// Appending a row accesses the header, the new row and the row before it.
     pub(super) const APPEND: Self = Self { front: 3, back: 2 };
-    /// Tiles and raw rows. The CPU continues from there by itself.
+    /// A read starts at the first tiles and raw rows. The hardware prefetcher continues from there.
     pub(super) const READ: Self = Self { front: 8, back: 4 };
 }
 
@@ -61,6 +62,7 @@ pub(super) struct PageLookahead {
     items: usize,
     /// The number of steps taken. Step n locates block n.
     steps: usize,
+    /// The locations of the items in the pipeline, at index `item % RING`.
     ring: [Option<PageLocation>; RING],
 }
 

@@ -4,9 +4,9 @@
 //! time of its event. Each ladder (the time tiles of a view) has a hidden column that counts the rows with a marked
 //! value, so a read can flag the windows that contain one.
 //!
-//! The column fails if the value determines the entity, because the correct entity may then lack the row. Such an event
-//! is a *doubt*, and flags all entities. Doubts are counted in the partition positions, which all ranges have: in
-//! `counters.views`, under ids that belong to no real view.
+//! The column is not enough if the looked-up value is part of the entity's key, because the row may then have gone to
+//! the wrong entity. Such an event is a *doubt*, and flags the feature for all entities. Every range must see the
+//! doubts, so they are counted in the partition positions: in `counters.views`, under ids that belong to no real view.
 
 use std::cell::Cell;
 
@@ -25,6 +25,7 @@ pub(crate) struct FeatureMarks {
     column: usize,
     /// The windows that cover the rows of the feature.
     pub(super) windows: Vec<MarkedWindow>,
+    /// The ids under which the doubts of the feature's ladder are counted, if the ladder can have any.
     doubt_counters: Option<DoubtCounters>,
     feature: FeaturePlan,
 }
@@ -41,7 +42,7 @@ impl FeatureMarks {
     /// Returns `None` if the feature uses no lookup. `first_group` is the first window group of the feature's ladder.
     pub(super) fn new(view: &ViewPlan, feature: &FeaturePlan, shape: &LadderShape, first_group: usize) -> Option<Self> {
         let ladder = &view.ladders[feature.ladder];
-        let marks = view.measures[ladder.columns[feature.column].measure].marks?;
+        let mark_measure = view.measures[ladder.columns[feature.column].measure].marks?;
         let baseline = feature.operator.baseline().map(|baseline| baseline.window);
         let windows = [feature.window].into_iter().chain(baseline).map(|window| {
             let target = shape.target(window, feature.shift);
@@ -52,7 +53,7 @@ impl FeatureMarks {
             }
         });
         Some(Self {
-            column: ladder.columns.iter().position(|column| column.measure == marks)?,
+            column: ladder.columns.iter().position(|column| column.measure == mark_measure)?,
             windows: windows.collect(),
             doubt_counters: view.doubt_counters(ladder),
             feature: feature.clone(),
@@ -60,7 +61,7 @@ impl FeatureMarks {
     }
 }
 
-/// Moves positions past the backfills that have ended. Only the doubts about ladders that are served are retained.
+/// Sets the position of each ended backfill to its end, and drops its doubts about ladders that are not served.
 ///
 /// An appending import shares the counter ids of the served ladders. If that import is cancelled, each replica retains
 /// the doubts that it had read, so some replicas may flag values that are exact.
@@ -72,10 +73,10 @@ pub(super) fn pass_ended_backfills(plan: &Plan, positions: &mut PartitionPositio
             continue;
         }
 
-        let served =
+        let served_counters =
             || plan.views.iter().flat_map(|view| view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)));
         let mut counters = std::mem::take(&mut position.counters);
-        counters.views.retain(|id, _| served().any(|doubts| doubts.contains(*id)));
+        counters.views.retain(|id, _| served_counters().any(|doubts| doubts.contains(*id)));
         *position = PartitionPosition { counters, ..PartitionPosition::start(*last) };
     }
 }
@@ -122,6 +123,7 @@ impl<'r> RangeDoubts<'r> {
 
         let of_source = self.positions.iter().filter(|(partition, _)| partition.live().source() == self.source);
         let from_positions = of_source.filter_map(|(_, position)| counters.newest_event_in(&position.counters));
+        // A replay for a training set records its doubts in the plan instead.
         let from_training =
             self.plan.source(self.source).and_then(|source| counters.newest_event_among(&source.past.derived.doubts));
         let newest = from_positions.chain(from_training).max();

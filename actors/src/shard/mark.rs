@@ -1,8 +1,11 @@
-//! Per-page flags in the index, for snapshots and eviction. Each snapshot scan of a range starts a new *generation*. A
-//! page is visited if its visited bit equals the lowest bit of the generation, so a scan need not reset the bits.
+//! The flags of a page (a unit of one entity's state), for snapshots and eviction.
+//!
+//! Each snapshot scan of a range starts a new *generation*, and visits every page. A page counts as visited if its
+//! visited bit equals the lowest bit of the current generation. So starting a generation makes all pages unvisited
+//! without touching them. Every `generation` parameter is the range's current generation.
 
-/// Packs the snapshot generation of a page's last change, a visited bit whose meaning flips with each scan, and a bit
-/// for use since the last eviction sweep.
+/// Bit 0 is the visited bit. Bit 1 is set if the page was used since the last eviction sweep. The higher bits are the
+/// generation of the page's last change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageMark(u32);
 
@@ -11,7 +14,7 @@ const USED: u32 = 2;
 const GENERATION_SHIFT: u32 = 2;
 
 impl PageMark {
-    /// The mark of a restored page, which is older than every generation.
+    /// The mark of a restored page: visited, unused, and changed in generation 0, which precedes all real generations.
     pub(crate) fn restored(generation: u32) -> Self {
         Self(generation & VISITED)
     }
@@ -19,7 +22,7 @@ impl PageMark {
     /// The mark of a page that changes now. It counts as visited.
     #[inline]
     pub(crate) fn changed(generation: u32) -> Self {
-        Self(generation << GENERATION_SHIFT | USED | generation & VISITED)
+        Self((generation << GENERATION_SHIFT) | USED | (generation & VISITED))
     }
 
     /// The generation of the last change.
@@ -29,11 +32,11 @@ impl PageMark {
 
     #[inline]
     pub(crate) fn is_visited(self, generation: u32) -> bool {
-        (self.0 ^ generation) & VISITED == 0
+        (self.0 & VISITED) == (generation & VISITED)
     }
 
     pub(crate) fn visited(self, generation: u32) -> Self {
-        Self(self.0 & !VISITED | generation & VISITED)
+        Self((self.0 & !VISITED) | (generation & VISITED))
     }
 
     pub(crate) fn is_used(self) -> bool {

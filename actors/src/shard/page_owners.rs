@@ -52,6 +52,7 @@ impl PageOwners {
             return Ok(has_key);
         }
 
+        // A row view stores a source record, whose fields may contain one of the keys.
         let (ladder, mut memory) = decode_page(range, &self.layout, page)?;
         let row = EntityPage::open(&self.layout.shapes[ladder], &mut memory);
         // A version without words is a deletion, which has no record.

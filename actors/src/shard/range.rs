@@ -81,15 +81,16 @@ pub(crate) struct RangeState {
     pub(crate) hot_keys: HotKeyTracker,
     /// Live rows that are buffered until a backfill catches up. Not part of the canonical state.
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
-    /// By generation and table, the event time at which the first tombstone of that generation expires. An incremental
-    /// snapshot cannot remove a page, so if none has stored the tombstone by then, a full one is needed (PROTOCOLS T
-    /// R9).
+    /// For each generation and table: the event time at which its first tombstone (deleted row) expires. An incremental
+    /// snapshot cannot remove a page. So if a tombstone expires before a snapshot has stored it, the next snapshot must
+    /// be a full one (PROTOCOLS T R9).
     pub(crate) deletions: BTreeMap<(u32, SourceId), Timestamp>,
     /// The source clocks when the expiry sweep last entered the range. Nothing more expires until one advances.
     pub(crate) swept_at: Vec<Timestamp>,
 }
 
-/// Mixes lower bits into the leading ones, which the table compares first but all keys of a range share.
+/// The hash that page tables use. All keys of a range share their leading bits, which a table compares first, so lower
+/// bits are mixed into them.
 #[inline]
 pub(crate) fn spread(hash: u64) -> u64 {
     hash ^ (hash << 24)
@@ -200,34 +201,37 @@ impl RangeState {
         arrival: IncomingRow<'_>,
         hint: Option<usize>,
     ) -> Result<(), UnmatchedRetraction> {
-        let table = &mut self.tables[ladder];
+        let pages = &mut self.tables[ladder];
         let shape = &self.layout.shapes[ladder];
         let row = arrival.row;
         let mark = PageMark::changed(self.generation);
-        let bucket = find_or_create(table, shape, slab, row.head.hash, row.key, hint, mark);
-        if let Some(entry) = table.get_bucket_mut(bucket) {
-            // A running scan must capture the page before it changes.
-            if let Some(scan) = &mut self.scan {
-                scan.before_change(ladder, &self.layout, entry, slab);
-            }
-            entry.mark = mark;
-            if shape.has_retractions {
-                return EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_change(bounds, leaving, arrival);
-            }
+        let bucket = find_or_create(pages, shape, slab, row.head.hash, row.key, hint, mark);
+        let Some(entry) = pages.get_bucket_mut(bucket) else { return Ok(()) };
 
-            // Try the fast path, which appends in place without opening the page.
-            let is_appended = append_row(shape, slab.words_mut(entry.slot), arrival);
-            if !is_appended {
-                // In a table, a row without values is a deletion. If the table has no time column (is not dated), note
-                // when its tombstone expires.
-                if shape.table.as_ref().is_some_and(|table| !table.is_dated) && row.numbers.is_empty() {
-                    let dropped =
-                        self.deletions.entry((self.generation, arrival.partition.source())).or_insert(Timestamp::MAX);
-                    *dropped = (row.head.ts + shape.slack).min(*dropped);
-                }
-                EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_row(bounds, leaving, arrival);
-            }
+        // A running scan must capture the page before it changes.
+        if let Some(scan) = &mut self.scan {
+            scan.before_change(ladder, &self.layout, entry, slab);
         }
+        entry.mark = mark;
+        if shape.has_retractions {
+            return EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_change(bounds, leaving, arrival);
+        }
+
+        // Try the fast path, which appends in place without opening the page.
+        let is_appended = append_row(shape, slab.words_mut(entry.slot), arrival);
+        if is_appended {
+            return Ok(());
+        }
+
+        // In a table source, a row without values is a deletion. If the source has no time column (is not dated), note
+        // when the tombstone expires.
+        if shape.table.as_ref().is_some_and(|table| !table.is_dated) && row.numbers.is_empty() {
+            let expires_at = row.head.ts + shape.slack;
+            let earliest =
+                self.deletions.entry((self.generation, arrival.partition.source())).or_insert(Timestamp::MAX);
+            *earliest = expires_at.min(*earliest);
+        }
+        EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_row(bounds, leaving, arrival);
         Ok(())
     }
 
@@ -262,21 +266,28 @@ pub(crate) fn horizon_of(
     positions: &PartitionPositions,
 ) -> DedupHorizon {
     let backfill = plan.backfill().filter(|backfill| backfill.prepares(view));
-    let (max, next) = match backfill.and_then(|backfill| backfill.cursor(partition, positions)) {
+    let (max_time, next_offset) = match backfill.and_then(|backfill| backfill.cursor(partition, positions)) {
         // A backfill is still building this view, so its position applies.
         Some(cursor) => (cursor.max, cursor.next),
         // An import that is not being read needs no ids, so let all of them expire.
         None if partition.is_import() => (Timestamp::MAX, u64::MAX),
         None => positions.get(&partition).map_or((Timestamp::MIN, 0), |position| (position.max, position.next)),
     };
-    DedupHorizon::of(max, next, id_rules(plan, partition))
+    DedupHorizon::of(max_time, next_offset, id_rules(plan, partition))
 }
 
 /// The first offset from which a range at the offsets `all` records new event ids under `view`. `all` includes the
 /// offsets of backfills.
 pub(crate) fn first_id_after(plan: &Plan, partition: PartitionId, view: ViewId, all: &OffsetVector) -> u64 {
-    let backfill = plan.backfill().filter(|backfill| backfill.prepares(view) && !enabled(Mutation::G6DeltaLacksIds));
-    backfill.and_then(|backfill| backfill.next_offset(partition, all)).unwrap_or(all.get(partition))
+    if let Some(backfill) = plan.backfill()
+        && backfill.prepares(view)
+        && !enabled(Mutation::G6DeltaLacksIds)
+        && let Some(offset) = backfill.next_offset(partition, all)
+    {
+        // A backfill is still building this view, so its offset applies.
+        return offset;
+    }
+    all.get(partition)
 }
 
 /// The bucket of a key's page.

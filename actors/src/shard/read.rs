@@ -259,10 +259,10 @@ impl ShardReader<'_> {
 
         let source = layout.plan.source_of(&layout.plan.views[view]);
         let requested = requested_time(as_of, seen, source.max_skew);
-        let resolve = |requested| resolve(requested, seen, t_max, source.slack);
-        let evaluation_time = resolve(requested);
+        // Both times are `None` if they are out of range.
+        let evaluation_time = resolve(requested, seen, t_max, source.slack);
         // A feature that excludes the current event is evaluated one tick earlier.
-        let before = resolve(requested - Span::TICK);
+        let before = resolve(requested - Span::TICK, seen, t_max, source.slack);
 
         if !is_repeat {
             self.scratch.mark_needed_groups(&layout, view_layout, results);
@@ -275,19 +275,26 @@ impl ShardReader<'_> {
         self.scratch.derivation.keep_first(if is_repeat { view_layout.features.len() } else { 0 });
 
         let tally = EvaluationTally::default();
-        // `found` is the evaluation time if values can be computed. With `missing: empty`, that needs no rows.
-        let found = evaluation_time.filter(|_| self.scratch.has_rows || view_layout.missing == MissingPolicy::Empty);
-        let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
-        let outdated_newest =
-            found.and_then(|evaluation_time| self.newest_outside_max_age(at, &layout, view_layout, evaluation_time));
-        let time = evaluation_time.map_or_else(|| nominal_time(as_of), |evaluation_time| evaluation_time.at);
+        // With `missing: empty`, an entity without rows has the values of empty windows.
+        let is_found = self.scratch.has_rows || view_layout.missing == MissingPolicy::Empty;
+        let has_values = is_found && evaluation_time.is_some();
+        let (time, null_status) = match evaluation_time {
+            Some(resolved) => (resolved.at, ValueStatus::NotFound),
+            None => (nominal_time(as_of), ValueStatus::OutOfRange),
+        };
+        let outdated_newest = match evaluation_time {
+            Some(resolved) if is_found => self.newest_outside_max_age(at, &layout, view_layout, resolved),
+            _ => None,
+        };
+
         let positions = self.frontiers.positions(self.ranges[at].frontier);
         // Doubts are events that an approximate lookup may have assigned to the wrong entity.
         let doubts = RangeDoubts::new(&layout.plan, view_layout.source, positions);
         let of_feature = |reader: &Self, feature: &FeatureLayout| {
-            let mut reading = match found {
-                None => feature.null_with_status(absent, time),
-                Some(_) => reader.scratch.reading(&layout, view_layout, feature, time, before),
+            let mut reading = if has_values {
+                reader.scratch.reading(&layout, view_layout, feature, time, before)
+            } else {
+                feature.null_with_status(null_status, time)
             };
             reading.inexact_input |= doubts.affect(feature, time);
             reading
@@ -296,8 +303,9 @@ impl ShardReader<'_> {
         for result in results {
             let is_too_old = outdated_newest.is_some_and(|newest| view_layout.ages_with(*result, newest, time));
             let reading = match view_layout.features.get(*result) {
+                // The fast path for simple aggregates.
                 Some(feature)
-                    if found.is_some()
+                    if has_values
                         && !is_too_old
                         && let Some(reading) = self.scratch.basic_reading(feature, time) =>
                 {
@@ -310,15 +318,9 @@ impl ShardReader<'_> {
             readings.append_reading(with_age(reading, is_too_old));
         }
 
-        let shown = match evaluation_time {
-            Some(evaluation_time) => {
-                EvaluationTime { edge: view_layout.edge(evaluation_time, before), ..evaluation_time }
-            }
-            None => EvaluationTime { at: time, edge: EdgePrecision::Exact },
-        };
         Some(ReadingContext {
-            evaluation_time: shown.at,
-            edge: shown.edge,
+            evaluation_time: time,
+            edge: evaluation_time.map_or(EdgePrecision::Exact, |resolved| view_layout.edge(resolved, before)),
             index: layout.plan.index,
             newest_event: seen.newest,
             range: self.ranges[at].range,
@@ -415,16 +417,16 @@ impl ShardReader<'_> {
                     continue;
                 }
 
-                let evaluation_time = match (group.anchor.is_before, before) {
+                let group_time = match (group.anchor.is_before, before) {
                     (false, _) => evaluation_time,
                     _ if mutations::enabled(Mutation::CurrentIncluded) => evaluation_time,
                     (true, Some(before)) => before.at,
                     (true, None) => continue,
                 };
                 match &mut memory {
-                    Some(memory) => EntityPage::open(shape, memory).read(nth, evaluation_time, self.is_caching, out),
+                    Some(memory) => EntityPage::open(shape, memory).read(nth, group_time, self.is_caching, out),
                     // Without a page, a pass over nothing yields empty windows.
-                    None => WindowPass::start(out, shape, group, CellForm::Narrow, evaluation_time, |_| false).finish(),
+                    None => WindowPass::start(out, shape, group, CellForm::Narrow, group_time, |_| false).finish(),
                 }
                 if determines_found {
                     found |= shape.longest.is_some_and(|window| out.rows(shape, Some(window)) > 0);
@@ -444,8 +446,12 @@ impl ShardReader<'_> {
         view: &ViewLayout,
         evaluation_time: EvaluationTime,
     ) -> Option<Timestamp> {
-        let max_age = view.max_age.filter(|_| evaluation_time.edge == EdgePrecision::Exact)?;
-        let newest = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
+        let max_age = view.max_age?;
+        if evaluation_time.edge != EdgePrecision::Exact {
+            return None;
+        }
+
+        let newest_per_ladder = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
             let shape = &layout.shapes[ladder];
             let entry = self.ranges[at].tables[ladder].get_bucket_mut((*bucket)?)?;
             let mut memory = self.slab.lend(&mut entry.slot);
@@ -454,7 +460,7 @@ impl ShardReader<'_> {
             // Ignore rows outside the longest window: they may be pruned at any time.
             (newest > Timestamp::MIN && page.is_in_longest_window(newest, evaluation_time.at)).then_some(newest)
         });
-        newest.max().filter(|newest| evaluation_time.at - *newest > max_age)
+        newest_per_ladder.max().filter(|newest| evaluation_time.at - *newest > max_age)
     }
 }
 
@@ -598,6 +604,7 @@ fn with_age(mut reading: FeatureReading, is_too_old: bool) -> FeatureReading {
     reading
 }
 
+/// The time that a reading reports if no evaluation time was resolved.
 fn nominal_time(as_of: AsOf) -> Timestamp {
     match as_of {
         AsOf::At(at) => at,

@@ -1,11 +1,13 @@
-//! A lookup table from key hash to range.
+//! A lookup table from key hash to range. A range contains the hashes that start with its prefix of `bits` bits.
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 
 /// Leading hash bits that index the table, which limits it to 16 KB. Finer ranges share an entry and need a search.
 const BITS_MAX: u8 = 12;
+/// The table entry for hashes that are in no range.
 const NONE: u32 = u32::MAX;
+/// The table entry for hashes whose ranges have longer prefixes than the table distinguishes.
 const SEVERAL: u32 = u32::MAX - 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +24,7 @@ pub(crate) enum RangeLookup {
 #[derive(Debug)]
 pub(crate) struct RangeLookupTable {
     bits: u8,
+    /// For each value of the leading `bits` bits: the index of a range, `NONE` or `SEVERAL`.
     places: Vec<u32>,
 }
 
@@ -41,7 +44,8 @@ impl RangeLookupTable {
             if range.bits > bits {
                 places[first] = SEVERAL;
             } else {
-                places[first..first + (1 << (bits - range.bits))].fill(index as u32);
+                let entries = 1_usize << (bits - range.bits);
+                places[first..first + entries].fill(index as u32);
             }
         }
         Self { bits, places }
@@ -57,6 +61,7 @@ impl RangeLookupTable {
     }
 }
 
+/// The leading `bits` bits of a hash.
 #[inline]
 fn place(hash: u64, bits: u8) -> usize {
     if bits == 0 { 0 } else { (hash >> (64 - u32::from(bits))) as usize }

@@ -99,7 +99,9 @@ pub(crate) struct SnapshotScan {
     head: RangeHead,
     /// The plan at the start of the scan. The range may switch to a later one before all evicted records are read.
     plan: Arc<Plan>,
+    /// Whether the scan is a delta since the base, which replaces all earlier deltas.
     replaces_deltas: bool,
+    /// The index of the last erasure that the range has passed, or 0.
     erasure: ControlIndex,
     generation: u32,
     /// The scan includes pages changed in or after this generation.
@@ -228,12 +230,13 @@ impl<'s> RangeScanner<'s> {
     /// Takes up to `most` numbers of evicted records that the scan needs. Pass their pages to
     /// [`Self::add_scan_pages`].
     pub(super) fn next_scan_records(&mut self, range: RangeId, most: usize) -> Vec<u64> {
-        let scan = self.ranges.find_range(range).and_then(|at| self.ranges[at].scan.as_mut());
-        scan.map(|scan| scan.records.split_off(scan.records.len().saturating_sub(most))).unwrap_or_default()
+        let Some(at) = self.ranges.find_range(range) else { return Vec::new() };
+        let Some(scan) = &mut self.ranges[at].scan else { return Vec::new() };
+        scan.records.split_off(scan.records.len().saturating_sub(most))
     }
 
-    /// Adds the pages of evicted records to the scan. They are folded only to the time of eviction, which a part allows
-    /// for unchanged pages.
+    /// Adds the pages of evicted records to the scan. These pages were last folded at their eviction, so they may
+    /// contain expired data, which a part allows.
     pub(super) fn add_scan_pages(&mut self, range: RangeId, records: Vec<EvictedRecord>) {
         let Some(at) = self.ranges.find_range(range) else { return };
         let RangeState { scan: Some(scan), evicted, .. } = &mut self.ranges[at] else { return };
@@ -266,14 +269,14 @@ impl RangeState {
 }
 
 impl SnapshotScan {
-    fn begin(
+    /// The generation and the offsets from which a delta starts, or `None` if the snapshot must be a base. Also forgets
+    /// the generation starts and the deletions from before that generation.
+    fn choose_delta_start(
         state: &mut RangeState,
-        positions: PartitionPositions,
-        bounds: Vec<LadderBounds>,
+        positions: &PartitionPositions,
         scope: &SnapshotScope,
-    ) -> Self {
+    ) -> Option<(u32, OffsetVector)> {
         let index = state.layout.plan.index;
-        // The generation and the offsets from which a delta starts, or `None` for a full snapshot.
         let delta_start = match scope {
             SnapshotScope::All => None,
             SnapshotScope::Since(since) => state.marks.trim_to(since),
@@ -294,11 +297,25 @@ impl SnapshotScan {
                 state.base = None;
             }
         }
+
         // A delta cannot remove a page. So if a tombstone has expired before any part stored it, a base is needed
         // (trace T7).
-        let is_dropped = |((_, table), at): (&(u32, SourceId), &Timestamp)| *at <= t_max(&positions, *table);
-        let needs_base = state.deletions.iter().any(is_dropped) && !mutations::enabled(Mutation::T7DeltaLacksDeletion);
-        let delta_start = delta_start.filter(|_| !needs_base);
+        let has_expired_tombstone =
+            state.deletions.iter().any(|((_, table), expires_at)| *expires_at <= t_max(positions, *table));
+        if has_expired_tombstone && !mutations::enabled(Mutation::T7DeltaLacksDeletion) {
+            return None;
+        }
+        delta_start
+    }
+
+    fn begin(
+        state: &mut RangeState,
+        positions: PartitionPositions,
+        bounds: Vec<LadderBounds>,
+        scope: &SnapshotScope,
+    ) -> Self {
+        let index = state.layout.plan.index;
+        let delta_start = Self::choose_delta_start(state, &positions, scope);
 
         state.generation += 1;
         state.marks.begin(state.generation, all_offsets(&positions));
@@ -307,11 +324,15 @@ impl SnapshotScan {
         }
 
         let replaces_deltas = delta_start.is_some() && matches!(scope, SnapshotScope::SinceBase(_));
-        // Generation 0 includes all pages.
-        let (from, since) = delta_start.map_or((0, None), |(from, since)| (from, Some(since)));
+        let (mut from, since) = match delta_start {
+            Some((generation, offsets)) => (generation, Some(offsets)),
+            // Generation 0 includes all pages.
+            None => (0, None),
+        };
         let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
-        let from =
-            if mutations::enabled(Mutation::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
+        if mutations::enabled(Mutation::C3DirtySincePromotion) && is_first_delta {
+            from = state.generation;
+        }
 
         let ids = ids(state, &positions, since.as_ref());
         let mut head = RangeHead { range: state.range, index, positions, since, rows: state.rows_by_view(), ids };
@@ -321,26 +342,21 @@ impl SnapshotScan {
             position.next += 1;
         }
 
-        let left = state.tables.iter().map(PageTable::len).collect();
-        let generation = state.generation;
-        let records = state.evicted.changed_since(from);
-        let pages = Vec::new();
-        let leaving = Vec::new();
         Self {
             erasure: state.layout.plan.erasures.last_passed(&all_offsets(&head.positions)),
             head,
             plan: Arc::clone(&state.layout.plan),
             replaces_deltas,
-            generation,
+            generation: state.generation,
             from,
             bounds,
-            left,
+            left: state.tables.iter().map(PageTable::len).collect(),
             ladder: 0,
             bucket: 0,
-            pages,
-            records,
+            pages: Vec::new(),
+            records: state.evicted.changed_since(from),
             bytes: 0,
-            leaving,
+            leaving: Vec::new(),
         }
     }
 
@@ -362,9 +378,10 @@ impl SnapshotScan {
         entry: &mut PageEntry,
         slab: &mut PageSlab,
     ) {
-        // If no pages are left, the ladders may belong to a later plan and the marks to a later scan.
-        let is_left = self.left.get(ladder).is_some_and(|left| *left > 0);
-        if is_left && !entry.mark.is_visited(self.generation) {
+        // Check the count first. After the scan has visited all pages, the range may switch plans or start another
+        // scan, and then neither `ladder` nor the page's mark is meaningful here.
+        let has_unvisited = self.left.get(ladder).is_some_and(|left| *left > 0);
+        if has_unvisited && !entry.mark.is_visited(self.generation) {
             self.visit(ladder, layout, entry, slab);
             self.left[ladder] -= 1;
         }
@@ -398,7 +415,8 @@ impl SnapshotScan {
                 let page_words = slab.words(occupied.get().slot).len();
                 let before = self.bytes;
                 let is_empty = self.visit(self.ladder, layout, occupied.get_mut(), slab);
-                if is_empty || self.bytes > before {
+                let was_encoded = self.bytes > before;
+                if is_empty || was_encoded {
                     spent += page_words;
                 }
                 if is_empty {

@@ -2,7 +2,7 @@
 //! data. A slot holds the words and refers to the heap data.
 //!
 //! There are eight size classes per doubling, so a slot wastes at most an eighth. Slots of one class share chunks, so a
-//! page needs no allocation of its own. A chunk that all pages have outgrown goes back to the allocator, for any class.
+//! page needs no allocation of its own. An empty chunk goes back to the global allocator.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -16,7 +16,7 @@ const STEPS: usize = 8;
 /// The size of a chunk in words; a larger slot has a chunk of its own. Chunks grow with the slab, so that a rarely used
 /// class costs little in a small slab, and a large slab has few chunks.
 const CHUNK_WORDS: RangeInclusive<usize> = 512..=8192;
-/// A new chunk has about this fraction of the words in use.
+/// The size of a new chunk is about the words in use divided by this number.
 const CHUNK_SHARE: usize = 128;
 /// Below this many words a growing page gets an eighth extra, because small pages grow row by row.
 const OVERALLOCATE_BELOW: usize = 2048;
@@ -93,9 +93,11 @@ impl PageSlab {
         SlabSlot { class: class as u16, start, chunk: number, heap: NO_HEAP }
     }
 
+    /// Allocates a chunk of free slots for a class, and returns its number.
     fn open_chunk(&mut self, class: usize) -> u32 {
         let words = words_of(class);
-        let count = ((self.used_words / CHUNK_SHARE).clamp(*CHUNK_WORDS.start(), *CHUNK_WORDS.end()) / words).max(1);
+        let chunk_words = (self.used_words / CHUNK_SHARE).clamp(*CHUNK_WORDS.start(), *CHUNK_WORDS.end());
+        let count = (chunk_words / words).max(1);
         let number = self.free_chunks.pop().unwrap_or_else(|| {
             self.chunks.push(Box::default());
             self.usage.push(ChunkUsage::default());
@@ -262,18 +264,18 @@ impl PageMemory for SlotGuard<'_> {
     fn resize(&mut self, words: usize) {
         let old = *self.slot;
         let growing = words > self.to - self.from;
-        let generous = if growing && words < OVERALLOCATE_BELOW { words + words / STEPS } else { words };
-        if class_of(generous) == usize::from(old.class) {
+        let capacity = if growing && words < OVERALLOCATE_BELOW { words + words / STEPS } else { words };
+        if class_of(capacity) == usize::from(old.class) {
             return;
         }
 
-        let new = self.slab.allocate(generous);
+        let new = self.slab.allocate(capacity);
         let (from, to) = span(new);
         let copied = (to - from).min(self.to - self.from);
         let mut chunk = self.slab.take(new);
         chunk[from..from + copied].copy_from_slice(&self.chunk[self.from..self.from + copied]);
-        let before = std::mem::replace(&mut self.chunk, chunk);
-        self.slab.put(old, before);
+        let old_chunk = std::mem::replace(&mut self.chunk, chunk);
+        self.slab.put(old, old_chunk);
 
         // The heap data does not move.
         self.slab.free(SlabSlot { heap: NO_HEAP, ..old });

@@ -97,11 +97,11 @@ impl Shard {
         // Folding changes pages, so a running scan must capture them first.
         self.ranges[at].complete_scan(&mut self.slab);
         let layout = Arc::clone(&self.ranges[at].layout);
-        let view = &layout.views[view];
+        let ladders = layout.views[view].ladders.clone();
         layout.bounds(self.frontiers.clocks(self.ranges[at].frontier), &mut self.scratch.bounds);
 
         let mut entries = Vec::new();
-        for ladder in view.ladders.clone() {
+        for ladder in ladders {
             let bounds = &self.scratch.bounds[ladder];
             let leaving = &mut self.scratch.leaving;
             self.ranges[at].sweep(ladder, bounds, &mut self.slab, leaving);
@@ -109,9 +109,9 @@ impl Shard {
         }
 
         // Compare keys only on a hash collision, which is rare.
-        entries.sort_unstable_by(|(a, left), (b, right)| {
+        entries.sort_unstable_by(|(a, a_ladder), (b, b_ladder)| {
             let key = |entry: &PageEntry, ladder: usize| key_in(&layout.shapes[ladder], self.slab.words(entry.slot));
-            a.hash.cmp(&b.hash).then_with(|| key(a, *left).cmp(&key(b, *right))).then(left.cmp(right))
+            a.hash.cmp(&b.hash).then_with(|| key(a, *a_ladder).cmp(&key(b, *b_ladder))).then(a_ladder.cmp(b_ladder))
         });
 
         let mut bytes = Vec::new();

@@ -25,8 +25,11 @@ impl Shard {
     /// Splits the range of which `child` is a part, if the shard has one. A running snapshot scan of that range is
     /// discarded.
     pub fn split_for(&mut self, child: RangeId) {
-        let parent = self.ranges.search(KeyHash(child.prefix)).filter(|at| self.ranges[*at].range.bits < child.bits);
-        let Some(at) = parent else { return };
+        let Some(at) = self.ranges.search(KeyHash(child.prefix)) else { return };
+        let is_already_split = self.ranges[at].range.bits >= child.bits;
+        if is_already_split {
+            return;
+        }
         let parent = self.ranges.remove(at);
         let positions = self.frontiers.positions(parent.frontier).clone();
 

@@ -37,9 +37,11 @@ use crate::window::{LadderBounds, LadderShape};
 impl Shard {
     /// Activates `plan` at `at` for all ranges with an older index, and for ranges added later.
     ///
-    /// A range that is already past `at` advanced without a lease, and its columns lack rows that the plan counts. It
-    /// is removed and returned, and must be restored from its snapshot (protocol B, rule 6). So is one whose backfill
-    /// is not complete at the switch (trace G2).
+    /// Removes and returns the ranges that cannot switch, which must be restored from their snapshots:
+    /// - A range that is already past `at`. The new columns would lack the rows that it has applied since then.
+    /// - A range whose backfill is not complete.
+    ///
+    /// See rule 6 of protocol B and trace G2 in `docs/internals/protocols.md`.
     #[must_use = "a removed range must no longer be fed"]
     pub fn switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
         let removed = self.begin_switch(plan, at);
@@ -70,24 +72,32 @@ impl Shard {
         let old = &self.ranges[at].layout;
         let new = self.layout_of(Arc::clone(plan));
 
-        old.plan.served_views().zip(&old.views).all(|(before, old_view)| {
-            let Some(at) = new.view(old_view.id) else { return false };
-            let Some((after, _)) = new.plan.view_of_rows(at) else { return false };
-            let first = new.views[at].ladders.start;
-            old_view.ladders.clone().enumerate().all(|(ladder, from)| {
-                let retained = after.ladders.get(ladder).and_then(|_| ancestor(before, after, ladder));
-                retained.is_some_and(|(old_ladder, map)| {
-                    old_ladder == ladder && map.is_identity(&old.shapes[from], &new.shapes[first + ladder])
-                })
-            })
-        })
+        for (before, old_view) in old.plan.served_views().zip(&old.views) {
+            let Some(new_view) = new.view(old_view.id) else { return false };
+            let Some((after, _)) = new.plan.view_of_rows(new_view) else { return false };
+            let old_shapes = &old.shapes[old_view.ladders.clone()];
+            let new_shapes = &new.shapes[new.views[new_view].ladders.clone()];
+
+            // Each ladder must stay at the same index in its view, with the same columns.
+            for (ladder, old_shape) in old_shapes.iter().enumerate() {
+                let Some(new_shape) = new_shapes.get(ladder) else { return false };
+                let Some((old_ladder, columns)) = ancestor(before, after, ladder) else { return false };
+                if old_ladder != ladder || !columns.is_identity(old_shape, new_shape) {
+                    return false;
+                }
+            }
+        }
+        true
     }
 
     /// Whether a range cannot switch to the plan `newer`, which is active from `at` on: the range has already applied
     /// later rows under its older plan, or lacks rows of a backfill.
     fn is_unfit(&self, range: RangeId, newer: &Plan, at: &OffsetVector) -> bool {
         let is_older = self.index(range).is_some_and(|index| index < newer.index);
-        let Some(positions) = self.positions(range).filter(|_| is_older) else { return false };
+        if !is_older {
+            return false;
+        }
+        let Some(positions) = self.positions(range) else { return false };
         let is_past = !at.covers(&offsets(positions)) && !mutations::enabled(Mutation::B7NoRestore);
         let is_incomplete = !all_offsets(positions).covers(&newer.backfills.required);
         is_past || (is_incomplete && !mutations::enabled(Mutation::G2IncompleteReplica))
@@ -116,7 +126,7 @@ impl Shard {
             layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
             switch_state(state, &mut self.slab, layout, &bounds);
             if has_backfills {
-                // Advancing to the same positions moves those of ended backfills to their ends.
+                // The log positions do not change, but `advance_to` also moves each ended backfill to its end.
                 let positions = self.frontiers.positions(state.frontier).clone();
                 self.advance_to(range, &positions);
             }
@@ -135,8 +145,9 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     state.hot_keys = HotKeyTracker::default();
     state.tails.clear();
     // A backfill that has ended without a switch was cancelled, so drop the event ids of its prepared views.
-    let backfill = old.plan.backfill();
-    if let Some(backfill) = backfill.filter(|backfill| !new.plan.backfills.has_switched(backfill.index)) {
+    if let Some(backfill) = old.plan.backfill()
+        && !new.plan.backfills.has_switched(backfill.index)
+    {
         for view in &backfill.views {
             state.ids.remove_view(view.id);
         }
@@ -223,6 +234,7 @@ fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Colu
     Some((from, ColumnRemap(new.ladders[index].columns.iter().map(column_of).collect())))
 }
 
+/// Converts pages from the shape `before` to the shape `after`.
 fn move_pages(
     mut pages: PageTable,
     slab: &mut PageSlab,

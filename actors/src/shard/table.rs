@@ -108,14 +108,16 @@ impl ShardReader<'_> {
         let time = match as_of {
             AsOf::At(time) => time,
             AsOf::Now { clock } if table.is_dated => clock,
-            // The clock of the loader may be ahead (trace T18).
+            // An undated table always shows its newest version, even if the loader's clock is ahead (trace T18).
             AsOf::Now { clock } => page.as_ref().map_or(clock, |page| clock.max(page.newest())),
         };
 
         // For a table, `slack` is its `keep` setting: how long replaced versions are retained.
         let is_before_keep = time < t_max - shape.slack;
-        let in_force = page.as_ref().and_then(|page| page.version_at(time));
-        let in_force = in_force.filter(|_| !(is_before_keep && enabled(Mutation::J7LimitOfWholeTable)));
+        let mut in_force = page.as_ref().and_then(|page| page.version_at(time));
+        if is_before_keep && enabled(Mutation::J7LimitOfWholeTable) {
+            in_force = None;
+        }
         // A missing version may have been dropped, either by retention or by the limit on versions per row.
         let is_full = || page.as_ref().is_some_and(|page| page.limited_versions(table, t_max) >= ROW_VERSIONS_MAX);
         let is_unknown = in_force.is_none() && (is_before_keep || is_full());
@@ -172,14 +174,22 @@ impl TableRowReader<'_> {
     fn table_place(&self, TableSection { view, range, end }: TableSection) -> Option<TablePlace> {
         let at = self.ranges.find_range(range)?;
         let state = &self.ranges[at];
-        let view = &state.layout.views[state.layout.view(view)?];
-        let partition = PartitionId::of_table(view.source);
+        let view_layout = &state.layout.views[state.layout.view(view)?];
+        let partition = PartitionId::of_table(view_layout.source);
         let positions = self.frontiers.positions(state.frontier);
-        let backfill = state.layout.plan.backfill().filter(|backfill| backfill.prepares(view.id));
+
+        let applied = positions.get(&partition).map_or(0, |position| position.next);
+        if applied < end {
+            return None;
+        }
         // A backfill that is building this view has a cursor until it has caught up.
-        let is_behind = positions.get(&partition).map_or(0, |position| position.next) < end
-            || backfill.is_some_and(|backfill| backfill.cursor(partition, positions).is_some());
-        (!is_behind).then_some(TablePlace { at, ladder: view.ladders.start, source: view.source })
+        if let Some(backfill) = state.layout.plan.backfill()
+            && backfill.prepares(view_layout.id)
+            && backfill.cursor(partition, positions).is_some()
+        {
+            return None;
+        }
+        Some(TablePlace { at, ladder: view_layout.ladders.start, source: view_layout.source })
     }
 
     /// The hashes of the rows of a table, in any order, without reading a page. A few may belong to another table.

@@ -33,21 +33,28 @@ impl RowTranslation {
     /// The translation for rows of control index `index`; `None` if the ladder was added later.
     pub(crate) fn new(old: &ViewPlan, index: ControlIndex, new: &ViewPlan, ladder: &LadderPlan) -> Option<Self> {
         // The first column counts the rows, and is as old as the ladder.
-        let existed = ladder.columns.first().is_some_and(|rows| rows.since <= index);
-        let known = |measure: usize| old.measures.iter().position(|other| other.id == new.measures[measure].id);
-        let begun = || ladder.columns.iter().enumerate().filter(|(_, column)| column.since <= index);
-        let columns = begun().fold(0, |bits, (column, _)| bits | 1 << column);
-        let mut measures: Vec<(usize, usize)> =
-            begun().filter_map(|(_, column)| known(column.measure).map(|old| (old, column.measure))).collect();
-        measures.sort_unstable_by_key(|(_, new)| *new);
+        if ladder.columns.first()?.since > index {
+            return None;
+        }
+
+        let mut columns = 0_u64;
+        let mut measures = Vec::new();
+        for (number, column) in ladder.columns.iter().enumerate().filter(|(_, column)| column.since <= index) {
+            columns |= 1 << number;
+            let id = new.measures[column.measure].id;
+            if let Some(old_measure) = old.measures.iter().position(|measure| measure.id == id) {
+                measures.push((old_measure, column.measure));
+            }
+        }
+        measures.sort_unstable_by_key(|(_, new_measure)| *new_measure);
         measures.dedup();
-        existed.then_some(Self { measures, columns })
+        Some(Self { measures, columns })
     }
 
     /// Returns the translated header and writes the numbers and texts to `values`.
     pub(crate) fn row(&self, old: &ViewPlan, row: &Row<'_>, values: &mut TranslatedValues) -> RowHead {
         // Bit m of `present` is set if the row counts for measure m, and bit m of `bad` if its value is invalid.
-        let bit = |bits: u64, measure: usize| bits >> measure & 1;
+        let bit = |bits: u64, measure: usize| (bits >> measure) & 1;
         let has_number = |measure: usize| {
             bit(row.head.present & !row.head.bad, measure) == 1 && old.measures[measure].value.is_some()
         };
@@ -88,8 +95,7 @@ pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Opt
         let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);
         let id = prepared_by.map_or(view.id, |backfill| backfill.served_id(view));
         let (at, target) = new.served_views().enumerate().find(|(_, other)| other.id == id)?;
-        // A ladder that a backfill built gets its rows only from the backfill's prepared views, which feed no other
-        // ladders.
+        // A prepared view feeds only the ladders that its backfill built, and a served view feeds only the others.
         let is_fed = |ladder: &LadderPlan| {
             let is_backfilled =
                 old.backfill().is_some() && ladder.columns.first().is_some_and(|column| column.since == old.index);

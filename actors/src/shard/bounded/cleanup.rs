@@ -36,10 +36,8 @@ enum CleanupStage {
     #[default]
     Idle,
     /// Checks the evicted records: the remaining `hashes` of the current range, then the remaining `ranges`.
-    Reading {
-        ranges: Vec<RangeId>,
-        hashes: Vec<KeyHash>,
-    },
+    Reading { ranges: Vec<RangeId>, hashes: Vec<KeyHash> },
+    /// Copies the remaining records to new storage.
     Copying,
 }
 
@@ -56,18 +54,20 @@ impl BoundedShard {
         match &mut cleanup.stage {
             CleanupStage::Idle if cleanup.erasure >= erasure => return Ok(CleanupProgress::Done),
             CleanupStage::Idle if !shard.ranges.has_switched_to(erasure) => return Ok(CleanupProgress::Waiting),
+            // The store has never had a record, so there is nothing to clean.
             CleanupStage::Idle if !shard.records.has_ever_evicted() => cleanup.erasure = erasure,
             CleanupStage::Idle => {
                 let stage = CleanupStage::Reading { ranges: shard.ranges().collect(), hashes: Vec::new() };
                 *cleanup = EvictionCleanup { erasure, stage };
             }
             CleanupStage::Reading { hashes, .. } if !hashes.is_empty() => {
-                let numbers =
-                    shard.ranges.evicted_records(hashes.drain(hashes.len().saturating_sub(RELOAD_BATCH_MAX)..));
+                let batch_start = hashes.len().saturating_sub(RELOAD_BATCH_MAX);
+                let numbers = shard.ranges.evicted_records(hashes.drain(batch_start..));
                 let mut records = self.read(&numbers)?;
                 records.retain(|record| self.shard.ranges.has_erased_page(record));
                 self.shard.evictor().reload(records).map_err(io::Error::other)?;
             }
+            // The current range is done. Start the next one, or delete the obsolete records after the last.
             CleanupStage::Reading { ranges, hashes } => match ranges.pop() {
                 Some(range) => *hashes = shard.ranges.evicted_before(range, cleanup.erasure),
                 None if shard.ranges.is_scanning_records() => return Ok(CleanupProgress::Waiting),

@@ -42,7 +42,8 @@ jobs:
       # `packages` tests the output of `release`. `kubernetes` needs a cluster, see docs/internals/tests.md.
       - id: list
         run: |
-          names=$(.ci/test --full --list | grep -vxE 'setup|build|release|packages|kubernetes' | xargs -n 4)
+          stages=$(.ci/test --full --list)
+          names=$(grep -vxE 'setup|build|release|packages|kubernetes' <<< "$stages" | xargs -n 4)
           echo "names=$(jq -cnR '[inputs, "release packages"]' <<< "$names")" >> "$GITHUB_OUTPUT"
 
   full:

@@ -62,6 +62,7 @@ impl MultipartUpload {
             Err(_elapsed) => PutOutcome::Unknown,
         }
     }
+
     /// Logs a failure from before the completion. The object cannot have been written, so a retry is safe.
     fn not_written(&self, failure: &S3Failure) -> PutOutcome {
         self.store.failure_log.log(&self.name, failure, "a multipart upload was aborted");

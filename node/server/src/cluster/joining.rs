@@ -78,21 +78,28 @@ pub async fn prepare(
 
     loop {
         let leases = StoredLeases::load(&**store).await;
-        let (own, others): (Vec<_>, Vec<_>) =
-            leases.candidates().into_iter().partition(|holder| holder.node == members.node());
-        // A second installation with the same node names would take the leases of the first, which would then stop. So
-        // wait while other nodes seem to use the store, no seed is in a cluster, and a process with this node's name is
-        // running.
-        let is_in_use = match own.last().filter(|_| !others.is_empty()) {
-            Some(own) => members.joined_seed().await.is_none() && leases.confirm(&**store, *own).await,
-            None => false,
-        };
-        if !is_in_use {
+        if !is_name_in_use(members, &**store, &leases).await {
             members.prepare_join(store.location(), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
             return Ok(task);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether another installation seems to use the store, and has a running node with this node's name. Starting would
+/// take over the lease of that node, which would then stop.
+async fn is_name_in_use(members: &ClusterMembers, store: &dyn ObjectStore, leases: &StoredLeases) -> bool {
+    let (same_name, other_names): (Vec<_>, Vec<_>) =
+        leases.candidates().into_iter().partition(|holder| holder.node == members.node());
+    let Some(&newest) = same_name.last() else { return false };
+    if other_names.is_empty() {
+        return false;
+    }
+    // If a seed is a member of a cluster, this node is joining that cluster, and is no second installation.
+    if members.joined_seed().await.is_some() {
+        return false;
+    }
+    leases.confirm(store, newest).await
 }
 
 /// Stores the name of the node as soon as the cluster's format level (the version of what nodes may write) allows it.
@@ -122,17 +129,15 @@ async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectS
         let unknown: BTreeSet<Incarnation> =
             leases.candidates().difference(&silent).copied().filter(is_unknown).collect();
 
+        let still_unknown = || unknown.intersection(&previously_unknown).copied();
+        let probes = join_all(still_unknown().map(|holder| leases.confirm(&*store, holder))).await;
         let mut names = Vec::new();
-        let answers =
-            join_all(unknown.intersection(&previously_unknown).map(|holder| leases.confirm(&*store, *holder))).await;
-        for (holder, has_answered) in unknown.intersection(&previously_unknown).zip(answers) {
-            if !has_answered {
-                silent.insert(*holder);
-                continue;
+        for (holder, is_running) in still_unknown().zip(probes) {
+            if is_running {
+                names.push(display_name(&*store, holder).await);
+            } else {
+                silent.insert(holder);
             }
-            let stored = try_get(&*store, &ObjectKey::NodeName(holder.node), None).await.unwrap_or_default();
-            let name = stored.and_then(|object| codec::decode(&object.bytes).ok());
-            names.push(name.map_or_else(|| format!("the node with the id {}", holder.node.0), |NodeName(name)| name));
         }
 
         names.sort();
@@ -150,6 +155,16 @@ async fn report_unreachable(members: Arc<ClusterMembers>, store: Arc<dyn ObjectS
         previously_unknown = unknown;
         tokio::time::sleep(LISTING_INTERVAL).await;
     }
+}
+
+/// The stored name of the holder's node, or a description with its id if the name cannot be read.
+async fn display_name(store: &dyn ObjectStore, holder: Incarnation) -> String {
+    if let Ok(Some(object)) = try_get(store, &ObjectKey::NodeName(holder.node), None).await
+        && let Ok(NodeName(name)) = codec::decode(&object.bytes)
+    {
+        return name;
+    }
+    format!("the node with the id {}", holder.node.0)
 }
 
 /// Whether a node has started in this store before.

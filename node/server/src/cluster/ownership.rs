@@ -1,4 +1,5 @@
-//! The ownership task: a thread that runs the range controller (PROTOCOLS B, C and F) and performs its effects.
+//! The ownership task: a thread that runs the range controller, a state machine without I/O, and performs the actions
+//! (*effects*) that it requests. Sections B, C and F of docs/internals/protocols.md specify the controller.
 //!
 //! Keys are hashed into *ranges*. Each range has a *manifest* in the object store, which names its owner and its
 //! snapshot. An *incarnation* (one run of a node's process) may write for its ranges only while it holds a valid
@@ -108,8 +109,8 @@ pub enum OwnershipTaskError {
 /// Returns the earliest offsets of the partitions of a plan's sources.
 pub type EarliestOffsetsFn = dyn Fn(&Plan) -> Result<OffsetVector, LogError> + Send + Sync;
 
-/// Returns an upper bound for the times of the deleted events before these offsets, for each source that has such
-/// events. Empty unless the cluster is new.
+/// Takes the earliest offsets that the log still has. For each source whose older events were deleted, returns an upper
+/// bound for the times of those events. The result is empty unless the cluster is new.
 pub type NewestDeletedFn =
     dyn Fn(&Plan, &OffsetVector) -> Result<BTreeMap<SourceId, Timestamp>, LogError> + Send + Sync;
 
@@ -130,6 +131,7 @@ pub struct OwnershipSettings {
     pub definitions: DefinitionSet,
     /// The control log as it was read during startup; `None` if the store has no cluster.
     pub stored_log: Option<StoredControlLog>,
+    /// The record of the previous start, which shows whether the definitions file was edited since.
     pub last_start: Option<LastStart>,
     /// Set if the node starts while the brokers are unreachable. The node claims no range until it has reached the log.
     pub awaited_log: Option<Arc<IngestProgress>>,
@@ -194,6 +196,7 @@ struct PublishedState {
     replicas: PublishedReplicas,
     counters: Arc<OwnershipCounters>,
     placement: Arc<ArcSwap<Placement>>,
+    /// Why the incarnation has ended; `None` while it runs.
     ended: watch::Sender<Option<String>>,
 }
 
@@ -292,6 +295,8 @@ pub struct StoredSnapshot {
     pub parts: Vec<Arc<[u8]>>,
 }
 
+/// An input of the event loop. Most variants come from a method of `OwnershipHandle`, which awaits the result on
+/// `done`.
 enum TaskInput {
     Reply(StoreReply),
     Commit {
@@ -459,7 +464,7 @@ pub async fn start(
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let liveness_check = Arc::new(OnceLock::new());
     let thread_check = Arc::clone(&liveness_check);
-    let (started_sender, started) = oneshot::channel();
+    let (started_sender, started_receiver) = oneshot::channel();
     let (inputs, received) = sync_channel(INPUTS_MAX);
     let published = PublishedState::default();
     let ownership =
@@ -485,7 +490,7 @@ pub async fn start(
     })?;
 
     let ownership_task = OwnershipTask { ownership, liveness_check, thread };
-    match started.await {
+    match started_receiver.await {
         Ok(started) => Ok((started?, ownership_task)),
         Err(_) => Err(std::io::Error::other(tasks::fatal_failure().await).into()),
     }

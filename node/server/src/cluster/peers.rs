@@ -117,6 +117,7 @@ pub struct ClusterMembers {
     /// Separate streams, so that other messages do not queue behind rows.
     feeds: PeerLinks,
     read_client: Arc<PeerReadClient>,
+    /// The handler of other nodes' requests, which is set when this node has started.
     requests: AttachedNode,
     serving: Arc<Mutex<ServingState>>,
     /// Taken when the incarnation joins.
@@ -387,10 +388,11 @@ impl ClusterMembers {
         // The lock keeps an older heartbeat from overtaking a newer one.
         let mut schedule = self.heartbeats.lock();
         let heartbeat = self.heartbeat(me);
-        let change = self.membership.record_heartbeat(heartbeat.clone());
-        // A starting node sends every heartbeat to all peers, because they may not know the node yet. `Role`, which
-        // normally means that more than the offsets has changed, has that effect.
-        let change = if heartbeat.serves { change } else { HeartbeatChange::Role };
+        let mut change = self.membership.record_heartbeat(heartbeat.clone());
+        if !heartbeat.serves {
+            // Peers may not know a starting node yet. Declare a change of its role, because that is sent to all peers.
+            change = HeartbeatChange::Role;
+        }
         for node in schedule.recipients(me.node, self.membership.liveness(), change) {
             self.links.send(node, PeerMessage::Heartbeat(heartbeat.clone()));
         }

@@ -87,10 +87,11 @@ impl ReplicaContext {
             }
             ReplicaCommand::Attach { id, positions } => {
                 self.readers.broadcast(|| ReaderCommand::Attach(positions.clone()));
-                for (_, ranges) in self.router.by_shard(&positions.into_keys().collect()) {
+                let attached = positions.into_keys().collect();
+                for (_, shard_ranges) in self.router.by_shard(&attached) {
                     let context = Arc::clone(&self);
                     running.spawn(async move {
-                        let ranges = context.catch_up(ranges.into_iter().collect()).await;
+                        let ranges = context.catch_up(shard_ranges.into_iter().collect()).await;
                         Some(ReplicaEvent::CaughtUp { id, ranges })
                     });
                 }

@@ -66,6 +66,14 @@ enum SnapshotAttemptError {
 }
 
 impl SnapshotAttemptError {
+    /// Whether the range has moved to another node, or is moving.
+    fn is_due_to_transfer(&self) -> bool {
+        matches!(
+            self,
+            Self::Durable(SnapshotCommitError::Lost(_) | SnapshotCommitError::Refused(CommitError::NotOwner(_)))
+        )
+    }
+
     /// Whether the failure is normal and needs no warning: a shard restart, a slow start, a write that is still in
     /// flight, or a definitions change during the attempt.
     fn is_expected(&self) -> bool {
@@ -81,7 +89,7 @@ impl SnapshotAttemptError {
     }
 }
 
-/// Snapshot counters for status and metrics.
+/// Snapshot counters for status and metrics. `SnapshotStats` describes the fields.
 #[derive(Debug, Default)]
 pub struct SnapshotCounters {
     bases: AtomicU64,
@@ -212,32 +220,21 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
                 scheduler.lock().set_ranges(clock::monotonic(), applied(), &ranges);
             }
             Some(ended) = attempts.join_next() => {
-                let (range, done) = ended?;
+                let (range, result) = ended?;
                 let now = clock::monotonic();
-                // A range that was or is being transferred is snapshotted by its new owner.
-                let is_gone = context.ownership.owned().of(range).is_none()
-                    || matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Lost(_))));
-                let is_leaving =
-                    matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Refused(CommitError::NotOwner(_)))));
-                if let Err(error) = &done && !is_gone && !is_leaving {
-                    context.durability.failed.fetch_add(1, Ordering::Relaxed);
-                    if error.is_expected() {
-                        tracing::debug!(%range, %error, "the snapshot of a range is repeated");
-                    } else if now - last_warning >= WARN_INTERVAL {
-                        last_warning = now;
-                        tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
-                    }
+                if let Err(error) = &result {
+                    context.report_failure(range, error, now, &mut last_warning);
                 }
                 let mut scheduler = scheduler.lock();
-                match done {
+                match result {
                     Ok(AttemptOutcome::Idle) => scheduler.finish_idle(now, range),
-                    done => scheduler.finish(now, range, done.is_ok()),
+                    _ => scheduler.finish(now, range, result.is_ok()),
                 }
             }
         }
 
         let now = clock::monotonic();
-        let applied = applied();
+        let applied_records = applied();
         let mut scheduler = scheduler.lock();
         if context.ownership.take_snapshot_request() {
             scheduler.make_all_due(now);
@@ -246,26 +243,51 @@ async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
         // `affordable` lowers the limit on a node with little memory.
         while context.ownership.is_leased()
             && attempts.len() < affordable(SNAPSHOT_SCANS_MAX)
-            && let Some(range) = scheduler.begin(now, applied)
+            && let Some(range) = scheduler.begin(now, applied_records)
         {
             let context = context.clone();
             attempts.spawn(async move { (range, context.snapshot_range(range).await) });
         }
 
-        let alarm = scheduler.is_overdue(now);
-        context.durability.oldest.store(scheduler.oldest(now).0, Ordering::Relaxed);
-        let previous_alarm = context.durability.alarm.swap(alarm, Ordering::Relaxed);
-        if alarm != previous_alarm {
-            if alarm {
-                tracing::error!("no snapshots for three intervals; check the object store; reads and ingest continue");
-            } else {
-                tracing::info!("snapshots are written again");
-            }
-        }
+        context.publish_age(&scheduler, now);
     }
 }
 
 impl SnapshotContext {
+    /// Counts and logs a failed attempt.
+    fn report_failure(
+        &self,
+        range: RangeId,
+        error: &SnapshotAttemptError,
+        now: MonotonicTime,
+        last_warning: &mut MonotonicTime,
+    ) {
+        // A range that was or is being transferred is snapshotted by its new owner.
+        if self.ownership.owned().of(range).is_none() || error.is_due_to_transfer() {
+            return;
+        }
+
+        self.durability.failed.fetch_add(1, Ordering::Relaxed);
+        if error.is_expected() {
+            tracing::debug!(%range, %error, "the snapshot of a range is repeated");
+        } else if now - *last_warning >= WARN_INTERVAL {
+            *last_warning = now;
+            tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
+        }
+    }
+
+    /// Publishes the age of the oldest snapshot, and logs when the alarm about it begins or ends.
+    fn publish_age(&self, scheduler: &SnapshotScheduler, now: MonotonicTime) {
+        let is_overdue = scheduler.is_overdue(now);
+        self.durability.oldest.store(scheduler.oldest(now).0, Ordering::Relaxed);
+        let was_overdue = self.durability.alarm.swap(is_overdue, Ordering::Relaxed);
+        if is_overdue && !was_overdue {
+            tracing::error!("no snapshots for three intervals; check the object store; reads and ingest continue");
+        } else if was_overdue && !is_overdue {
+            tracing::info!("snapshots are written again");
+        }
+    }
+
     async fn snapshot_range(&self, range: RangeId) -> Result<AttemptOutcome, SnapshotAttemptError> {
         let Some(manifest) = self.ownership.owned().of(range) else {
             return Err(SnapshotCommitError::Lost(range).into());
@@ -285,11 +307,11 @@ impl SnapshotContext {
             .await
             .map_err(|_| SnapshotAttemptError::ShardRestarting)?
             .ok_or(SnapshotAttemptError::ShardRestarting)?;
-        // Record the latest erasure (a requested deletion of keys) whose offsets the snapshot has reached. The start
-        // offsets are added because a shard has no position in an empty partition, which may begin at any offset.
-        if let Some(plan) = self.router.plans.history().plan(scanned.head().index) {
-            scanned.erasure =
-                plan.erasures.last_passed(&self.progress.with_starts(all_offsets(&scanned.head().positions)));
+        // Record the latest erasure (a requested deletion of keys) whose offsets the snapshot has reached.
+        if let Some(scanned_plan) = self.router.plans.history().plan(scanned.head().index) {
+            // A shard has no position in an empty partition, so the partition's start offset is used.
+            let reached = self.progress.with_starts(all_offsets(&scanned.head().positions));
+            scanned.erasure = scanned_plan.erasures.last_passed(&reached);
         }
         let is_delta = scanned.head().since.is_some();
 

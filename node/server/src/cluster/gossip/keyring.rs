@@ -37,13 +37,16 @@ impl ClusterKeyring {
     /// Parses base64 keys, separated by commas or line breaks. With `file:PATH`, reads them from that file and reloads
     /// them when it changes.
     pub fn load(setting: &str) -> anyhow::Result<Self> {
-        let key = |(at, key): (usize, &str)| {
-            let bytes = BASE64_STANDARD.decode(key.trim()).map_err(|_| ClusterKeyError(at + 1))?;
-            XChaCha20Poly1305::new_from_slice(&bytes).map_err(|_| ClusterKeyError(at + 1))
-        };
-        let keys =
-            move |text: &str| Ok(text.trim().split([',', '\n']).enumerate().map(key).collect::<Result<_, _>>()?);
-        Ok(Self { keys: ReloadedValue::secret(setting, keys)?, loss: None })
+        Ok(Self { keys: ReloadedValue::secret(setting, Self::parse_keys)?, loss: None })
+    }
+
+    fn parse_keys(text: &str) -> anyhow::Result<Vec<XChaCha20Poly1305>> {
+        let mut keys = Vec::new();
+        for (index, encoded) in text.trim().split([',', '\n']).enumerate() {
+            let bytes = BASE64_STANDARD.decode(encoded.trim()).map_err(|_| ClusterKeyError(index + 1))?;
+            keys.push(XChaCha20Poly1305::new_from_slice(&bytes).map_err(|_| ClusterKeyError(index + 1))?);
+        }
+        Ok(keys)
     }
 
     /// Generates a key in the format of [`Self::load`].

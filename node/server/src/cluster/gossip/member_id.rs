@@ -25,6 +25,7 @@ impl foca::Identity for MemberId {
         self.address
     }
 
+    /// Of two members with the same address, the newer one wins. `boot` rises with each start of a node.
     fn win_addr_conflict(&self, other: &Self) -> bool {
         (self.incarnation.boot, self.rejoins) > (other.incarnation.boot, other.rejoins)
     }

@@ -82,11 +82,7 @@ impl GossipLoop {
             watched.mark_iteration();
             self.announce();
             self.receive(&mut buffer);
-            while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= Instant::now()) {
-                let timer = timer.remove();
-                let result = self.foca.handle_timer(timer, &mut self.runtime);
-                self.flush_effects(result);
-            }
+            self.fire_due_timers();
             self.notify_listener();
         }
 
@@ -94,13 +90,25 @@ impl GossipLoop {
         self.flush_effects(result);
     }
 
+    fn fire_due_timers(&mut self) {
+        while let Some(first) = self.timers.first_entry() {
+            let (due, _) = *first.key();
+            if due > Instant::now() {
+                return;
+            }
+            let timer = first.remove();
+            let result = self.foca.handle_timer(timer, &mut self.runtime);
+            self.flush_effects(result);
+        }
+    }
+
     /// Waits for a datagram, but not past the next timer.
     fn receive(&mut self, buffer: &mut [u8]) {
-        let due = self
-            .timers
-            .first_key_value()
-            .map_or(WAIT_MAX, |((due, _), _)| due.saturating_duration_since(Instant::now()));
-        let wait = due.clamp(Duration::from_millis(1), WAIT_MAX);
+        let until_next_timer = match self.timers.keys().next() {
+            Some((due, _)) => due.saturating_duration_since(Instant::now()),
+            None => WAIT_MAX,
+        };
+        let wait = until_next_timer.clamp(Duration::from_millis(1), WAIT_MAX);
 
         let received =
             self.settings.socket.set_read_timeout(Some(wait)).and_then(|()| self.settings.socket.recv(buffer));

@@ -2,7 +2,7 @@
 //!
 //! A holder renews its lease either by rewriting it or by only reading it. A rewritten lease shows by its age that the
 //! holder is running. The holder of a lease that is only read must be probed: this node sets the state to `Asked`, and
-//! a running holder answers by writing the lease again (PROTOCOLS C6).
+//! a running holder answers by writing the lease again (C6 in docs/internals/protocols.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -44,9 +44,12 @@ impl StoredLeases {
             leases.extend(join_all(holders.iter().map(|holder| read(store, *holder))).await);
         }
 
-        let is_open = |lease: &Lease| lease.renewal == LeaseRenewal::Read && lease.state.is_open();
-        let open =
-            leases.into_iter().flatten().map(|(lease, _)| lease).filter(is_open).map(|lease| lease.holder).collect();
+        let mut open = BTreeSet::new();
+        for (lease, _etag) in leases.into_iter().flatten() {
+            if lease.renewal == LeaseRenewal::Read && lease.state.is_open() {
+                open.insert(lease.holder);
+            }
+        }
         Self { listed, open }
     }
 
@@ -81,7 +84,9 @@ async fn ask(store: &dyn ObjectStore, holder: Incarnation) -> Option<()> {
     let deadline = Instant::now() + ANSWER_TIMEOUT;
     while Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if read(store, holder).await.is_some_and(|(lease, _)| lease.sequence > sequence_before && lease.state.is_open())
+        if let Some((current, _etag)) = read(store, holder).await
+            && current.sequence > sequence_before
+            && current.state.is_open()
         {
             return Some(());
         }

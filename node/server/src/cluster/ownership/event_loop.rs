@@ -89,8 +89,11 @@ pub(super) struct OwnershipEventLoop {
     commits: BTreeMap<RangeId, oneshot::Sender<Result<(), SnapshotCommitError>>>,
     /// The caller waiting for the offsets of idle ranges, which need no new snapshot, to be recorded in the lease.
     recording: Option<oneshot::Sender<Result<Vec<RangeId>, SnapshotCommitError>>>,
+    /// The callers waiting for a range's snapshot to be loaded.
     restores: BTreeMap<RangeId, Vec<oneshot::Sender<Result<StoredSnapshot, SnapshotLoadError>>>>,
+    /// Why the lease has ended, if it has.
     ended: Option<LeaseLoss>,
+    /// Whether a stop was requested.
     stopped: bool,
 }
 
@@ -129,11 +132,14 @@ impl OwnershipEventLoop {
         // Validate the requested definitions before writing anything. Files with only one team's objects (`--only`) are
         // exempt, because they may refer to other definitions of the cluster.
         let is_partial = stored_log.is_some() && settings.definitions.owner().is_some();
-        let plan = (!is_partial).then(|| settings.definitions.plan()).transpose()?;
+        let plan = if is_partial { None } else { Some(settings.definitions.plan()?) };
         // The first entry contains the log's earliest offsets, so it cannot be built without the brokers.
-        let genesis =
-            plan.as_ref().filter(|_| settings.awaited_log.is_none()).map(|plan| genesis(settings, plan)).transpose()?;
-        let engine = OwnershipEngine::new(settings.node, entropy::number(), genesis)
+        let has_reached_brokers = settings.awaited_log.is_none();
+        let first_entry = match &plan {
+            Some(plan) if has_reached_brokers => Some(genesis(settings, plan)?),
+            _ => None,
+        };
+        let engine = OwnershipEngine::new(settings.node, entropy::number(), first_entry)
             .with_garbage_settings(settings.garbage)
             .with_known_log(stored_log.as_ref().map(StoredControlLog::position));
 
@@ -209,9 +215,7 @@ impl OwnershipEventLoop {
                 self.controller.engine.report_progress(ProgressSource::Fold);
             }
 
-            let now = clock::monotonic();
-            let rest_micros = self.controller.rests_until().map_or(0, |until| (until.max(now) - now).0.unsigned_abs());
-            if let Err(error) = self.step(Duration::from_micros(rest_micros).max(TICK)) {
+            if let Err(error) = self.step(self.time_to_next_tick()) {
                 tracing::error!(%error, "error in the lease thread; it continues");
                 if let OwnershipTaskError::Damaged(key, why) = error {
                     obstacle.report(format!("{key}: {why}"), "restore it from a copy of the object store");
@@ -224,6 +228,15 @@ impl OwnershipEventLoop {
             }
         }
         self.barrier.open();
+    }
+
+    /// One `TICK`, or longer if the controller has nothing to do until later.
+    fn time_to_next_tick(&self) -> Duration {
+        let now = clock::monotonic();
+        match self.controller.rests_until() {
+            Some(until) if until > now => (until - now).to_duration().max(TICK),
+            _ => TICK,
+        }
     }
 
     pub(super) fn release_lease(&mut self) {
@@ -267,7 +280,8 @@ impl OwnershipEventLoop {
     fn rebalance(&mut self) {
         let now = clock::monotonic();
         if self.has_joined && self.controller.rebalancer().is_due(now) {
-            self.controller.allow_claims(self.awaited_log.as_ref().is_none_or(|log| log.rebuild.has_begun()));
+            let has_reached_brokers = self.awaited_log.as_ref().is_none_or(|log| log.rebuild.has_begun());
+            self.controller.allow_claims(has_reached_brokers);
             let members = self.cluster_view.members();
             let claims = self.cluster_view.claims();
             self.controller.rebalance(now, &members, &claims, |range| self.cluster_view.serving_peers(range));
@@ -280,7 +294,8 @@ impl OwnershipEventLoop {
         if let Some((index, _)) = self.held
             && let Some(reached) = self.barrier.reached()
         {
-            // For partitions not read yet, the manifests supply any higher offsets.
+            // A partition that this node has not read yet is reported at its start offset. The manifests supply any
+            // higher offset for it.
             let mut frontier = ActivationPoint::start(self.v0.clone());
             frontier.raise(&reached);
             self.controller.drive(clock::monotonic(), |engine, now| engine.on_held(now, index, frontier));
@@ -332,7 +347,8 @@ impl OwnershipEventLoop {
 
             let stalled = self.controller.engine.proposal_stalled_for(clock::monotonic());
             let is_proposal_advancing = stalled.is_some_and(|span| span < PROPOSAL_STALL);
-            if self.stopped || (self.progressed.elapsed() >= START_TIMEOUT && !is_proposal_advancing) {
+            let has_timed_out = self.progressed.elapsed() >= START_TIMEOUT && !is_proposal_advancing;
+            if self.stopped || has_timed_out {
                 return Err(OwnershipTaskError::Timeout(what.to_owned()));
             }
         }
@@ -348,14 +364,16 @@ impl OwnershipEventLoop {
         Ok(())
     }
 
-    /// Whether every range that is placed here is owned here.
+    /// Whether the rebalancer has assigned every range to a node, and this node has claimed all of its share.
     fn owns_placed_ranges(&self) -> bool {
         let me = self.me.map(|me| me.node);
         let placement = self.controller.rebalancer().placement();
         let ranges = self.controller.engine.ranges();
-        let is_placed = ranges.iter().all(|range| placement.owner(*range).is_some());
-        is_placed
-            && ranges.iter().all(|range| placement.owner(*range) != me || self.published.owned.of(*range).is_some())
+        ranges.iter().all(|range| match placement.owner(*range) {
+            None => false,
+            Some(node) if Some(node) == me => self.published.owned.of(*range).is_some(),
+            Some(_) => true,
+        })
     }
 
     fn handle_input(&mut self, input: TaskInput) {

@@ -68,25 +68,29 @@ pub enum RequestedChange {
         /// The processes that are known to run release 0.4.0 or later. Needed only below format level 5.
         upgraded_nodes: BTreeSet<Incarnation>,
     },
+    /// An upgrade of the format level.
     Level(LevelUpgrade),
 }
 
 impl RequestedChange {
     /// Whether the latest entry, which another node may have proposed, already makes this change.
     pub(super) fn is_in_force(&self, latest: &ControlChange, level: FormatLevel) -> bool {
-        match (self, latest) {
-            (Self::Level(upgrade), _) => level >= upgrade.to,
-            (Self::Entry { change, .. }, _)
-                if let Some((requested, other)) = change.backfill_request().zip(latest.backfill_request()) =>
-            {
-                let import_id =
-                    |request: &BackfillRequest| request.import.as_ref().map(|import| (import.source, import.id));
-                requested.definitions == other.definitions
-                    && requested.rebuild == other.rebuild
-                    && import_id(&requested) == import_id(&other)
-            }
-            (Self::Entry { change, .. }, _) => change == latest,
+        let change = match self {
+            Self::Level(upgrade) => return level >= upgrade.to,
+            Self::Entry { change, .. } => change,
+        };
+
+        // Two backfills are the same change if they have the same goal, even if their other details differ.
+        if let Some(requested) = change.backfill_request()
+            && let Some(running) = latest.backfill_request()
+        {
+            let import_id =
+                |request: &BackfillRequest| request.import.as_ref().map(|import| (import.source, import.id));
+            return requested.definitions == running.definitions
+                && requested.rebuild == running.rebuild
+                && import_id(&requested) == import_id(&running);
         }
+        change == latest
     }
 }
 

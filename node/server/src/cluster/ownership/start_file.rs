@@ -35,29 +35,38 @@ impl LastStart {
     /// Whether the entry `index`, whose definitions are `text`, had been reached at the recorded start. An older record
     /// has no index, so the text is compared instead.
     pub(super) fn began_at(&self, index: ControlIndex, text: &str) -> bool {
-        self.index.map_or_else(|| xxh3_64(text.as_bytes()) == self.active_hash, |recorded| recorded >= index)
+        match self.index {
+            Some(recorded) => recorded >= index,
+            None => xxh3_64(text.as_bytes()) == self.active_hash,
+        }
     }
 
     /// A missing or unreadable record is treated like a new data folder.
     pub(crate) fn load(path: &Path) -> Option<Self> {
         let stored: Self = serde_json::from_slice(&std::fs::read(path).ok()?).ok()?;
         let check = stored.file_hash.wrapping_add(stored.active_hash);
-        stored.check.is_none_or(|stored| stored == check).then_some(Self { check: Some(check), ..stored })
+        if stored.check.is_some_and(|stored_check| stored_check != check) {
+            return None;
+        }
+        Some(Self { check: Some(check), ..stored })
     }
 
     /// Records that the node runs with `files`, whether they were applied or not.
     pub(crate) fn record_start(path: &Path, files: &DefinitionSet, plans: &PlanRegistry) {
         let active = plans.latest();
-        // While the file is being backfilled, the previous version is still served. Record the next index, so that an
-        // edit back to that version is still treated as a request.
-        // `is_in` holds if applying the files to the given definitions would change nothing. Two kinds of backfill do
-        // not come from these files: an import, and, for the files of a single team, one that leaves their objects as
-        // they are.
-        let is_backfilled = active
-            .backfill()
-            .is_some_and(|backfill| files.is_in(&backfill.request.definitions) && backfill.request.import.is_none())
-            && (files.owner().is_none() || !files.is_in(&plans.text(active.index)));
-        let index = ControlIndex(active.revision().0 + u64::from(is_backfilled));
+        let mut index = active.revision();
+        // During a backfill of the files, the previous version is still in force. Recording the next index places that
+        // version before this start, so that an edit back to it is treated as a request.
+        if let Some(backfill) = active.backfill() {
+            // `is_in` holds if applying the files to the given definitions would change nothing.
+            let targets_files = files.is_in(&backfill.request.definitions) && backfill.request.import.is_none();
+            // If the files have just one team's objects, and these are in force already, another team began the
+            // backfill.
+            let is_of_other_team = || files.owner().is_some() && files.is_in(&plans.text(active.index));
+            if targets_files && !is_of_other_team() {
+                index = ControlIndex(index.0 + 1);
+            }
+        }
 
         if let Err(error) = Self::record(path, files.text(), &plans.text(active.index), index) {
             let path = path.display();
@@ -95,6 +104,8 @@ pub(super) struct DifferingFile<'t> {
     pub(super) was_active_before: bool,
     /// Whether the file was in force or being backfilled at any time since the last start.
     pub(super) was_applied_since_start: bool,
+    /// Whether the file adds a source to a cluster whose storage format (below level 3) allows that only during a
+    /// start.
     pub(super) adds_source: bool,
     pub(super) has_serving_peer: bool,
     pub(super) last_start: Option<LastStart>,
@@ -103,18 +114,26 @@ pub(super) struct DifferingFile<'t> {
 impl DifferingFile<'_> {
     /// Why the file is ignored, or `None` if it should be applied.
     pub(super) fn reason_to_ignore(&self) -> Option<&'static str> {
-        let start = LastStart::new(self.text, self.active);
-        match self.last_start {
-            _ if self.has_serving_peer => Some("other nodes are serving"),
-            Some(last) if last.file_hash != start.file_hash => self
-                .was_applied_since_start
-                .then_some("the file was given to `apply` since the last start of this node"),
-            // The file is unchanged, but still has a source to add. Below format level 3 only a start can do that, so
-            // the request stays open until the active definitions change.
-            Some(last) if self.adds_source && last.active_hash == start.active_hash => None,
-            Some(_) => Some("the file was not edited since the last start of this node"),
-            None => self.was_active_before.then_some("the file is an earlier version"),
+        if self.has_serving_peer {
+            return Some("other nodes are serving");
         }
+        let Some(last) = self.last_start else {
+            return self.was_active_before.then_some("the file is an earlier version");
+        };
+
+        let current = LastStart::new(self.text, self.active);
+        let was_edited = last.file_hash != current.file_hash;
+        if was_edited {
+            return self
+                .was_applied_since_start
+                .then_some("the file was given to `apply` since the last start of this node");
+        }
+
+        // The request to add a source stays open until the active definitions change.
+        if self.adds_source && last.active_hash == current.active_hash {
+            return None;
+        }
+        Some("the file was not edited since the last start of this node")
     }
 }
 

@@ -84,12 +84,11 @@ impl StoreRequests {
         crashing::before_rights_check(&request);
         // Check the lease again before a write: the request may have waited for its permit, or the process may have
         // been frozen since the engine's check.
-        if let StoreRequest::Put { key: key @ (ObjectKey::Part(..) | ObjectKey::Manifest(_)), .. }
-        | StoreRequest::Delete { key, .. } = &request
+        if let Some(key) = key_needing_lease(&request)
             && !self.published.replicas.is_leased()
         {
             let refused_effects = self.published.counters.refused_effects.fetch_add(1, Ordering::Relaxed) + 1;
-            // Each range repeats its write until the lease is renewed, as at a slow start. The metric counts them all.
+            // Refused writes are repeated until the lease is renewed, so log only the 1st, 2nd, 4th and so on.
             if refused_effects.is_power_of_two() {
                 tracing::info!(%key, refused_effects, "a write waits until the lease is renewed");
             }
@@ -97,6 +96,15 @@ impl StoreRequests {
         }
 
         self.store.perform(request).await
+    }
+}
+
+/// The key that a request changes, if the change is allowed only under a valid lease.
+fn key_needing_lease(request: &StoreRequest) -> Option<&ObjectKey> {
+    match request {
+        StoreRequest::Put { key, .. } if matches!(key, ObjectKey::Part(..) | ObjectKey::Manifest(_)) => Some(key),
+        StoreRequest::Delete { key, .. } => Some(key),
+        _ => None,
     }
 }
 

@@ -52,9 +52,8 @@ impl PeerLinks {
 
     /// Sends a message, best effort.
     pub(super) fn send(&self, to: NodeId, message: PeerMessage) {
-        let (Some((from, cluster)), Some(member_id)) = (self.membership.me(), self.membership.member_id(to)) else {
-            return;
-        };
+        let Some((from, cluster)) = self.membership.me() else { return };
+        let Some(member_id) = self.membership.member_id(to) else { return };
         let body = match codec::encode(&Envelope { from, message }) {
             Ok(encoded) => self.keyring.seal(cluster, &encoded),
             Err(error) => return tracing::error!(%error, "cannot encode a message to another node"),

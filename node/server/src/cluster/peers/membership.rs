@@ -98,19 +98,27 @@ impl KnownMember<'_> {
 }
 
 impl MembershipState {
-    /// All members known from both gossip and a heartbeat, including this node, sorted by name.
-    fn present<'h>(&'h self) -> Vec<KnownMember<'h>> {
-        let me = self.me.iter().map(|(member_id, _)| (member_id, MemberLiveness::Alive));
-        let peers = self.peers.values().map(|(member_id, liveness)| (member_id, *liveness)).chain(me);
-        let present = |(member_id, liveness): (&'h MemberId, MemberLiveness)| {
-            let heartbeat = self
-                .heartbeats
-                .get(&member_id.incarnation.node)
-                .filter(|heartbeat| heartbeat.from == member_id.incarnation)?;
-            Some(KnownMember { member_id, liveness, heartbeat })
-        };
+    /// This node's id, after it has joined.
+    fn own_node(&self) -> Option<NodeId> {
+        self.me.as_ref().map(|(member_id, _)| member_id.incarnation.node)
+    }
 
-        let mut all: Vec<_> = peers.filter_map(present).collect();
+    /// The latest heartbeat of a member, unless that came from another incarnation of its node.
+    fn heartbeat_of(&self, member_id: &MemberId) -> Option<&Heartbeat> {
+        self.heartbeats.get(&member_id.incarnation.node).filter(|heartbeat| heartbeat.from == member_id.incarnation)
+    }
+
+    /// All members known from both gossip and a heartbeat, including this node, sorted by name.
+    fn present(&self) -> Vec<KnownMember<'_>> {
+        let me = self.me.iter().map(|(member_id, _)| (member_id, MemberLiveness::Alive));
+        let peers = self.peers.values().map(|(member_id, liveness)| (member_id, *liveness));
+
+        let mut all = Vec::new();
+        for (member_id, liveness) in peers.chain(me) {
+            if let Some(heartbeat) = self.heartbeat_of(member_id) {
+                all.push(KnownMember { member_id, liveness, heartbeat });
+            }
+        }
         all.sort_by(|one, other| one.heartbeat.name.cmp(&other.heartbeat.name));
         all
     }
@@ -124,18 +132,20 @@ impl MembershipState {
 
     /// See [`Membership::holders`].
     fn holders(&self, range: RangeId) -> Vec<NodeId> {
-        let me = self.me.as_ref().map(|(member_id, _)| member_id.incarnation.node);
+        let me = self.own_node();
         let owner = self.claims.owner(range);
 
         // The tuples are sort keys: (liveness, is not the owner, node).
         let mut holders: Vec<(MemberLiveness, bool, NodeId)> = Vec::new();
-        let others = self.heartbeats.values().filter(|heartbeat| Some(heartbeat.from.node) != me);
-        for heartbeat in others.filter(|heartbeat| heartbeat.held.contains(range)) {
-            // Ignore heartbeats of an earlier incarnation.
-            let member_id =
-                self.peers.get(&heartbeat.from.node).filter(|(member_id, _)| member_id.incarnation == heartbeat.from);
-            if let Some((_, liveness)) = member_id.filter(|(_, liveness)| *liveness < MemberLiveness::Down) {
-                holders.push((*liveness, owner != Some(heartbeat.from), heartbeat.from.node));
+        for heartbeat in self.heartbeats.values() {
+            let sender = heartbeat.from;
+            if Some(sender.node) == me || !heartbeat.held.contains(range) {
+                continue;
+            }
+            let Some((member_id, liveness)) = self.peers.get(&sender.node) else { continue };
+            let is_current_incarnation = member_id.incarnation == sender;
+            if is_current_incarnation && *liveness < MemberLiveness::Down {
+                holders.push((*liveness, owner != Some(sender), sender.node));
             }
         }
 
@@ -192,7 +202,7 @@ impl Membership {
         }
 
         // Gossip drops a member some minutes after it went down.
-        let me = state.me.as_ref().map(|(member_id, _)| member_id.incarnation.node);
+        let me = state.own_node();
         for node in before.into_keys().filter(|node| Some(*node) != me) {
             if !state.peers.contains_key(&node) {
                 state.heartbeats.remove(&node);
@@ -270,13 +280,7 @@ impl Membership {
     pub(super) fn has_all_heartbeats(&self) -> bool {
         let peers = self.peers();
         let state = self.read();
-        !peers.is_empty()
-            && peers.iter().all(|member_id| {
-                state
-                    .heartbeats
-                    .get(&member_id.incarnation.node)
-                    .is_some_and(|heartbeat| heartbeat.from == member_id.incarnation)
-            })
+        !peers.is_empty() && peers.iter().all(|member_id| state.heartbeat_of(member_id).is_some())
     }
 
     /// The offsets up to which all ranges are snapshotted; `None` while some have no known owner. This is a lower
@@ -286,23 +290,27 @@ impl Membership {
         let owners = || state.heartbeats.values().filter(|heartbeat| state.owned(heartbeat).next().is_some());
         let owned: RangeSet = owners().flat_map(|heartbeat| state.owned(heartbeat)).collect();
 
-        let minimum = |lowest: OffsetVector, durable: &OffsetVector| {
-            OffsetVector(
-                lowest.0.into_iter().map(|(partition, at)| (partition, at.min(durable.get(partition)))).collect(),
-            )
-        };
-        let mut durable = owners().map(|heartbeat| &heartbeat.durable);
         // `RangeId::WHOLE` spans all keys, so the set contains it only if every range has an owner.
-        let first = durable.next().filter(|_| owned.contains(RangeId::WHOLE))?.clone();
-        Some(durable.fold(first, minimum))
+        if !owned.contains(RangeId::WHOLE) {
+            return None;
+        }
+
+        let mut heartbeats = owners();
+        let mut lowest = heartbeats.next()?.durable.clone();
+        for heartbeat in heartbeats {
+            for (partition, offset) in &mut lowest.0 {
+                *offset = heartbeat.durable.get(*partition).min(*offset);
+            }
+        }
+        Some(lowest)
     }
 
     /// Whether this node has the lowest id among the members that are not down.
     pub(super) fn has_lowest_id(&self) -> bool {
         let state = self.read();
-        let me = state.me.as_ref().map(|(member_id, _)| member_id.incarnation.node);
-        let others = state.peers.iter().filter(|(_, (_, liveness))| *liveness < MemberLiveness::Down);
-        others.map(|(node, _)| Some(*node)).all(|node| me <= node)
+        let Some(me) = state.own_node() else { return true };
+        let mut live_peers = state.peers.iter().filter(|(_, (_, liveness))| *liveness < MemberLiveness::Down);
+        live_peers.all(|(node, _)| me <= *node)
     }
 
     /// The advertised epoch of each range, in input order.

@@ -29,6 +29,7 @@ pub(super) struct Heartbeat {
     pub(super) serves: bool,
     pub(super) index: ControlIndex,
     pub(super) address: String,
+    /// The ranges that the node owns, each with its epoch, which rises with each new owner.
     pub(super) owned: Vec<(RangeId, Epoch)>,
     /// The offsets up to which all of the node's owned ranges are snapshotted.
     pub(super) durable: OffsetVector,
@@ -40,12 +41,10 @@ impl Heartbeat {
     /// Classifies the difference from an earlier heartbeat: none, only the durable offsets, or anything else.
     pub(super) fn change_since(&self, earlier: &Self) -> HeartbeatChange {
         if self == earlier {
-            HeartbeatChange::None
-        } else if *earlier == (Self { durable: earlier.durable.clone(), ..self.clone() }) {
-            HeartbeatChange::Offsets
-        } else {
-            HeartbeatChange::Role
+            return HeartbeatChange::None;
         }
+        let with_earlier_offsets = Self { durable: earlier.durable.clone(), ..self.clone() };
+        if with_earlier_offsets == *earlier { HeartbeatChange::Offsets } else { HeartbeatChange::Role }
     }
 }
 
@@ -86,8 +85,8 @@ impl StoredRecord for Envelope {
     const VERSION: u16 = 2;
     const NAME: &'static str = "peer message";
 
-    /// The version of a message without fingerprints, which older releases can read. Fingerprints identify log records;
-    /// version 2 appends them after the other fields.
+    /// The version that is written for a message without fingerprints (which identify log records), so that older
+    /// releases can read it. `VERSION` is written only if there are fingerprints, which follow the other fields.
     fn version(&self) -> u16 {
         1
     }

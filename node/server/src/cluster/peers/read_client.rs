@@ -63,7 +63,7 @@ impl PeerReadClient {
     }
 
     async fn try_send(&self, node: NodeId, request: &RemoteRequest) -> anyhow::Result<RemoteReply> {
-        match self.client(node)?.ask(self.seal(&codec::encode(request)?)?).await {
+        match self.grpc(node)?.ask(self.seal(&codec::encode(request)?)?).await {
             // The message is too large, which neither another node nor a retry would fix.
             Err(status) if status.code() == tonic::Code::OutOfRange => Ok(RemoteReply::Refused(ReadError::TooLarge)),
             reply => self.open(reply?),
@@ -71,7 +71,8 @@ impl PeerReadClient {
     }
 
     fn cluster(&self) -> anyhow::Result<Nonce> {
-        Ok(self.membership.me().context("this node is still starting")?.1)
+        let (_, cluster) = self.membership.me().context("this node is still starting")?;
+        Ok(cluster)
     }
 
     fn seal(&self, request: &[u8]) -> anyhow::Result<Sealed> {
@@ -85,7 +86,7 @@ impl PeerReadClient {
     }
 
     /// The cached client for a node, which connects on first use and reconnects after failures.
-    fn client(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
+    fn grpc(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
         let address =
             self.membership.member_id(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;
         let mut channels = self.channels.lock();
@@ -118,7 +119,7 @@ impl PeerCalls {
     /// The newest format level that the peer can read. A release without this call supports only level 1.
     pub(crate) async fn level(self) -> anyhow::Result<SupportedLevel> {
         let Self { client, member } = self;
-        match client.client(member.node)?.level(client.seal(&[])?).await {
+        match client.grpc(member.node)?.level(client.seal(&[])?).await {
             Ok(reply) => client.open(reply),
             Err(status) if status.code() == tonic::Code::Unimplemented => {
                 Ok(SupportedLevel { incarnation: member, newest: FormatLevel::ONE })
@@ -129,31 +130,34 @@ impl PeerCalls {
 
     pub(crate) async fn sinks(self, query: &SinkQuery) -> anyhow::Result<Vec<SinkStatus>> {
         let Self { client, member } = self;
-        let reply = client.client(member.node)?.sinks(client.seal(&codec::encode(query)?)?).await?;
+        let reply = client.grpc(member.node)?.sinks(client.seal(&codec::encode(query)?)?).await?;
         Ok(client.open::<SinkStatuses>(reply)?.0)
     }
 
     pub(crate) async fn backfill(self) -> anyhow::Result<BackfillProgress> {
         let Self { client, member } = self;
-        client.open(client.client(member.node)?.backfill(client.seal(&[])?).await?)
+        let reply = client.grpc(member.node)?.backfill(client.seal(&[])?).await?;
+        client.open(reply)
     }
 
     pub(crate) async fn usage(self) -> anyhow::Result<UsageRecord> {
         let Self { client, member } = self;
-        client.open(client.client(member.node)?.usage(client.seal(&[])?).await?)
+        let reply = client.grpc(member.node)?.usage(client.seal(&[])?).await?;
+        client.open(reply)
     }
 
     pub(crate) async fn search(self, keys: &[ErasureKey]) -> anyhow::Result<ErasureFindings> {
         let Self { client, member } = self;
         let request = client.seal(&codec::encode(&SearchedKeys(keys.to_vec()))?)?;
-        let reply = client.client(member.node)?.search(request).await;
-        Ok(client.open::<NodeFindings>(reply.map_err(|status| anyhow::anyhow!("{}", status.message()))?)?.0)
+        let result = client.grpc(member.node)?.search(request).await;
+        let reply = result.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
+        Ok(client.open::<NodeFindings>(reply)?.0)
     }
 
     /// The snapshot size of each range that the peer owns.
     pub(crate) async fn snapshot_bytes(self) -> anyhow::Result<BTreeMap<RangeId, u64>> {
         let Self { client, member } = self;
-        let reply = client.client(member.node)?.snapshots(client.seal(&[])?).await?;
+        let reply = client.grpc(member.node)?.snapshots(client.seal(&[])?).await?;
         Ok(client.open::<SnapshotSizes>(reply)?.0.into_iter().collect())
     }
 

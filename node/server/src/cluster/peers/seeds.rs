@@ -38,9 +38,12 @@ impl SeedProbe<'_> {
     pub(super) async fn find(&self, seeds: &[String]) -> Option<JoinedSeed> {
         let addresses = join_all(seeds.iter().map(|name| resolve(name))).await.concat();
         let replies = addresses.into_iter().map(|address| tokio::time::timeout(REPLY_TIMEOUT, self.ask(address)));
-        join_all(replies).await.into_iter().flatten().flatten().max_by_key(|seed| seed.store.is_some())
+        let timely_replies = join_all(replies).await.into_iter().filter_map(Result::ok);
+        let joined_seeds = timely_replies.flatten();
+        joined_seeds.max_by_key(|seed| seed.store.is_some())
     }
 
+    /// Returns `None` if the seed is unreachable or has not joined a cluster.
     async fn ask(&self, address: SocketAddr) -> Option<JoinedSeed> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
         let mut client = PeerClient::new(self.dialer.connect(&endpoint).await.ok()?);
@@ -55,6 +58,7 @@ impl SeedProbe<'_> {
 
         let store = match reply {
             Ok(reply) => self.keyring.open(ANY_CLUSTER, &reply.into_inner().body),
+            // Only a member of a cluster tries to decrypt the request. The store of this seed remains unknown.
             Err(status) if status.code() == Code::PermissionDenied => None,
             Err(_) => return None,
         };

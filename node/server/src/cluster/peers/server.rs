@@ -131,7 +131,9 @@ impl Peer for SealedCalls {
     /// Tells a starting node the location of the object store. The caller does not know the cluster's id yet, so both
     /// sides use a placeholder.
     async fn store(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let location = started(self.membership.me().and(self.membership.store.get()))?;
+        // Only a node that has joined a cluster answers.
+        started(self.membership.me())?;
+        let location = started(self.membership.store.get())?;
         self.open(ANY_CLUSTER, &request.into_inner().body)?;
         Ok(Response::new(Sealed { body: self.keyring.seal(ANY_CLUSTER, location.as_bytes()) }))
     }
@@ -154,12 +156,14 @@ fn decode<T: StoredRecord>(message: &[u8]) -> Result<T, Status> {
 impl SealedCalls {
     /// Decrypts a request. Calls without arguments use this too, to authenticate the sender.
     fn open_request(&self, request: Request<Sealed>) -> Result<Vec<u8>, Status> {
-        self.open(started(self.membership.me())?.1, &request.into_inner().body)
+        let (_, cluster) = started(self.membership.me())?;
+        self.open(cluster, &request.into_inner().body)
     }
 
     fn reply(&self, reply: &impl StoredRecord) -> Result<Response<Sealed>, Status> {
-        let reply = codec::encode(reply).map_err(|error| Status::out_of_range(error.to_string()))?;
-        Ok(Response::new(Sealed { body: self.keyring.seal(started(self.membership.me())?.1, &reply) }))
+        let encoded = codec::encode(reply).map_err(|error| Status::out_of_range(error.to_string()))?;
+        let (_, cluster) = started(self.membership.me())?;
+        Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &encoded) }))
     }
 
     fn open(&self, cluster: Nonce, body: &[u8]) -> Result<Vec<u8>, Status> {

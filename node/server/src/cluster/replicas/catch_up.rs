@@ -27,7 +27,8 @@ impl ReplicaContext {
         // Recompute the target whenever a partition stops, because its offsets become unreachable.
         let reached = loop {
             let stopped = progress.rebuild.stopped.notified();
-            // The log ends at this node's start, up to which an earlier process may have served.
+            // `rebuild.target()` has the log's end offsets at the time this node started. An earlier process may have
+            // served up to those offsets.
             let mut target = progress.rebuild.target();
             target.raise(&visible);
             let target = progress.reachable(target);
@@ -39,7 +40,8 @@ impl ReplicaContext {
 
         // Mark the offsets that all the ranges have reached as visible. The event history is written only up to visible
         // offsets, and would otherwise wait for the next record of an idle partition.
-        self.ingest.visible.include(&progress.reachable(offsets(&common(reached.values()))));
+        let reached_by_all = offsets(&common(reached.values()));
+        self.ingest.visible.include(&progress.reachable(reached_by_all));
 
         // The log has grown meanwhile. Reads that other nodes now answer must not become staler by moving to this node.
         if self.router.are_served_elsewhere(&ranges) {

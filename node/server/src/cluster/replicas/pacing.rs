@@ -20,6 +20,7 @@ impl InstallPacer {
     /// Leaves half of the threads to reads and ingest.
     #[must_use]
     pub fn new(threads: usize) -> Self {
+        // `affordable` lowers a concurrency limit to what the node's memory allows, which is the only limit here.
         Self { permits: Semaphore::new((threads / 2).max(1)), memory: Semaphore::new(affordable(usize::MAX)) }
     }
 

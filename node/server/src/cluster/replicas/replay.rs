@@ -69,6 +69,7 @@ impl ReplicaContext {
         };
 
         let shards = self.router.handles().iter().map(ShardHandle::with_own_buffer).collect();
+        // With no offsets to wait for, the shards report their positions immediately.
         let positions = self.router.positions(ranges, &OffsetVector::default()).await;
         // Fires if a partition of this replay halts, which is reported as an error at the end.
         let stopped = progress.rebuild.stopped.notified();
@@ -86,8 +87,10 @@ impl ReplicaContext {
         });
 
         let failed = |error: io::Error| RestoreError::Log(error.to_string());
+        // The replay follows the offsets that the node's own readers have made visible to reads.
+        let target = || progress.reachable(self.ingest.visible.offsets());
         let has_ended = tokio::select! {
-            () = self.follow(ranges, REPLAY_LAG_MAX, || progress.reachable(self.ingest.visible.offsets())) => true,
+            () = self.follow(ranges, REPLAY_LAG_MAX, target) => true,
             () = stopped => true,
             _ = interrupt => false,
             ended = &mut reading => {
@@ -97,6 +100,9 @@ impl ReplicaContext {
 
         drop(stop_guard);
         reading.await.map_err(failed)?;
-        progress.any_halted().map_or(Ok(has_ended), |why| Err(RestoreError::Log(why)))
+        match progress.any_halted() {
+            Some(why) => Err(RestoreError::Log(why)),
+            None => Ok(has_ended),
+        }
     }
 }

@@ -53,7 +53,7 @@ impl ReplicaContext {
             // The range has been split meanwhile. The resulting ranges get a restore of their own.
             Err(RestoreError::Stored(SnapshotLoadError::Split)) => {}
             Err(error @ (RestoreError::Rebuild(_) | RestoreError::Stored(_))) if cause == RestoreCause::Recovery => {
-                // The first failure ends the node.
+                // In a recovery, an unusable snapshot is fatal: setting `failure` stops the node.
                 let _ = self.router.recovery().failure.set(error.to_string());
             }
             Err(error) => {
@@ -83,6 +83,7 @@ impl ReplicaContext {
         cause == RestoreCause::Assignment && self.router.are_served_elsewhere(ranges)
     }
 
+    /// Fetches and installs the snapshots of one shard's ranges.
     async fn load(
         &self,
         shard: ShardHandle,

@@ -32,9 +32,9 @@ impl ReplicaContext {
                 since = Instant::now();
             }
 
-            match last_awaited.as_ref().filter(|_| since.elapsed() >= STALL_AFTER && !is_explained()) {
-                Some(awaited) => obstacle.report(awaited, HELP),
-                None => obstacle.clear(),
+            match &last_awaited {
+                Some(awaited) if since.elapsed() >= STALL_AFTER && !is_explained() => obstacle.report(awaited, HELP),
+                _ => obstacle.clear(),
             }
         }
     }
@@ -48,6 +48,7 @@ impl ReplicaContext {
             if restoring.is_empty() { view.ranges_where(|state| state == ReplicaState::CatchingUp) } else { restoring };
         let first = waiting.iter().next()?;
 
+        // A range has positions only after it has been loaded into its shard.
         let positions = self.router.positions(&waiting, &OffsetVector::default()).await;
         if let Some(range) = waiting.iter().find(|range| !positions.contains_key(range)) {
             let why = self.last_failure.lock().as_ref().map(|why| format!(": {why}")).unwrap_or_default();
@@ -61,17 +62,21 @@ impl ReplicaContext {
 
         let progress = &self.ingest.progress;
         let first_positions = positions.get(&first)?;
-        // To serve, a range must reach the log ends from the node's start, and all offsets that reads may have seen.
+        // To serve, a range must reach the log's end offsets as of the node's start, and all offsets that reads may
+        // have seen.
         let mut target = progress.rebuild.target();
         target.raise(&self.ingest.visible.offsets());
-        let behind = progress.reachable(target).0.into_iter().filter_map(|(partition, end)| {
-            let next = first_positions
-                .get(&partition)
-                .map_or_else(|| progress.start_offset(partition), |position| position.next);
-            let log = self.ingest.log.name(partition);
-            (next < end).then(|| format!("offset {next} in partition {} of `{log}`", partition.number()))
-        });
-        let behind: Vec<String> = behind.collect();
+        let mut behind = Vec::new();
+        for (partition, end) in progress.reachable(target).0 {
+            let next = match first_positions.get(&partition) {
+                Some(position) => position.next,
+                None => progress.start_offset(partition),
+            };
+            if next < end {
+                let log = self.ingest.log.name(partition);
+                behind.push(format!("offset {next} in partition {} of `{log}`", partition.number()));
+            }
+        }
         Some(match behind.is_empty() {
             true => format!("range {first}, which is restored but does not serve"),
             false => format!("the records that range {first} needs, from {}", behind.join(", ")),

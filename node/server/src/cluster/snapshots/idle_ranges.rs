@@ -48,8 +48,8 @@ impl SnapshotContext {
             }
         }
 
-        let advanced = self.ownership.advance_idle(idle).await;
-        let is_full = matches!(advanced, Err(SnapshotCommitError::NotRecorded(IdleAdvanceError::TooLarge)));
+        let result = self.ownership.advance_idle(idle).await;
+        let is_full = matches!(result, Err(SnapshotCommitError::NotRecorded(IdleAdvanceError::TooLarge)));
         let was_full = self.is_record_full.swap(is_full, Ordering::Relaxed);
         if is_full && !was_full {
             tracing::warn!(
@@ -57,7 +57,7 @@ impl SnapshotContext {
             );
         }
 
-        let advanced = if is_full { Vec::new() } else { advanced? };
+        let advanced = if is_full { Vec::new() } else { result? };
         self.durability.quiet.fetch_add(advanced.len() as u64, Ordering::Relaxed);
         Ok(advanced)
     }

@@ -65,11 +65,12 @@ async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, Invento
 /// manifests.
 pub(crate) fn current_ranges(listed: &[ListedObject]) -> Vec<(RangeId, Span)> {
     let mut ranges: Vec<(RangeId, Span)> =
-        listed.iter().filter_map(|listed| Some((listed.key.range()?, listed.age))).collect();
+        listed.iter().filter_map(|object| Some((object.key.range()?, object.age))).collect();
     ranges.sort_unstable();
 
-    // A layout consists of the ranges with the same number of prefix bits, and each split adds a finer one. Go from the
-    // finest layout to the coarsest. A range is replaced if the next finer layout covers it.
+    // A range consists of the keys whose hashes share a prefix of `bits` bits. The ranges with the same `bits` form a
+    // *layout*, and each split adds a finer one. Go from the finest layout to the coarsest: a range is replaced if the
+    // next finer layout covers all of its keys.
     let mut finer = RangeSet::default();
     let mut replaced = BTreeSet::new();
     let bit_counts: BTreeSet<_> = ranges.iter().map(|(range, _)| range.bits).collect();
@@ -123,7 +124,9 @@ async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryErr
 /// The manifest of a range that was listed.
 async fn manifest(store: &dyn ObjectStore, range: RangeId) -> Result<Manifest, InventoryError> {
     let key = ObjectKey::Manifest(range);
-    let object = get(store, &key, None).await?.ok_or(CodecError::Incomplete(Manifest::NAME));
-    let decoded = object.and_then(|object| codec::decode(&object.bytes));
+    let decoded = match get(store, &key, None).await? {
+        Some(object) => codec::decode(&object.bytes),
+        None => Err(CodecError::Incomplete(Manifest::NAME)),
+    };
     decoded.map_err(|error| InventoryError::Damaged(key, store.location(), error))
 }

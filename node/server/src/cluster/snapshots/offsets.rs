@@ -1,4 +1,5 @@
-//! The offsets that the snapshots of a set of ranges cover.
+//! The offsets that the snapshots of a set of key ranges cover. A range's *manifest* records the log positions of its
+//! snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use crate::state::progress::IngestProgress;
 #[must_use]
 pub fn durable(owned: &BTreeMap<RangeId, Arc<Manifest>>, progress: &IngestProgress) -> OffsetVector {
     let min_offset = |partition: PartitionId| {
-        let positions = owned.values().map(|manifest| manifest.positions.get(&partition));
-        let next_offset = |position: Option<&PartitionPosition>| {
-            position.map_or_else(|| progress.start_offset(partition), |position| position.next)
-        };
-        positions.map(next_offset).min().unwrap_or_else(|| progress.start_offset(partition))
+        let next_offsets = owned.values().map(|manifest| match manifest.positions.get(&partition) {
+            Some(PartitionPosition { next, .. }) => *next,
+            None => progress.start_offset(partition),
+        });
+        next_offsets.min().unwrap_or_else(|| progress.start_offset(partition))
     };
     OffsetVector(progress.partitions().into_iter().map(|partition| (partition, min_offset(partition))).collect())
 }
@@ -32,6 +33,7 @@ pub struct DurableCache {
 
 impl DurableCache {
     pub fn get(&mut self, owned: &BTreeMap<RangeId, Arc<Manifest>>, progress: &IngestProgress) -> OffsetVector {
+        // Manifests are immutable, so comparing their addresses is enough.
         let has_same_manifests = self.manifests.iter().map(Arc::as_ptr).eq(owned.values().map(Arc::as_ptr));
         let is_current = has_same_manifests && self.offsets.0.keys().eq(&progress.partitions());
         if !is_current {

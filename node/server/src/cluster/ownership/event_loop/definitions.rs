@@ -33,8 +33,45 @@ use crate::state::plans::PlanRegistry;
 /// The delay before proposing again. Several times what this node needs to read the decision on its proposal, or a
 /// competing node's entry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Tells `propose` not to waive its check that every range has reached the entry in force.
+/// The argument of `propose` that leaves its safety check on: every range must have reached the entry in force.
 const NO_OVERRIDE: bool = false;
+
+/// Where a node's definitions files appear in the control log.
+struct FileHistory {
+    /// The last entry under which the files were in force.
+    last_in_force: Option<ControlIndex>,
+    /// Whether the files were in force or being backfilled at any time since this node's last start.
+    was_applied_since_start: bool,
+}
+
+impl FileHistory {
+    fn find(settings: &OwnershipSettings, plans: &PlanRegistry) -> Self {
+        let history = plans.history();
+        let texts = plans.texts();
+        // A comparison may parse the text. Equal texts have the same address, so results are cached by address.
+        let mut compared = BTreeMap::new();
+        let mut has_files =
+            |text: &str| *compared.entry(text.as_ptr()).or_insert_with(|| settings.definitions.is_in(text));
+        let last_in_force = texts.iter().rfind(|(_, text)| has_files(text)).map(|(index, _)| *index);
+
+        // If the entry that was in force at the last start is unknown, the whole log is searched.
+        let mut index_at_last_start = ControlIndex(0);
+        if let Some(last_start) = settings.last_start
+            && let Some((index, _)) = texts.iter().rfind(|(index, text)| last_start.began_at(**index, text))
+        {
+            index_at_last_start = *index;
+        }
+
+        let was_in_force_since_start = last_in_force.is_some_and(|index| index >= index_at_last_start);
+        let mut backfills_since_start = history
+            .iter()
+            .filter(|activation| activation.index >= index_at_last_start)
+            .filter_map(|activation| activation.plan.backfill());
+        let was_applied_since_start =
+            was_in_force_since_start || backfills_since_start.any(|backfill| has_files(&backfill.request.definitions));
+        Self { last_in_force, was_applied_since_start }
+    }
+}
 
 impl OwnershipEventLoop {
     /// Adopts the entries that were read during startup. The engine continues after them.
@@ -66,45 +103,28 @@ impl OwnershipEventLoop {
         requested: Option<&Plan>,
     ) -> Result<(), OwnershipTaskError> {
         let files = &settings.definitions;
+        let Some(plans) = self.plans.clone() else { return Ok(()) };
         // `is_in` holds if applying the files would change nothing. There is no work if the files are already in force,
         // or are being backfilled.
-        let Some(plans) = self.plans.clone().filter(|_| !files.is_in(&self.definitions)) else {
+        if files.is_in(&self.definitions) {
             return Ok(());
-        };
+        }
         let active = plans.latest();
         if active.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions)) {
             return Ok(());
         }
 
         let can_backfill = plans.format_level() >= FormatLevel::BACKFILLS;
-        let history = plans.history();
-        let texts = plans.texts();
-        // A comparison may parse the text. Equal texts have the same address, so each is compared once.
-        let mut compared = BTreeMap::new();
-        let mut has_files = |text: &str| *compared.entry(text.as_ptr()).or_insert_with(|| files.is_in(text));
-        let last_with_files = texts.iter().rfind(|(_, text)| has_files(text)).map(|(index, _)| *index);
+        let FileHistory { last_in_force, was_applied_since_start } = FileHistory::find(settings, &plans);
 
-        // Without backfills, only a start can add a source, so that case is treated specially.
+        // A cluster whose storage format is too old for backfills can add a source only while a node starts.
         let mut sources = requested.iter().flat_map(|plan| &plan.sources);
         let adds_source = !can_backfill && sources.any(|source| active.sources.id_of(&source.name).is_none());
-
-        // The entry that was in force at the last start. `None` sorts before every index, so if that entry is unknown,
-        // the comparisons below include all entries.
-        let index_at_last_start = settings
-            .last_start
-            .and_then(|last| texts.iter().rfind(|(index, text)| last.began_at(**index, text)))
-            .map(|(index, _)| *index);
-        let mut backfills = history
-            .iter()
-            .filter(|activation| Some(activation.index) >= index_at_last_start)
-            .filter_map(|activation| activation.plan.backfill());
-        let was_applied_since_start = (last_with_files.is_some() && last_with_files >= index_at_last_start)
-            || backfills.any(|backfill| has_files(&backfill.request.definitions));
 
         let file = DifferingFile {
             text: files.text(),
             active: &self.definitions,
-            was_active_before: last_with_files.is_some(),
+            was_active_before: last_in_force.is_some(),
             was_applied_since_start,
             adds_source,
             has_serving_peer: self.cluster_view.has_serving_peer(),
@@ -114,13 +134,7 @@ impl OwnershipEventLoop {
         let reason = match file.reason_to_ignore() {
             Some(reason) => reason,
             None if lacks_an_owner(files, &active) => "the files lack all objects of an owner, which --only would keep",
-            // Defer the files if the brokers are unreachable, an import is running, the files must be merged with those
-            // of other owners, or the change needs planning.
-            None if settings.awaited_log.is_some()
-                || active.imports().running_import().is_some()
-                || files.owner().is_some()
-                || (can_backfill && needs_planner(files, &active)?) =>
-            {
+            None if must_defer(settings, &active, can_backfill)? => {
                 self.must_backfill_file = true;
                 return Ok(());
             }
@@ -146,7 +160,7 @@ impl OwnershipEventLoop {
         };
         tracing::warn!(
             file = settings.definitions.name(),
-            file_index = %last_with_files.map_or_else(|| "none".to_owned(), |index| index.0.to_string()),
+            file_index = %last_in_force.map_or_else(|| "none".to_owned(), |index| index.0.to_string()),
             index = plans.latest().index.0,
             reason,
             advice,
@@ -284,13 +298,28 @@ impl OwnershipEventLoop {
     }
 }
 
+/// Whether the files can be applied only after the node has started.
+fn must_defer(settings: &OwnershipSettings, active: &Plan, can_backfill: bool) -> Result<bool, OwnershipTaskError> {
+    let files = &settings.definitions;
+    let awaits_brokers = settings.awaited_log.is_some();
+    let is_importing = active.imports().running_import().is_some();
+    // The files of one owner must be merged with the objects of the other owners.
+    let needs_merge = files.owner().is_some();
+    if awaits_brokers || is_importing || needs_merge {
+        return Ok(true);
+    }
+    Ok(can_backfill && needs_planner(files, active)?)
+}
+
 /// Whether the files would remove all objects of some owner from the active definitions or a backfill's target.
 fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
-    let mut versions = [active].into_iter().chain(active.backfill().map(|backfill| &backfill.target));
-    files.owner().is_none()
-        && files
-            .plan()
-            .is_ok_and(|plan| versions.any(|version| definition::removed_owners(version, &plan).next().is_some()))
+    if files.owner().is_some() {
+        return false;
+    }
+    let Ok(plan) = files.plan() else { return false };
+
+    let loses_an_owner = |version: &Plan| definition::removed_owners(version, &plan).next().is_some();
+    loses_an_owner(active) || active.backfill().is_some_and(|backfill| loses_an_owner(&backfill.target))
 }
 
 /// Whether the files must go through the change planner of a running node: they add a source or a feature that needs a

@@ -95,10 +95,11 @@ async fn verify_range(
             }
             Err(error) => return Err(error),
         };
-        match previous_attempt.take() {
-            // The manifest is unchanged, so the damage is real.
-            Some((nonce, damages)) if nonce == found.nonce => return Ok((found.parts, damages)),
-            _ => {}
+        // Each write of a manifest has a new nonce. If the manifest is unchanged, the damage is real.
+        if let Some((nonce, damages)) = previous_attempt.take()
+            && nonce == found.nonce
+        {
+            return Ok((found.parts, damages));
         }
 
         let damages = verify_parts(store, &found).await?;
@@ -116,11 +117,14 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
         let mut verifier = PartVerifier { store, manifest, part, damages: &mut damages };
         let Some(head) = verifier.verify().await? else { return Ok(damages) };
 
-        let previous = previous_head.as_ref().map(|head| (all_offsets(&head.positions), head.index));
-        let follows = head.follows(previous.as_ref().map(|(offsets, index)| (offsets, *index)));
-        // The head must name the range under which the part is stored (an ancestor, after a split), continue the
-        // previous part, and have the offsets `v` that the manifest lists for the part.
-        if head.range != manifest.location_of(part).0 || !follows || all_offsets(&head.positions) != part.v {
+        let continues_previous = match &previous_head {
+            Some(previous) => head.follows(Some((&all_offsets(&previous.positions), previous.index))),
+            None => head.follows(None),
+        };
+        // After a split, a part may be stored under an ancestor of the manifest's range.
+        let has_stored_range = head.range == manifest.location_of(part).0;
+        let has_listed_offsets = all_offsets(&head.positions) == part.v;
+        if !(continues_previous && has_stored_range && has_listed_offsets) {
             verifier.report_damage(
                 0..part.bytes,
                 "it does not continue the previous part, or its offsets differ from the manifest",
@@ -159,8 +163,8 @@ impl PartVerifier<'_> {
         let end = self.part.bytes;
         let tail = end.saturating_sub(FOOTER_BYTES)..end;
         // Request one extra byte to detect an object that is too long.
-        let Some(footer) = self.fetch(tail.start..end + 1).await? else { return Ok(None) };
-        let footer = match PartFooter::read(&footer, end) {
+        let Some(footer_bytes) = self.fetch(tail.start..end + 1).await? else { return Ok(None) };
+        let footer = match PartFooter::read(&footer_bytes, end) {
             Ok(footer) => footer,
             Err(error) => {
                 self.report_damage(tail, error);
@@ -173,12 +177,11 @@ impl PartVerifier<'_> {
             Ok(index) => index,
             Err(error) => {
                 // Report the damaged section if the error names one, and otherwise the whole index.
-                let place = if let PartError::Checksum(place) | PartError::Body(place, _) = &error {
-                    Some(*place)
-                } else {
-                    None
+                let section = match &error {
+                    PartError::Checksum(place) | PartError::Body(place, _) => footer.find(*place),
+                    _ => None,
                 };
-                self.report_damage(place.and_then(|place| footer.find(place)).unwrap_or(footer.index()), error);
+                self.report_damage(section.unwrap_or(footer.index()), error);
                 return Ok(None);
             }
         };
@@ -191,10 +194,10 @@ impl PartVerifier<'_> {
     async fn verify_blocks(&mut self, index: &PartIndex) -> Result<bool, StoreTimeoutError> {
         // The byte offset and the block number at which the next batch begins.
         let mut from = 0;
-        let mut number = 0;
+        let mut first_block = 0;
         let mut last_page = None::<SnapshotPage>;
         loop {
-            let rest = &index.blocks[number..];
+            let rest = &index.blocks[first_block..];
             let fits = rest.iter().take_while(|block| block.stored.end - from <= VERIFY_BYTES).count();
             // Take at least one block, however large. Of a part without blocks, only the header is fetched.
             let batch = &rest[..fits.max(1).min(rest.len())];
@@ -206,7 +209,7 @@ impl PartVerifier<'_> {
             {
                 self.report_damage(0..HEADER_BYTES, error);
             }
-            for (number, block) in (number..).zip(batch) {
+            for (number, block) in (first_block..).zip(batch) {
                 let within = (block.stored.start - from) as usize..(block.stored.end - from) as usize;
                 let read = index.read_block(number, bytes.get(within).unwrap_or_default());
                 let read = read.and_then(|pages| check_order(number, last_page.as_ref(), &pages).map(|()| pages));
@@ -216,9 +219,9 @@ impl PartVerifier<'_> {
                 }
             }
 
-            number += batch.len();
+            first_block += batch.len();
             from = to;
-            if number == index.blocks.len() {
+            if first_block == index.blocks.len() {
                 return Ok(true);
             }
         }

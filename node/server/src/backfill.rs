@@ -1,7 +1,7 @@
-//! Runs backfills, which compute new features from past events before they are served (PROTOCOLS G). One entry of the
-//! control log (the numbered changes of the definitions) begins a backfill, and its index identifies the backfill. A
-//! second entry either switches to the new definitions or abandons them. The decision logic is in
-//! `featuregrid_actors::backfill`.
+//! Runs backfills, which compute new features from past events before they are served (section G of
+//! docs/internals/protocols.md). One entry of the control log (the numbered changes of the definitions) begins a
+//! backfill, and its index identifies the backfill. A second entry either switches to the new definitions or abandons
+//! them. The decision logic is in `featuregrid_actors::backfill`.
 //!
 //! While a backfill runs, each node has a `reader`, which passes records through a `sender` to the shards, and a
 //! `supervisor`, which reports the progress and proposes the end.
@@ -83,6 +83,7 @@ impl NodeBackfills {
     async fn propose_end(&self, backfill: &BackfillPlan, end: BackfillEnd) {
         let definitions = match end {
             BackfillEnd::Switched => backfill.request.definitions.to_string(),
+            // The old definitions, which stay in force during the backfill.
             BackfillEnd::Cancelled | BackfillEnd::Failed(_) => self.services.plans.text(backfill.index).to_string(),
         };
         let change = ControlChange::EndBackfill { definitions, end };

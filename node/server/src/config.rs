@@ -167,8 +167,11 @@ impl NodeConfig {
             text => parse_size(text).map_or(DiskBudget::Half, |bytes| DiskBudget::Bytes(bytes as u64)),
         };
         let kafka = effective.kafka().filter_map(|(name, layer)| Some((name.to_owned(), layer.value.clone()?)));
-        // Feast's clients present no certificate, so TLS alone cannot protect their port.
-        let is_unprotected = text("tls.ca").is_some() && text("access.file").is_none();
+        // With TLS, a port that client certificates do not protect is off unless the user sets its address. Feast's
+        // clients present no certificate, but access control can protect their port.
+        let has_tls = effective.get("tls.ca").is_some();
+        let is_console_on_by_default = !has_tls;
+        let is_feast_on_by_default = !has_tls || effective.get("access.file").is_some();
         let lines = |name| effective.get(name).unwrap_or_default().lines();
 
         let mut config = Self {
@@ -197,14 +200,14 @@ impl NodeConfig {
             repair_pause: effective.get("backfill.repair").and_then(|text| Span::parse(text).ok()),
             backfill_rate: effective.get("backfill.rate").and_then(|text| text.parse().ok()),
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
-            feast: listen("serve.feast").filter(|listen| listen.is_explicit || !is_unprotected),
+            feast: listen("serve.feast").filter(|address| address.is_explicit || is_feast_on_by_default),
             metrics: listen("serve.metrics"),
             max_reads: effective
                 .get("serve.max_reads")
                 .and_then(|text| text.parse().ok())
                 .ok_or_else(|| missing("serve.max_reads"))?,
             outage_staleness: effective.get("serve.outage_staleness").and_then(|text| Span::parse(text).ok()),
-            console: listen("console.listen").filter(|listen| listen.is_explicit || text("tls.ca").is_none()),
+            console: listen("console.listen").filter(|address| address.is_explicit || is_console_on_by_default),
             console_options: ConsoleOptions {
                 roles: effective.get("console.roles").filter(|roles| *roles != "auto").map(list),
                 hosts: effective.get("console.hosts").map(list).unwrap_or_default(),
@@ -235,16 +238,12 @@ impl NodeConfig {
             config.metrics.as_ref().map(|listen| &listen.address),
         ];
         config.access = access::access_settings(effective, ports)?;
-        access::check_console(
-            effective,
-            config.access.as_ref().zip(config.console.as_ref().map(|listen| &listen.address)),
-        )?;
+        let console_address = config.console.as_ref().map(|console| &console.address);
+        access::check_console(effective, config.access.as_ref().zip(console_address))?;
 
-        // The name and the origin of a setting that only makes sense with Kafka.
-        let needs_brokers = effective.kafka().map(|(_, layer)| ("kafka.settings", layer.origin.clone())).next();
-        let dead_letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
-        let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| dead_letters()));
-        if let (None, Some((name, origin))) = (&config.brokers, needs_brokers) {
+        if config.brokers.is_none()
+            && let Some((name, origin)) = setting_that_needs_kafka(effective)
+        {
             let why = format!("{origin}: {name} needs Kafka; set kafka.brokers (--brokers)");
             return Err(ConfigError(vec![why]));
         }
@@ -257,6 +256,15 @@ impl NodeConfig {
         let place = self.store.clone().unwrap_or_else(|| StoreLocation::Folder(data.join(OBJECTS)));
         StoreSettings { location: place, s3: self.bucket.clone(), prices: self.prices }
     }
+}
+
+/// The name and the origin of a setting that is set and only makes sense with Kafka.
+fn setting_that_needs_kafka(effective: &EffectiveSettings) -> Option<(&'static str, SettingOrigin)> {
+    if let Some((_, value)) = effective.kafka().next() {
+        return Some(("kafka.settings", value.origin.clone()));
+    }
+    let name = "kafka.dead_letters";
+    effective.get(name).is_some().then(|| (name, effective.origin(name)))
 }
 
 /// Splits a comma-separated list, dropping empty items.
@@ -340,9 +348,14 @@ pub fn tls(effective: &EffectiveSettings) -> Result<Option<TlsSettings>, ConfigE
     };
 
     let Some(ca) = file("tls.ca") else {
-        let origin = || effective.origin("tls.certificate");
-        let why = || format!("{}: tls.certificate needs tls.ca to verify other certificates", origin());
-        return if identity.is_some() { Err(ConfigError(vec![why()])) } else { Ok(None) };
+        if identity.is_none() {
+            return Ok(None);
+        }
+        let why = format!(
+            "{}: tls.certificate needs tls.ca to verify other certificates",
+            effective.origin("tls.certificate")
+        );
+        return Err(ConfigError(vec![why]));
     };
     Ok(Some(TlsSettings { ca, identity, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
 }

@@ -92,10 +92,7 @@ pub(super) fn run(
         reader.open_fills()?;
         state.is_filled.store(reader.fills.len() == backfill.fills.len(), Ordering::Relaxed);
 
-        let is_ready = |source| reader.fills.contains_key(&source) || !backfill.fills.contains_key(&source);
-        let partitions = backfill.partitions.keys().filter(|partition| is_ready(partition.source()));
-        let stretches: Vec<_> =
-            partitions.filter_map(|partition| BackfillStretch::next(history, *partition, &positions)).collect();
+        let stretches = reader.next_stretches(&positions);
         // Nothing is left, or the shards have not activated the backfill yet. Pause without showing a reason.
         if stretches.is_empty() || stretches == previous_stretches {
             state.wait("")?;
@@ -116,8 +113,8 @@ pub(super) fn run(
 fn schemas(services: &NodeServices, state: Arc<ReaderState>) -> SharedSchemas {
     let catalog = Arc::clone(&services.schemas);
     SharedSchemas::new(move |needed| {
-        // An imported record has no log timestamp, which `Timestamp::MAX` denotes. Only a record with such a timestamp
-        // can prove that a schema is unknown.
+        // `logged_at` helps the catalog decide that a schema does not exist. An imported record has no log timestamp
+        // and uses `Timestamp::MAX` instead, which must not be taken for a real time.
         let needed = NeededSchema { logged_at: needed.logged_at.filter(|at| *at < Timestamp::MAX), ..needed.clone() };
         loop {
             match catalog.get(&needed) {
@@ -129,6 +126,19 @@ fn schemas(services: &NodeServices, state: Arc<ReaderState>) -> SharedSchemas {
 }
 
 impl BackfillReader<'_> {
+    /// The next stretch of each partition that has one, except for sources whose fill is incomplete.
+    fn next_stretches(&self, positions: &RangePositions) -> Vec<BackfillStretch> {
+        let mut stretches = Vec::new();
+        for partition in self.backfill.partitions.keys() {
+            let source = partition.source();
+            let awaits_fill = self.backfill.fills.contains_key(&source) && !self.fills.contains_key(&source);
+            if !awaits_fill && let Some(stretch) = BackfillStretch::next(self.history, *partition, positions) {
+                stretches.push(stretch);
+            }
+        }
+        stretches
+    }
+
     /// Opens the fills that have been stored since the last check.
     fn open_fills(&mut self) -> Result<(), PastError> {
         if Instant::now() < self.next_fill_check {
@@ -227,6 +237,7 @@ impl BackfillReader<'_> {
         let import = match self.imports.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
+                // Open only the parts of the import that have rows from the backfill's first row on.
                 let start = self.backfill.partitions.get(&stretch.partition).map_or(0, |read| read.start.next);
                 let intervals = source.past.import.as_ref().ok_or_else(lacks_rows)?.intervals();
                 let needed = intervals.filter(|interval| interval.end_row() > start).collect();

@@ -98,12 +98,14 @@ impl<'a> FrameSender<'a> {
         Ok(())
     }
 
+    /// Blocks until the rate limit and the memory budget allow the next frame. Lagging live ingest adds a single pause.
     fn wait_for_turn(&mut self) -> anyhow::Result<()> {
         let records = std::mem::take(&mut self.records);
         if let Some(rate) = self.state.rate {
             // Unused rate accumulates for at most one pause, which limits bursts.
-            let earliest = Instant::now().checked_sub(PAUSE).unwrap_or(self.due);
-            self.due = self.due.max(earliest) + Duration::from_secs(records.into()) / rate;
+            let one_pause_ago = Instant::now().checked_sub(PAUSE).unwrap_or(self.due);
+            let time_for_records = Duration::from_secs(records.into()) / rate;
+            self.due = self.due.max(one_pause_ago) + time_for_records;
             while Instant::now() < self.due {
                 self.state.wait("backfill.rate")?;
             }
@@ -129,10 +131,13 @@ impl<'a> FrameSender<'a> {
         // Derived sources (events with looked-up fields) are ignored, because their staleness includes the pauses of
         // the tasks that make the lookups.
         let plan = self.services.plans.latest();
-        let running =
-            progress.running_partitions().into_iter().filter(|partition| !plan.sources.is_derived(partition.source()));
-        running
-            .filter(|partition| progress.log_end(*partition) > visible.get(*partition))
-            .any(|partition| is_stale(partition.source()))
+        progress.running_partitions().into_iter().any(|partition| {
+            let source = partition.source();
+            if plan.sources.is_derived(source) {
+                return false;
+            }
+            let has_backlog = progress.log_end(partition) > visible.get(partition);
+            has_backlog && is_stale(source)
+        })
     }
 }

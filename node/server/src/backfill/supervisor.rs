@@ -23,6 +23,7 @@ use super::{NodeBackfills, RETRY_INTERVAL, reader};
 use crate::planning::ChangePlanner;
 use crate::services::NodeServices;
 
+/// Supervises the backfill of the latest control entry, if it has one, and starts over with each new entry.
 pub(super) async fn run(backfills: Arc<NodeBackfills>) {
     let services = &backfills.services;
     let plans = &services.plans;
@@ -75,31 +76,43 @@ async fn supervise(backfills: &NodeBackfills, history: &Arc<ActivationHistory>, 
     let switch = async {
         loop {
             tokio::time::sleep(PAUSE).await;
-            if services.is_coordinator()
-                && backfills.progress.lock().is_complete
-                && state.is_filled.load(Ordering::Relaxed)
-            {
-                let members: Vec<_> =
-                    backfills.progress_of_all().await.into_iter().map(|(_, progress)| progress).collect();
-                if may_switch(backfill.index, &members, services.router.ranges() as usize) {
-                    crash::at(CrashPoint::BeforeSwitch);
-                    // If the backfill imports files, check them a last time. Only an outage is retried.
-                    match ChangePlanner::new(services).check_import(&history.latest().plan, backfill).await {
-                        Ok(()) => backfills.propose_end(backfill, BackfillEnd::Switched).await,
-                        Err(error) if error.kind() != ErrorKind::Unavailable => {
-                            backfills.fail(backfill, error.to_string().into()).await
-                        }
-                        Err(error) => {
-                            tracing::warn!(%error, "cannot compare the import with the topic; trying again");
-                            tokio::time::sleep(RETRY_INTERVAL).await;
-                        }
-                    }
-                }
-            }
+            switch_if_complete(backfills, history, backfill, &state).await;
         }
     };
 
     tokio::join!(fail, switch, publish_progress(backfills, backfill, &state));
+}
+
+/// Proposes the switch if this node is the coordinator and all nodes are complete.
+async fn switch_if_complete(
+    backfills: &NodeBackfills,
+    history: &ActivationHistory,
+    backfill: &BackfillPlan,
+    state: &ReaderState,
+) {
+    let services = &backfills.services;
+    if !services.is_coordinator() {
+        return;
+    }
+    let is_locally_complete = backfills.progress.lock().is_complete && state.is_filled.load(Ordering::Relaxed);
+    if !is_locally_complete {
+        return;
+    }
+    let members: Vec<_> = backfills.progress_of_all().await.into_iter().map(|(_, progress)| progress).collect();
+    if !may_switch(backfill.index, &members, services.router.ranges() as usize) {
+        return;
+    }
+
+    crash::at(CrashPoint::BeforeSwitch);
+    // If the backfill imports files, check them a last time. Only an outage is retried.
+    match ChangePlanner::new(services).check_import(&history.latest().plan, backfill).await {
+        Ok(()) => backfills.propose_end(backfill, BackfillEnd::Switched).await,
+        Err(error) if error.kind() == ErrorKind::Unavailable => {
+            tracing::warn!(%error, "cannot compare the import with the topic; trying again");
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        Err(error) => backfills.fail(backfill, error.to_string().into()).await,
+    }
 }
 
 /// Updates this node's progress periodically, and requests the snapshots that the switch needs.
@@ -148,9 +161,10 @@ async fn publish_progress(backfills: &NodeBackfills, backfill: &BackfillPlan, st
     }
 }
 
-/// The end offset of the table's load for this backfill, or `None` until that load has finished.
+/// The end offset of the table's *staged* load, which reads the table for the backfill's new definitions. `None` until
+/// that load has finished.
 fn staged_end(services: &NodeServices, backfill: &BackfillPlan, table: &ViewPlan) -> Option<Offset> {
-    // At older format levels, no load is staged for the new definitions, so the table's first load decides.
+    // Older versions of the storage format have no staged loads, so the table's first load is used.
     if backfill.target.source_of(table).level < FormatLevel::STAGED_TABLES {
         return services.progress.first_loads.read().get(&table.source).copied();
     }

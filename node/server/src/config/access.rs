@@ -21,6 +21,7 @@ pub(super) fn access_settings(
     };
 
     let Some(file) = effective.get("access.file") else {
+        // Access control is off, so reject the settings that rely on it.
         let (name, why) = match (text("tls.clients"), audit) {
             ("optional", _) => ("tls.clients", "callers without a certificate could do everything"),
             (_, AuditTarget::File(_)) => ("access.audit", "nothing would be recorded"),
@@ -49,8 +50,10 @@ pub(super) fn check_console(
     effective: &EffectiveSettings,
     console: Option<(&AccessSettings, &String)>,
 ) -> Result<(), ConfigError> {
-    let exposed = console.filter(|(access, address)| !access.has_tls && !access.is_insecure && !is_loopback(address));
-    let Some((_, address)) = exposed else { return Ok(()) };
+    let Some((access, address)) = console else { return Ok(()) };
+    if access.has_tls || access.is_insecure || is_loopback(address) {
+        return Ok(());
+    }
     Err(ConfigError(vec![format!(
         "{}: the console at {address} has no TLS, so others could read its credentials; set tls.ca (--tls-ca), or access.insecure",
         effective.origin("console.listen")

@@ -95,6 +95,7 @@ pub(super) fn advice(name: &str, spell: impl Fn(&SettingSpec) -> String) -> Stri
     // The right key under the wrong section, or under none, is more common than a typo.
     let same_key = settings().find(|setting| setting.name.rsplit('.').next() == Some(key));
     let closest = || SettingSpec::of(suggest::closest(name, settings().map(|setting| setting.name))?);
+    // The name itself may be right, if only its spelling as a variable was wrong.
     match SettingSpec::of(name).or(same_key).or_else(closest) {
         Some(near) => format!("did you mean `{}`?", spell(near)),
         None => "`featuregrid config show` prints all settings".to_owned(),

@@ -44,7 +44,11 @@ fn collect(
         (YamlValue::List(_), _) => refused(NO_LISTS),
         (YamlValue::Map(_), _) if path.len() == DEPTH_MAX => refused(TOO_DEEP),
         (YamlValue::Map(map), _) => {
-            map.iter().try_for_each(|(key, node)| collect(node, &[path, &[key]].concat(), seen, entries))
+            for (key, child) in map {
+                let child_path = [path, &[key]].concat();
+                collect(child, &child_path, seen, entries)?;
+            }
+            Ok(())
         }
         // A file of nothing but comments is one empty scalar.
         (YamlValue::Scalar(scalar), None) if scalar.text.is_empty() => Ok(()),

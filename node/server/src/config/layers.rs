@@ -136,18 +136,16 @@ impl EffectiveSettings {
 
     /// Every setting in the order of the reference, with `kafka.settings` expanded.
     pub fn iter(&self) -> impl Iterator<Item = (String, &SettingValue)> {
-        settings()
-            .flat_map(|setting| {
-                let single = self.values.get(setting.name).map(|layer| (setting.name.to_owned(), layer));
-                let kafka = self.kafka().map(|(name, layer)| (format!("{KAFKA}.{name}"), layer));
-                let all: Vec<_> = if setting.name == KAFKA && !self.kafka.is_empty() {
-                    kafka.collect()
-                } else {
-                    single.into_iter().collect()
-                };
-                all
-            })
-            .chain(self.connections.iter().map(|(name, value)| (name.clone(), value)))
+        let mut all = Vec::new();
+        for setting in settings() {
+            if setting.name == KAFKA && !self.kafka.is_empty() {
+                all.extend(self.kafka().map(|(name, value)| (format!("{KAFKA}.{name}"), value)));
+            } else if let Some(value) = self.values.get(setting.name) {
+                all.push((setting.name.to_owned(), value));
+            }
+        }
+        all.extend(self.connections.iter().map(|(name, value)| (name.clone(), value)));
+        all.into_iter()
     }
 }
 
@@ -208,29 +206,30 @@ impl SettingsMerger {
         variables.sort();
 
         for (key, name, value) in variables {
-            match SettingSpec::of(&key).filter(|setting| setting.variable() == name) {
-                None if key.starts_with(CONNECTIONS) => {
-                    // Turn `connections.NAME__KEY` into `connections.NAME.KEY`.
-                    let key = key.rsplit_once("__").map_or_else(|| key.clone(), |(name, key)| format!("{name}.{key}"));
-                    let place = format!("environment {name}: ");
-                    self.put_connection(
-                        key,
-                        Some(value).filter(|value| !value.is_empty()),
-                        SettingOrigin::Environment(name),
-                        &place,
-                    );
-                }
-                None => {
-                    let meant = advice(&key, SettingSpec::variable);
-                    self.errors.push(format!("environment {name}: there is no setting `{key}`; {meant}"));
-                }
-                // Templates render unset values as empty variables.
-                Some(setting) => {
-                    let value = Some(value).filter(|value| !value.is_empty());
-                    let place = format!("environment {name}: ");
-                    self.put_at(setting, value, SettingOrigin::Environment(name), &place, "");
-                }
-            }
+            self.put_variable(key, name, value);
+        }
+    }
+
+    /// Applies the environment variable `name`, such as `FEATUREGRID_NODE__RANGES`, whose `key` is `node.ranges`.
+    fn put_variable(&mut self, key: String, name: String, text: String) {
+        // Templates render unset values as empty variables.
+        let value = if text.is_empty() { None } else { Some(text) };
+        let place = format!("environment {name}: ");
+
+        if let Some(setting) = SettingSpec::of(&key)
+            && setting.variable() == name
+        {
+            self.put_at(setting, value, SettingOrigin::Environment(name), &place, "");
+        } else if key.starts_with(CONNECTIONS) {
+            // Turn `connections.NAME__KEY` into `connections.NAME.KEY`.
+            let dotted_key = match key.rsplit_once("__") {
+                Some((connection, field)) => [connection, field].join("."),
+                None => key,
+            };
+            self.put_connection(dotted_key, value, SettingOrigin::Environment(name), &place);
+        } else {
+            let meant = advice(&key, SettingSpec::variable);
+            self.errors.push(format!("environment {name}: there is no setting `{key}`; {meant}"));
         }
     }
 

@@ -6,9 +6,10 @@ use super::{EffectiveSettings, FlagValue};
 
 /// Resolves the settings. Precedence: flags, environment, configuration file, defaults.
 pub fn effective(config: Option<&Path>, flags: &[FlagValue]) -> anyhow::Result<EffectiveSettings> {
-    let named = std::env::var_os("FEATUREGRID_CONFIG").filter(|name| !name.is_empty()).map(PathBuf::from);
-    let file = config.map(Path::to_owned).or(named).as_deref().map(read).transpose()?;
-    let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
+    let path_from_variable = std::env::var_os("FEATUREGRID_CONFIG").filter(|name| !name.is_empty()).map(PathBuf::from);
+    let path = config.or(path_from_variable.as_deref());
+    let loaded = path.map(read).transpose()?;
+    let file = loaded.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
 
     // Variables that are not UTF-8 cannot be settings.
     let environment =

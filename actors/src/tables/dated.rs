@@ -27,7 +27,7 @@ use super::{LoadMode, TableLoader, verdict};
 use crate::listing::SourceFile;
 
 impl TableLoader {
-    /// A file that is refused keeps its last good rows, and holds up the others only in a first load.
+    /// A file that is refused keeps its last good rows, and does not hold up the others.
     pub(super) fn load_dated(
         &mut self,
         ports: &impl LoaderPorts,
@@ -37,10 +37,6 @@ impl TableLoader {
     ) -> Result<(), LoadError> {
         let mut survey = self.survey(ports, listed, self.compares_all(mode), mode)?;
         let outcome = verdict::outcome(&survey.files);
-        // A first load has no last good rows, so the keys of a refused file would look absent (trace T4).
-        if self.head.cursor.first_load.is_none() && matches!(outcome, Err(LoadError::Refused(_))) {
-            return outcome;
-        }
         // Fail now if no file can be loaded, or if a waiting backfill or a prune needs all of them. Otherwise load the
         // good files, and return the error at the end.
         let needs_all = self.is_awaited() || mode == LoadMode::Prune;

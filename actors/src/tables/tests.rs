@@ -172,21 +172,16 @@ fn cut_or_shrunken_file_needs_acceptance() {
 }
 
 #[test]
-fn column_may_come_but_not_go_and_a_refused_file_holds_up_only_a_first_load() {
+fn column_may_come_but_not_go_and_a_refused_file_holds_up_no_other() {
     let mut rig = TableRig::new(DATED);
     rig.write("z-old", [row("u1", -3, Json::Null)]).lacking = vec![2];
     assert!(refusal(&rig, Requested).starts_with("c/t/z-old: column `v` is missing, which table `t` declares"));
     rig.write("b", [row("u2", -2, 2)]);
     rig.write("c", [row("u2", -1, Json::Null)]).lacking = vec![2];
     assert!(refusal(&rig, Requested).starts_with("c/t/c: column `v` is missing, which c/t/b has"));
-    assert!(rig.head().cursor.first_load.is_none());
+    assert!(rig.head().cursor.first_load.is_some() && rig.read("u2", 0) == Some(2));
     rig.files.remove("c");
     rig.load(Requested).unwrap();
-
-    rig.write("c", [row("u2", -1, Json::Null)]).lacking = vec![2];
-    rig.write("d", [row("u3", 0, 3)]);
-    assert!(refusal(&rig, Requested).starts_with("c/t/c: column `v` is missing"));
-    assert_eq!([rig.read("u2", 1), rig.read("u3", 1)], [Some(2), Some(3)]);
 }
 
 #[test]

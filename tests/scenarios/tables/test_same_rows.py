@@ -109,16 +109,11 @@ def test_cut_or_mostly_rejected_file_is_refused_and_a_load_says_what_it_did(serv
     until("the metric has it", lambda: 'load_rows{table="t",outcome="rejected"} 1' in t.node.http("/metrics")[1])
 
 
-def test_file_without_the_line_end_of_its_neighbours_holds_up_only_a_first_load(servers):
+def test_file_without_the_line_end_of_its_neighbours_holds_up_no_other(servers):
     t = FileTable(servers, {f"t/day={day(1)}/a.csv": "k,v\nu1,1\n", f"t/day={day(0)}/a.csv": "k,v\nu1,12"}, BY_DAY)
     for message in (t.refusal(), t.train(["u1"], check=False).stderr):
         assert f"day={day(0)}/a.csv: the last line has no line end" in message
-    assert "is being loaded" in t.node.command("get", "t", "k=u1", check=False).stderr
-
-    cut = f"t/day={day(0)}/a.csv"
-    t.sync(files={cut: None})
-    assert "no line end" in t.refusal(files={cut: "k,v\nu1,12", f"t/day={day(2)}/a.csv": "k,v\nu2,2\n"})
-    assert t.served(["u1", "u2"]) == [1, 2]
+    assert t.served(["u1"]) == [1]
 
 
 def test_column_comes_and_must_not_go(servers):

@@ -89,7 +89,7 @@ class Loaded:
         previous = {name: it.file for name, it in self.seen.items()}
         doubted = {name for name in files if mode == "fields" or previous.get(name) != files[name]}
         refused = refused_files(table, files, set() if mode == "accept" else doubted, previous)
-        if refused and (not table.is_dated or not self.loads or mode == "prune" or refused == files.keys()):
+        if refused and (not table.is_dated or mode == "prune" or refused == files.keys()):
             return self.refuse(refused)
 
         good = {name: file for name, file in files.items() if name not in refused}

@@ -64,11 +64,14 @@ impl AnswerSpec {
     /// The reading of a window without events.
     pub(crate) fn without_events(&self) -> FeatureReading {
         let rows = MeasureAccumulator::default();
-        match self.collection().map(CollectionKind::empty) {
-            Some(empty) if self.operator.baseline().is_some() => compare_with_baseline(self, &rows, &empty, &rows),
-            // Without rows, the evaluation time does not affect the result.
-            empty => answer(self, &rows, empty.as_ref(), Timestamp(0)),
+        let collected = self.collection().map(CollectionKind::empty);
+        if let Some(collected) = &collected
+            && self.operator.baseline().is_some()
+        {
+            return compare_with_baseline(self, &rows, collected, &rows);
         }
+        // Without rows, the evaluation time does not affect the result.
+        answer(self, &rows, collected.as_ref(), Timestamp(0))
     }
 }
 
@@ -81,10 +84,13 @@ pub(crate) fn answer(
     collected: Option<&ValueCollection>,
     evaluation_time: Timestamp,
 ) -> FeatureReading {
-    let Some(collected) = collected else { return read(spec, value(spec, rows, evaluation_time), rows.bad > 0) };
+    let inexact_input = rows.bad > 0;
+    let Some(collected) = collected else { return read(spec, value(spec, rows, evaluation_time), inexact_input) };
     match collected::value(spec, rows.n, collected) {
-        Ok(value) => read(spec, value, rows.bad > 0),
-        Err(ValueOverflow(known)) => FeatureReading { value: known, ..absent(ValueStatus::Overflow, rows.bad > 0) },
+        Ok(value) => read(spec, value, inexact_input),
+        Err(ValueOverflow(partial)) => {
+            FeatureReading { value: partial, ..absent(ValueStatus::Overflow, inexact_input) }
+        }
     }
 }
 
@@ -92,25 +98,25 @@ pub(crate) fn answer(
 /// `None` if the result is the feature's default or does not fit into a word.
 #[inline(always)]
 pub(crate) fn basic_answer(spec: &AnswerSpec, rows: BasicStatistics) -> Option<PackedReading> {
-    let number = |unscaled| match spec.items.domain() {
+    let pack_number = |unscaled| match spec.items.domain() {
         NumericDomain::Int => PackedReading::int(unscaled),
         NumericDomain::Decimal(scale) => PackedReading::decimal(unscaled, scale),
     };
-
-    let extreme = match spec.operator {
-        Operator::Count => return rows.n.try_into().ok().map(PackedReading::int),
-        Operator::Sum => return rows.sum.try_into().ok().map(number),
-        _ if rows.n == 0 => return spec.default.is_none().then_some(PackedReading::NULL),
-        Operator::Mean => return Some(PackedReading::float(mean(rows.sum, rows.n, spec.items.domain()))),
-        // Booleans are stored as 0 and 1, so `all` is the minimum and `any` is the maximum.
-        Operator::Min | Operator::All => rows.min,
-        _ => rows.max,
-    };
-
-    match spec.items {
-        MeasureType::Numbers(_) => Some(number(extreme)),
+    let pack_extreme = |extreme: i64| match spec.items {
+        MeasureType::Numbers(_) => Some(pack_number(extreme)),
         MeasureType::Bools => Some(PackedReading::bool(extreme != 0)),
         MeasureType::Texts | MeasureType::WideDecimals(_) | MeasureType::Records => None,
+    };
+
+    match spec.operator {
+        Operator::Count => rows.n.try_into().ok().map(PackedReading::int),
+        Operator::Sum => rows.sum.try_into().ok().map(pack_number),
+        // Without rows, the remaining operators are null, unless the feature has a default.
+        _ if rows.n == 0 => spec.default.is_none().then_some(PackedReading::NULL),
+        Operator::Mean => Some(PackedReading::float(mean(rows.sum, rows.n, spec.items.domain()))),
+        // Booleans are stored as 0 and 1, so `all` is the minimum and `any` is the maximum.
+        Operator::Min | Operator::All => pack_extreme(rows.min),
+        _ => pack_extreme(rows.max),
     }
 }
 
@@ -158,7 +164,6 @@ fn value(
     evaluation_time: Timestamp,
 ) -> Value {
     let domain = items.domain();
-    let item = |word| item(word, *items);
     match (operator, rows.n) {
         (Operator::Count | Operator::Sum | Operator::Mean, _)
         | (Operator::Min | Operator::All | Operator::Max | Operator::Any, _) => {
@@ -171,12 +176,13 @@ fn value(
         (Operator::DecayedSum, _) => {
             decay.map_or(Value::Null, |decay| Value::Float(decay::sum(rows, decay, evaluation_time, domain.scale())))
         }
+        // All remaining operators are null without rows.
         (_, 0) => Value::Null,
         (Operator::DecayedMean, _) => Value::Float(decay::mean(rows, domain.scale())),
         (Operator::DecayedVariance, _) => Value::Float(decay::variance(rows, domain.scale())),
         (Operator::DecayedStddev, _) => Value::Float(decay::variance(rows, domain.scale()).sqrt()),
-        (Operator::First, _) => rows.first_row.map_or(Value::Null, |row| item(row.number)),
-        (Operator::Last, _) => rows.last_row.map_or(Value::Null, |row| item(row.number)),
+        (Operator::First, _) => rows.first_row.map_or(Value::Null, |row| item(row.number, *items)),
+        (Operator::Last, _) => rows.last_row.map_or(Value::Null, |row| item(row.number, *items)),
         (Operator::TimeSinceFirst, _) => number(i128::from(evaluation_time.0) - i128::from(rows.first.0), SECONDS),
         (Operator::TimeSinceLast, _) => number(i128::from(evaluation_time.0) - i128::from(rows.last.0), SECONDS),
         (Operator::Variance(spread), _) => variance(rows, *spread, domain).map_or(Value::Null, Value::Float),

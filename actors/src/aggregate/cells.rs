@@ -7,19 +7,21 @@
 //! Words with the same merge operation are adjacent, so a merge is a few simple loops over two tiles:
 //!
 //! ```text
-//!            narrow                             wide                     merged by
-//! counts     n, bad: half a word each           a word each              addition
-//! sums       sum: one word                                               addition
-//! pairs      squares: two words                 sum: two words           addition with carry
-//! triples                                       squares: three words     addition with carry
-//! weights    weights, weighted, of squares:     the same                 addition with carry
-//!            four words
-//! extremes   max, last; min, first mirrored     the same                 the larger
-//! rows       last; first mirrored: time, partition, offset, number       the later in the total order
+//! section    narrow form                wide form                     merged by
+//! counts     n, bad: half a word each   n, bad: a word each           addition
+//! sums       sum: one word              -                             addition
+//! pairs      sum of squares: two words  sum: two words                addition with carry
+//! triples    -                          sum of squares: three words   addition with carry
+//!
+//! section    both forms                                               merged by
+//! weights    the three decay-weighted sums: four words each           addition with carry
+//! extremes   max, min, last time, first time: a word each             taking the larger word
+//! rows       last row, first row: four words each                     taking the larger sort key
 //! ```
 //!
-//! `n` counts the valid rows and `bad` the invalid ones. A *mirrored* value is encoded in reverse order, so that the
-//! larger word is the minimum. The *total order* sorts rows by event time, partition and offset.
+//! `n` counts the valid rows and `bad` the invalid ones. Rows sort in the *total order*: by event time, partition and
+//! offset. The minimum, the first time and the first row are encoded in reverse order (see `mirror`), so a merge always
+//! takes the larger encoding.
 //!
 //! An empty cell is all zeros. The form never affects feature values or snapshots.
 
@@ -118,13 +120,15 @@ impl CellShape {
     #[inline]
     pub(crate) fn times(&self, form: CellForm, column: usize) -> impl Fn(&[u64]) -> (Timestamp, Timestamp) + use<> {
         let place = &self.layout(form).places[column];
-        let [first, last] = [place.first, place.last];
+        let first_at = place.first;
+        let last_at = place.last;
         move |cells| {
             let word = |at: Option<usize>| at.map_or(0, |at| cells[at]);
-            (Timestamp(unmirror(word(first))), Timestamp(unbias(word(last))))
+            (Timestamp(unmirror(word(first_at))), Timestamp(unbias(word(last_at))))
         }
     }
 
+    /// Unpacks all statistics of a column.
     pub(crate) fn load(&self, cells: &[u64], form: CellForm, column: usize) -> MeasureAccumulator {
         let place = &self.layout(form).places[column];
         let BasicStatistics { n, bad, sum, min, max } = self.load_basic(cells, form, column);
@@ -251,6 +255,7 @@ fn row_words(PositionedNumber { ts, position, number }: PositionedNumber, is_fir
     [time, partition, offset, number as u64]
 }
 
+/// Inverse of `row_words`.
 fn decode_row(words: &[u64], is_first: bool) -> PositionedNumber {
     let [time, partition, offset] = [words[0], words[1], words[2]].map(|word| if is_first { !word } else { word });
     let position = Position { partition: PartitionId(partition.wrapping_sub(1) as u32), offset };

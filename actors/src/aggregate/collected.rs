@@ -54,7 +54,10 @@ pub(super) fn value(
         ValueCollection::Quantiles(quantiles) => {
             // The other operator that reaches this arm is the median.
             let percent = if let Operator::Percentile(percent) = operator { percent } else { Operator::HALF };
-            Ok(quantiles.at_rank(percent.rank(n)).filter(|_| n > 0).map_or(Value::Null, |number| item(number, items)))
+            match quantiles.at_rank(percent.rank(n)) {
+                Some(number) if n > 0 => Ok(item(number, items)),
+                _ => Ok(Value::Null),
+            }
         }
         ValueCollection::Categories(categories) => {
             categorical(operator, n, categories, |category| decode(category.word, &category.text))
@@ -100,12 +103,14 @@ pub(crate) fn row_value(
     }
 
     // A row stores only valid values, so a value's index is the number of earlier measures that have one.
-    let before = (0..measure).filter(has_value);
+    let earlier_measures = (0..measure).filter(has_value);
     if !measure_plan.has_text() {
-        return Some(item(*row.numbers.get(before.count())?, measure_plan.items()));
+        let word = *row.numbers.get(earlier_measures.count())?;
+        return Some(item(word, measure_plan.items()));
     }
 
-    let text = row.texts.clone().nth(before.filter(|at| view.measures[*at].has_text()).count())?;
+    let text_index = earlier_measures.filter(|at| view.measures[*at].has_text()).count();
+    let text = row.texts.clone().nth(text_index)?;
     match measure_plan.items() {
         MeasureType::WideDecimals(scale) => Some(Value::Decimal { unscaled: text.parse().ok()?, scale }),
         MeasureType::Records => Some(field_value(field?, text, row.head.ts)),
@@ -168,11 +173,11 @@ fn categorical(
 /// The Shannon entropy, in nats. Requires at least one row. Terms are summed in hash order, so that all nodes get the
 /// same float.
 fn entropy(categories: &CategorySketch, n: u64) -> f64 {
-    let surprise = |category: &CategoryCount| {
-        let fraction = fraction(category.n, n);
-        fraction * libm::log(fraction)
-    };
-    let sum = categories.by_hash().iter().fold(0.0, |sum, category| sum - surprise(category));
+    let mut sum = 0.0;
+    for category in categories.by_hash() {
+        let share = fraction(category.n, n);
+        sum -= share * libm::log(share);
+    }
     // A single category has zero entropy; avoid returning -0.0.
     if sum > 0.0 { sum } else { 0.0 }
 }

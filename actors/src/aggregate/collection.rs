@@ -1,9 +1,8 @@
 //! *Collections*: the variable-size state of one aggregated input (a column) in one time slice (a tile). The kinds are
 //! `rows`, `distinct` values, `quantiles`, `categories` and `wide_totals` (of decimals with up to 38 digits).
 //!
-//! Invariant: a collection is a function of the multiset of its items. Its size limit depends only on its content, and
-//! an item dropped from a part would also be dropped from the whole. So merging bounded collections equals bounding
-//! their union.
+//! Invariant: a collection depends only on which items were added, not on their order or on how they were split into
+//! tiles. For example, merging the last 5 rows of two tiles yields the last 5 rows of both together.
 
 mod categories;
 mod distinct;
@@ -217,7 +216,8 @@ impl ValueCollection {
     }
 }
 
-/// Merges a run with ascending keys into ascending `items`. `add` joins two items with the same key.
+/// Merges the key-value pairs of `run` into `items`. Both are sorted by key. If an item with the key exists, `add` adds
+/// the value to that item. Otherwise `new` creates an item.
 #[inline]
 fn merge_sorted<T, K: Ord + Copy, V>(
     items: &mut Vec<T>,
@@ -239,12 +239,19 @@ fn merge_sorted<T, K: Ord + Copy, V>(
             at += 1;
         }
 
-        // New keys are appended, and sorted in at the end. The run may repeat a key, so the last appended item can
-        // match too.
+        // New keys are appended, and sorted in at the end.
         let (old, appended) = items.split_at_mut(old_len);
-        match old.get_mut(at).into_iter().chain(appended.last_mut()).find(|item| key(item) == wanted) {
-            Some(item) => add(item, value),
-            None => items.push(new(wanted, value)),
+        if let Some(item) = old.get_mut(at)
+            && key(item) == wanted
+        {
+            add(item, value);
+        } else if let Some(last_appended) = appended.last_mut()
+            && key(last_appended) == wanted
+        {
+            // The run repeats a new key.
+            add(last_appended, value);
+        } else {
+            items.push(new(wanted, value));
         }
     }
 

@@ -32,18 +32,20 @@ const POWERS: [[u64; 16]; NIBBLES] = powers();
 
 const fn powers() -> [[u64; 16]; NIBBLES] {
     let mut powers = [[1 << POWER_BITS; 16]; NIBBLES];
-    // Successive square roots of two, from the highest bit of a step to the lowest.
+    // The highest bit of a step stands for the factor 2^(1/2), the next for 2^(1/4), and so on. Each factor is the
+    // square root of the previous one.
     let mut root: u128 = 2 << POWER_BITS;
     let mut bit = STEP_BITS as usize;
     while bit > 0 {
         bit -= 1;
         root = (root << POWER_BITS).isqrt();
         // Multiply this bit's root into every entry whose digit has the bit set.
-        let mut digit = 0;
+        let nibble = bit / 4;
+        let digit_mask = 1 << (bit % 4);
+        let mut digit: usize = 0;
         while digit < 16 {
-            if digit >> (bit % 4) & 1 == 1 {
-                let power = powers[bit / 4][digit];
-                powers[bit / 4][digit] = times(power, root as u64);
+            if digit & digit_mask != 0 {
+                powers[nibble][digit] = times(powers[nibble][digit], root as u64);
             }
             digit += 1;
         }
@@ -58,9 +60,11 @@ const fn times(left: u64, right: u64) -> u64 {
 
 /// `2^(step / 2^20)` in fixed point, rounded down by less than 2^9 units in the last place.
 fn power(step: u64) -> u64 {
-    (1..NIBBLES).fold(POWERS[0][(step & 15) as usize], |product, nibble| {
-        times(product, POWERS[nibble][(step >> (4 * nibble) & 15) as usize])
-    })
+    let factor = |nibble: usize| {
+        let digit = (step >> (4 * nibble)) & 15;
+        POWERS[nibble][digit as usize]
+    };
+    (1..NIBBLES).map(factor).fold(factor(0), times)
 }
 
 /// A row's weight within its half-life period: 2^24 at the start, almost 2^25 at the end.
@@ -92,12 +96,14 @@ pub(crate) fn add(total: &mut MeasureAccumulator, cell: &MeasureAccumulator, hal
         return;
     }
 
+    // Newer periods are doubled, because halving the older ones would round.
+    let doublings = HALVINGS - halvings;
     // The first two sums fit into 200 bits: 25 for a weight, 64 for a number, 64 for the row count, and the shift. A
     // square has 127 bits, so the sum of squares can saturate beyond 2^57 rows.
-    total.weights += cell.weights << (HALVINGS - halvings);
-    total.weighted += cell.weighted << (HALVINGS - halvings);
-    let fits = cell.weighted_squares.leading_zeros() >= HALVINGS - halvings;
-    let squares = if fits { cell.weighted_squares << (HALVINGS - halvings) } else { U256::MAX };
+    total.weights += cell.weights << doublings;
+    total.weighted += cell.weighted << doublings;
+    let fits = cell.weighted_squares.leading_zeros() >= doublings;
+    let squares = if fits { cell.weighted_squares << doublings } else { U256::MAX };
     total.weighted_squares = total.weighted_squares.saturating_add(squares);
 }
 

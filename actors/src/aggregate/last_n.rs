@@ -1,7 +1,7 @@
 //! Aggregates the last n rows of a window at read time.
 //!
-//! The collected rows are few and already in the total order, so each read rebuilds accumulator and collection from
-//! them.
+//! The window retains its last rows individually, sorted by event time. The rows are few, so each read aggregates them
+//! again, into an *accumulator* (fixed-size statistics) and a *collection* (variable-size state, such as a sketch).
 
 use super::accumulator::{MeasureAccumulator, PositionedNumber};
 use super::collection::{CollectionKind, ValueCollection};

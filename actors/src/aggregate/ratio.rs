@@ -35,14 +35,15 @@ pub(crate) fn wide(numerator: U256, denominator: U256) -> f64 {
 
 /// Fast path for most ratios: one machine division.
 fn divide_words(numerator: u128, denominator: u64) -> f64 {
-    // The quotient gets at least two bits more than a mantissa, and a sticky last bit for the remainder, so it rounds
-    // like the exact ratio. The shift is at most 55 bits plus the denominator's length.
+    // Scale the numerator so that the quotient has at least two bits more than a mantissa. The shifted numerator needs
+    // at most 55 + 64 bits.
     let numerator_bits_needed = QUOTIENT_BITS + 1 + (u64::BITS - denominator.leading_zeros());
     let shift = numerator_bits_needed.saturating_sub(u128::BITS - numerator.leading_zeros());
     let numerator = numerator << shift;
 
     let quotient = numerator / u128::from(denominator);
     let has_rest = quotient * u128::from(denominator) != numerator;
+    // Setting the last bit for a remainder (the sticky bit) makes the conversion round like the exact ratio.
     scale((quotient | u128::from(has_rest)) as f64, -(shift as i32))
 }
 
@@ -111,17 +112,11 @@ fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
     // Align both operands, so that the first or second quotient bit is set.
     let numerator_bits = numerator.bits();
     let denominator_bits = denominator.bits();
-    let (mut rest, denominator, mut exponent) = match numerator_bits >= denominator_bits {
-        true => (
-            numerator,
-            denominator.shifted(numerator_bits - denominator_bits),
-            (numerator_bits - denominator_bits) as i32,
-        ),
-        false => (
-            numerator.shifted(denominator_bits - numerator_bits),
-            denominator,
-            -((denominator_bits - numerator_bits) as i32),
-        ),
+    let mut exponent = numerator_bits as i32 - denominator_bits as i32;
+    let (mut rest, denominator) = if exponent >= 0 {
+        (numerator, denominator.shifted(exponent.unsigned_abs()))
+    } else {
+        (numerator.shifted(exponent.unsigned_abs()), denominator)
     };
 
     let mut quotient = 0u64;

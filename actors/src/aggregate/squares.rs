@@ -23,9 +23,11 @@ impl SumOfSquares {
     #[must_use]
     pub fn times(self, count: u64) -> Self {
         debug_assert!(self.high == 0, "a square has two words");
-        let low = self.low as u64 as u128 * u128::from(count);
-        let high = (self.low >> 64) * u128::from(count);
-        Self { high: (high >> 64) as u64, low: 0 }.plus(Self { high: 0, low }).plus(Self { high: 0, low: high << 64 })
+        // Long multiplication by the 64-bit halves of the square: `upper_product x 2^64 + lower_product`.
+        let lower_product = u128::from(self.low as u64) * u128::from(count);
+        let upper_product = (self.low >> 64) * u128::from(count);
+        let shifted_upper = Self { high: (upper_product >> 64) as u64, low: upper_product << 64 };
+        shifted_upper.plus(Self { high: 0, low: lower_product })
     }
 
     /// The least sum of squares of `n` numbers that add up to `sum`: `sum^2 / n`, rounded up (Cauchy and Schwarz).

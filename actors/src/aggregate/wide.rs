@@ -18,11 +18,12 @@ impl WideUint {
         let (left_high, left_low) = parts(left);
         let (right_high, right_low) = parts(right);
 
-        let (middle, middle_carry) = (left_low * right_high).overflowing_add(left_high * right_low);
-        let (low, carry) = (left_low * right_low).overflowing_add(middle << 128);
-        let middle_carry = if middle_carry { U256::ONE << 128 } else { U256::ZERO };
-        let carry = if carry { U256::ONE } else { U256::ZERO };
-        Self { high: left_high * right_high + (middle >> 128) + middle_carry + carry, low }
+        // `middle` covers bits 128 to 383 of the product, so half of it goes to `low` and half to `high`.
+        let (middle, middle_overflows) = (left_low * right_high).overflowing_add(left_high * right_low);
+        let (low, low_overflows) = (left_low * right_low).overflowing_add(middle << 128);
+        let middle_carry = if middle_overflows { U256::ONE << 128 } else { U256::ZERO };
+        let low_carry = if low_overflows { U256::ONE } else { U256::ZERO };
+        Self { high: left_high * right_high + (middle >> 128) + middle_carry + low_carry, low }
     }
 
     /// Multiplies by `factor`. Requires `self < 2^448`.

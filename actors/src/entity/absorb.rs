@@ -41,6 +41,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
 
         self.absorb_tiles(other);
+        // Copy the raw rows with their texts, and then move the excess rows into tiles.
         for index in 0..other.raw_len() {
             let row = other.raw(index);
             let (words, at) = self.insert_raw(row.order());
@@ -67,6 +68,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             self.memory.heap_mut().drop_cache();
         }
 
+        // Lifetime windows have one more aggregate, which never expires.
         if shape.lifetime {
             shape.cells.merge(self.lifetime_mut(), form, other.lifetime());
             if has_collections {
@@ -75,7 +77,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
 
         for level in (0..shape.levels.len()).rev() {
-            for from in other.level_start(level)..other.level_start(level) + other.level_len(level) {
+            let level_start = other.level_start(level);
+            for from in level_start..level_start + other.level_len(level) {
                 let (start, cells) = other.tile(from);
                 let to = self.find_or_insert(level, start);
                 shape.cells.merge(self.tile_mut(to), form, cells);

@@ -61,8 +61,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// (counted from the oldest row) at which to insert its texts.
     #[inline]
     pub(super) fn insert_raw(&mut self, order: RowOrder) -> (&mut [u64], usize) {
-        let words = self.shape.row_words();
-        self.reserve(words);
+        let row_words = self.shape.row_words();
+        self.reserve(row_words);
         let shape = self.shape;
         let len = self.raw_len();
         let at = self.raw_at();
@@ -70,14 +70,14 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
         let all = self.memory.words_mut();
         let is_newer = |row: &RawRow<'_>| row.order() > order && !mutations::enabled(Mutation::RawByArrival);
-        let count = RawRows::new(shape, &all[at..], len).iter().take_while(is_newer).count();
-        let newer_words = count * words;
-        // Shift the newer rows, if any, one row towards the front.
-        all.copy_within(at..at + newer_words, at - words);
-        (&mut all[at + newer_words - words..at + newer_words], len - count)
+        let newer_count = RawRows::new(shape, &all[at..], len).iter().take_while(is_newer).count();
+        let newer_end = at + newer_count * row_words;
+        // Shift the newer rows, if any, one row towards the front, which opens a gap after them.
+        all.copy_within(at..newer_end, at - row_words);
+        (&mut all[newer_end - row_words..newer_end], len - newer_count)
     }
 
-    /// Moves raw rows into tiles: those before the raw edge, and the oldest beyond the row limit.
+    /// Moves raw rows into tiles: those older than `bounds.raw`, and the oldest beyond the row limit.
     pub(super) fn flush_raw_rows(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
         let len = self.raw_len();
         let old_count = (0..len).position(|index| self.raw(index).ts() >= bounds.raw).unwrap_or(len);
@@ -86,15 +86,14 @@ impl<M: PageMemory> EntityPage<'_, M> {
             return;
         }
 
-        let words = self.shape.row_words();
-        let at = self.raw_at();
-        let end = self.memory.words().len();
-        let first = end - flush_count * words;
         // Copy out the oldest rows, and move the others to the end in their place.
+        let flushed_words = flush_count * self.shape.row_words();
+        let raw_at = self.raw_at();
+        let flushed_at = self.memory.words().len() - flushed_words;
         let all = self.memory.words_mut();
         leaving.clear();
-        leaving.extend_from_slice(&all[first..]);
-        all.copy_within(at..first, at + flush_count * words);
+        leaving.extend_from_slice(&all[flushed_at..]);
+        all.copy_within(raw_at..flushed_at, raw_at + flushed_words);
         self.set_raw_len(len - flush_count);
         let texts =
             if self.shape.text_columns > 0 { self.memory.heap_mut().take_texts(flush_count) } else { Vec::new() };
@@ -123,19 +122,21 @@ impl<M: PageMemory> EntityPage<'_, M> {
             let (target, end) = self.tile_of(bounds, oldest.ts());
             // Always include the oldest row, since `end` may have saturated.
             let batch_len = 1 + left.iter().rev().skip(1).take_while(|row| row.ts() < end).count();
-            let (newer, rows) = left.split_at(left.iter().len() - batch_len);
-            self.add_to_tile(target, rows, texts.get(done..done + batch_len).unwrap_or_default());
-            (left, done) = (newer, done + batch_len);
+            let (newer, batch) = left.split_at(left.iter().len() - batch_len);
+            self.add_to_tile(target, batch, texts.get(done..done + batch_len).unwrap_or_default());
+            left = newer;
+            done += batch_len;
         }
     }
 
-    /// The tile for time `oldest` (`None` if it is pruned) and the end of the hop that contains that time.
+    /// The tile for time `oldest`, and the time at which that tile ends. If the time is too old for any tile, returns
+    /// `None` and the time from which tiles are retained.
     fn tile_of(&mut self, bounds: &LadderBounds, oldest: Timestamp) -> (Option<TargetTile>, Timestamp) {
         let Some((level, start)) = bounds.place(self.shape, oldest) else { return (None, bounds.prune()) };
         let hop = self.shape.levels[level].hop;
-        let end = oldest.floor(hop) + hop;
+        let hop_end = oldest.floor(hop) + hop;
         // A coarse tile ends early where a finer level begins.
-        let end = level.checked_sub(1).map_or(end, |finer| end.min(bounds.levels[finer]));
+        let end = if level == 0 { hop_end } else { hop_end.min(bounds.levels[level - 1]) };
         (Some(TargetTile { level, index: self.find_or_insert(level, start) }), end)
     }
 

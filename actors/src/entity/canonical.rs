@@ -14,8 +14,7 @@
 //!                  exact windows all rows of the tile, or none if there are too many to store
 //! raw rows         count, then rows
 //! rows             ts (signed; later ones as distance), partition, offset, present, bad, numbers (signed), texts
-//! cells            per column n; with a value also bad; then what the column keeps ([`super::cell`]); then what is
-//! collected
+//! cells            the statistics of each column ([`super::cell`]), then the collections (lists and sketches)
 //! ```
 //!
 //! Integers are varints ([`featuregrid_protocol::varint`]), so the bytes do not depend on whether the page uses narrow
@@ -71,7 +70,16 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
     if shape.lifetime {
         put_cells(shape, page.form(), page.lifetime(), heap.lifetime(), out);
     }
+    put_levels(page, out);
 
+    put(out, page.raw_len() as u128);
+    put_rows(shape, (0..page.raw_len()).map(|index| (page.raw(index), heap.texts(index))), out);
+}
+
+/// Appends the tiles of all levels, oldest first.
+fn put_levels<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>) {
+    let shape = page.shape;
+    let heap = page.memory.heap();
     let mut index = 0;
     for level in (0..shape.levels.len()).rev() {
         let hop = shape.levels[level].hop.0;
@@ -79,10 +87,10 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
         put(out, page.level_len(level) as u128);
         for _ in 0..page.level_len(level) {
             let (start, cells) = page.tile(index);
-            let start = start.0.div_euclid(hop);
+            let start_in_hops = start.0.div_euclid(hop);
             match last {
-                None => put_signed(out, start.into()),
-                Some(last) => put(out, start.wrapping_sub(last) as u128),
+                None => put_signed(out, start_in_hops.into()),
+                Some(last) => put(out, start_in_hops.wrapping_sub(last) as u128),
             }
             let collections = if shape.collection_specs.is_empty() { &[] } else { heap.tile(index) };
             put_cells(shape, page.form(), cells, collections, out);
@@ -91,13 +99,10 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
             {
                 put_rows(shape, rows, out);
             }
-            last = Some(start);
+            last = Some(start_in_hops);
             index += 1;
         }
     }
-
-    put(out, page.raw_len() as u128);
-    put_rows(shape, (0..page.raw_len()).map(|index| (page.raw(index), heap.texts(index))), out);
 }
 
 /// Appends rows in the total order, each with its texts.
@@ -228,19 +233,20 @@ fn take_levels(
     for level in (0..shape.levels.len()).rev() {
         let hop = shape.levels[level].hop.0;
         let mut last: Option<i64> = None;
-        let count = input.count()?;
-        if count > usize::from(u16::MAX) {
+        let tile_count = input.count()?;
+        if tile_count > usize::from(u16::MAX) {
             return Err(CorruptState("a level has too many tiles"));
         }
 
-        for _ in 0..count {
-            let start = match last {
+        for _ in 0..tile_count {
+            let start_in_hops = match last {
                 None => Some(input.word()?),
                 Some(last) => last.checked_add_unsigned(input.small()?),
             };
-            last = start;
-            let start = start.and_then(|start| start.checked_mul(hop));
-            let start = start.ok_or(CorruptState("the time of a tile is out of range"))?;
+            last = start_in_hops;
+            let start = start_in_hops
+                .and_then(|hops| hops.checked_mul(hop))
+                .ok_or(CorruptState("the time of a tile is out of range"))?;
             if newest.is_some_and(|newest| newest >= start) {
                 return Err(CorruptState("tiles are not sorted"));
             }
@@ -248,9 +254,9 @@ fn take_levels(
 
             let index = page.tiles_len();
             page.insert_tile(level, index, Timestamp(start));
-            let count = take_cells(input, page, total, Some(index))?;
+            let row_count = take_cells(input, page, total, Some(index))?;
             if shape.exact {
-                let rows = take_tile_rows(shape, input, Timestamp(start), count, total)?;
+                let rows = take_tile_rows(shape, input, Timestamp(start), row_count, total)?;
                 page.memory.heap_mut().set_rows(index, rows);
             }
         }
@@ -278,7 +284,9 @@ fn take_cells(
         if column == 0 {
             rows = cell.n;
         }
-        if cell.n.checked_add(cell.bad).is_none_or(|n| n > rows) || (tile.is_some() && rows == 0) {
+        let exceeds_row_count = cell.n.checked_add(cell.bad).is_none_or(|n| n > rows);
+        let is_empty_tile = tile.is_some() && rows == 0;
+        if exceeds_row_count || is_empty_tile {
             return Err(CorruptState("the counts of a cell do not match"));
         }
 
@@ -394,27 +402,21 @@ fn take_row(
     let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
     let head = RawHead { order: (Timestamp(ts), position), present: input.small()?, bad: input.small()? };
 
-    let columns = u64::MAX >> (64 - shape.inputs.len());
-    let has_value = |(column, input): (usize, &ColumnInput)| u64::from(input.value.is_some()) << column;
-    let with_value = shape.inputs.iter().enumerate().map(has_value).fold(0, |bits, bit| bits | bit);
     if last.is_some_and(|last| last >= head.order) {
         return Err(CorruptState("rows are not sorted"));
     }
-    let has_unknown_column = head.present & !columns != 0;
-    let has_impossible_bad_bit = head.bad & !(head.present & with_value) != 0;
-    // Every row is present in column 0.
-    let lacks_first_column = head.present & 1 == 0;
-    if has_unknown_column || has_impossible_bad_bit || lacks_first_column {
+    if !has_possible_masks(shape, &head) {
         return Err(CorruptState("a row has a value in a column that does not accept it"));
     }
 
     *last = Some(head.order);
+    let valid_columns = head.present & !head.bad;
     head.write(shape, words);
     for (value, bit) in values(shape) {
-        let number = if head.present & !head.bad & bit == 0 { 0 } else { input.word()? };
+        let number = if valid_columns & bit == 0 { 0 } else { input.word()? };
         words[shape.row_head_words() + value] = number as u64;
     }
-    let texts = take_row_texts(shape, input, head.present & !head.bad, words)?;
+    let texts = take_row_texts(shape, input, valid_columns, words)?;
 
     // Include each number in the overflow bound, because a read sums rows individually when a window edge cuts their
     // tile.
@@ -423,6 +425,22 @@ fn take_row(
         total.magnitude |= (words[shape.row_head_words() + value] as i64).unsigned_abs();
     }
     Ok(texts)
+}
+
+/// Whether a row's `present` and `bad` masks agree with the columns of `shape`.
+fn has_possible_masks(shape: &LadderShape, head: &RawHead) -> bool {
+    let all_columns = u64::MAX >> (64 - shape.inputs.len());
+    let mut columns_with_value = 0u64;
+    for (column, ColumnInput { value, .. }) in shape.inputs.iter().enumerate() {
+        columns_with_value |= u64::from(value.is_some()) << column;
+    }
+
+    let are_columns_known = head.present & !all_columns == 0;
+    let may_be_bad = head.present & columns_with_value;
+    let are_bad_bits_possible = head.bad & !may_be_bad == 0;
+    // Every row is present in column 0.
+    let has_first_column = head.present & 1 == 1;
+    are_columns_known && are_bad_bits_possible && has_first_column
 }
 
 /// Reads the texts of a raw row and fills in their hashes. `taken` has a bit for each column with a valid value.

@@ -119,10 +119,15 @@ fn only_number(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<i128>
     tracked.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, number)| number)
 }
 
+/// The time of a single-row cell, if any tracked statistic has it.
 fn only_time(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<Timestamp> {
-    let row = cell.first_row.or(cell.last_row).map(|row| row.ts);
-    let tracked = [(AccumulatorSet::FIRST, cell.first), (AccumulatorSet::LAST, cell.last)];
-    tracked.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, time)| time).or(row)
+    if keeps.has(AccumulatorSet::FIRST) {
+        Some(cell.first)
+    } else if keeps.has(AccumulatorSet::LAST) {
+        Some(cell.last)
+    } else {
+        cell.first_row.or(cell.last_row).map(|row| row.ts)
+    }
 }
 
 /// Inverse of [`put_cell`].
@@ -182,6 +187,7 @@ fn take_weights(
     Ok(())
 }
 
+/// Reads the only row of a cell, and derives all tracked statistics from that row.
 fn take_one(
     keeps: AccumulatorSet,
     input: &mut ByteReader<'_>,
@@ -250,17 +256,17 @@ fn take_many(
     if keeps.has(AccumulatorSet::LAST) {
         cell.last = Timestamp(input.word()?);
     }
-
-    let mut row = |what| match keeps.has(what) {
-        false => Ok(None),
-        true => {
-            let ts = Timestamp(input.word()?);
-            let position = take_position(input)?;
-            Ok(Some(PositionedNumber { ts, position, number: input.word()? }))
-        }
-    };
-    (cell.first_row, cell.last_row) = (row(AccumulatorSet::FIRST_ROW)?, row(AccumulatorSet::LAST_ROW)?);
+    if keeps.has(AccumulatorSet::FIRST_ROW) {
+        cell.first_row = Some(take_row(input)?);
+    }
+    if keeps.has(AccumulatorSet::LAST_ROW) {
+        cell.last_row = Some(take_row(input)?);
+    }
     check(keeps, cell)
+}
+
+fn take_row(input: &mut ByteReader<'_>) -> Result<PositionedNumber, CorruptState> {
+    Ok(PositionedNumber { ts: Timestamp(input.word()?), position: take_position(input)?, number: input.word()? })
 }
 
 /// Rejects a cell that no set of rows can produce, since reads assume consistency.
@@ -270,7 +276,8 @@ fn check(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Result<(), Corrupt
     let low = if keeps.has(AccumulatorSet::MIN) { cell.min } else { i64::MIN };
     let high = if keeps.has(AccumulatorSet::MAX) { cell.max } else { i64::MAX };
     let are_rows_swapped = keeps.has(ROWS) && cell.first_row >= cell.last_row;
-    if low > high || are_rows_swapped || (keeps.has(AccumulatorSet::TIMES) && cell.first > cell.last) {
+    let are_times_swapped = keeps.has(AccumulatorSet::TIMES) && cell.first > cell.last;
+    if low > high || are_rows_swapped || are_times_swapped {
         return Err(CorruptState("a minimum is larger than the maximum"));
     }
 
@@ -278,8 +285,8 @@ fn check(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Result<(), Corrupt
         return Err(CorruptState("a sum does not match minimum and maximum"));
     }
     if keeps.has(AccumulatorSet::SQUARES) {
-        // For a given sum, the squares are smallest if all numbers are equal.
         let most = SumOfSquares::of(i64::MIN).times(cell.n);
+        // For a given sum, the squares are smallest if all numbers are equal.
         let least = if keeps.has(AccumulatorSet::SUM) {
             SumOfSquares::least(cell.sum, cell.n)
         } else {
@@ -303,6 +310,7 @@ pub(super) fn magnitude(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> u64
         return cell.min.unsigned_abs() | cell.max.unsigned_abs();
     }
 
+    // Without the extremes, solve both inequalities for `m`, rounding up.
     let of_sum = cell.sum.unsigned_abs().div_ceil(cell.n.into());
     let of_squares = match cell.squares.high {
         0 => cell.squares.low.div_ceil(cell.n.into()).isqrt() + 1,

@@ -17,6 +17,7 @@ use crate::aggregate::{CellForm, CellShape};
 
 #[derive(Debug)]
 struct CellRun {
+    /// The start times of the summarized tiles.
     starts: RangeInclusive<Timestamp>,
     summary: RunSummary,
 }
@@ -68,6 +69,7 @@ impl CellCache {
                 (known, cells)
             }
             _ => {
+                // Leave the oldest √n tiles out of the run.
                 let first = range.start + range.len().isqrt();
                 (first..first, vec![0; shape.words(form)])
             }
@@ -115,11 +117,14 @@ impl CellCache {
         range: Range<usize>,
         find: impl FnOnce(&mut Range<usize>) -> T,
     ) -> T {
-        let known =
+        let run =
             self.take(|summary| matches!(summary, RunSummary::Unbroken { group: cached, .. } if *cached == group));
-        let known =
-            known.filter(|run| matches!(run.summary, RunSummary::Unbroken { gap: cached, .. } if cached == gap));
-        let mut unbroken = known.and_then(|run| tiles.spanned_within(&run.starts, &range)).unwrap_or_default();
+        let mut unbroken = match run {
+            Some(CellRun { starts, summary: RunSummary::Unbroken { gap: cached_gap, .. } }) if cached_gap == gap => {
+                tiles.spanned_within(&starts, &range).unwrap_or_default()
+            }
+            _ => 0..0,
+        };
         let found = find(&mut unbroken);
 
         // Leave out the oldest tiles, which will expire first.

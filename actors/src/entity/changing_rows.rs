@@ -1,8 +1,9 @@
-//! Adds and retracts the rows of a source with `row_key` (PROTOCOLS U R4).
+//! Adds and retracts the rows of a source with `row_key`, in which a record replaces the earlier row with its key. See
+//! `docs/internals/protocols.md`, section U, for rule R4 and the failure traces U5 and U7.
 //!
 //! When a row changes, its old version is *retracted*: subtracted from the tile (time slice) that it was added to.
-//! Other pages (entity states) buffer their newest rows, but these put every row into a tile immediately. Replicas
-//! flush such buffers at different times, and a retraction would make that difference visible (trace U5).
+//! A *page* (the state of one entity) normally buffers its newest rows, but changing rows go into a tile immediately.
+//! Replicas flush their buffers at different times, and a retraction would make that difference visible (trace U5).
 //!
 //! Tiles are grouped in levels from fine (0) to coarse, and *folding* moves them to the level for their age. *Cells*
 //! are a tile's statistics, one per column. Column 0 counts all rows. `Mutation` branches are deliberate bugs that only
@@ -61,15 +62,21 @@ impl<M: PageMemory> EntityPage<'_, M> {
         // The level and start of the row's tile, or `None` if that tile has expired.
         let place = bounds.place(shape, time);
         // The lifetime aggregate includes only the rows that have left level 0.
-        let lifetime = match shape.lifetime && place.is_none_or(|(level, _)| level > 0) {
-            true => Some(subtract(&shape.cells, self.lifetime(), row)?),
-            false => None,
-        };
+        let is_in_lifetime = shape.lifetime && place.is_none_or(|(level, _)| level > 0);
+        // The new lifetime cells are stored last, because the subtraction from the tile may still fail.
+        let lifetime = if is_in_lifetime { Some(subtract(&shape.cells, self.lifetime(), row)?) } else { None };
 
         if let Some((level, start)) = place {
             let tiles = self.level_start(level)..self.level_start(level) + self.level_len(level);
             let index = self.tiles().first_from(start, tiles.clone());
-            let (_, cells) = tiles.contains(&index).then(|| self.tile(index)).filter(|(found, _)| *found == start)?;
+            if !tiles.contains(&index) {
+                return None;
+            }
+            let (found_start, cells) = self.tile(index);
+            if found_start != start {
+                return None;
+            }
+
             let rest = subtract(&shape.cells, cells, row)?;
             if self.memory.heap().has_cache() {
                 self.memory.heap_mut().cache.invalidate(start);

@@ -34,9 +34,10 @@ impl<M: PageMemory> EntityPage<'_, M> {
         totals.clear();
         totals.extend((0..shape.columns()).filter(decays).map(DecayedColumn::empty));
 
-        // The pass only supplies the start of the window and zeroed scratch cells. The closure matters only for exact
-        // windows.
-        let mut pass = WindowPass::start(out, self.shape, &self.shape.groups[group], form, at, |_| false);
+        // A `WindowPass` normally evaluates windows. This one only supplies the start of the window and zeroed scratch
+        // cells.
+        let has_too_many_rows = |_: &Range<Timestamp>| false;
+        let mut pass = WindowPass::start(out, self.shape, &self.shape.groups[group], form, at, has_too_many_rows);
         let oldest = pass.edge();
         let current = at.floor(half_life);
         let cells = pass.running();
@@ -49,6 +50,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             }
             cells.fill(0);
         };
+        // Adds the tiles with the indexes in `range` to the totals, one period at a time.
         let mut add_tiles = |mut range: Range<usize>, totals: &mut [DecayedColumn]| {
             while !range.is_empty() {
                 let start = tiles.start(range.start).floor(half_life);
@@ -59,6 +61,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             }
         };
 
+        // Add the tiles of past periods, through the cache if there are many, and then those of the current period.
         let past = self.tiles_before(oldest)..self.tiles_before(current);
         let mut add_past = |totals: &mut [DecayedColumn]| add_tiles(past.clone(), totals);
         match cache.filter(|_| past.len() >= CACHED_TILES_MIN) {
@@ -69,13 +72,17 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
         // Add the raw rows before `at`, one period at a time, newest first.
         let rows = self.raw_rows();
-        let (_, mut left) = rows.split_at(rows.iter().take_while(|row| row.ts() >= at).count());
-        while let Some(newest) = left.iter().next().filter(|row| row.ts() >= oldest) {
+        let too_new_count = rows.iter().take_while(|row| row.ts() >= at).count();
+        let (_, mut remaining) = rows.split_at(too_new_count);
+        while let Some(newest) = remaining.iter().next()
+            && newest.ts() >= oldest
+        {
             let start = newest.ts().floor(half_life);
-            let (rows, older) = left.split_at(left.iter().take_while(|row| row.ts() >= start).count());
-            rows.add_to(form, cells);
+            let period_len = remaining.iter().take_while(|row| row.ts() >= start).count();
+            let (period_rows, older) = remaining.split_at(period_len);
+            period_rows.add_to(form, cells);
             end_period(start, cells, &mut totals);
-            left = older;
+            remaining = older;
         }
         out.decayed = totals;
     }

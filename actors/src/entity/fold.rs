@@ -7,12 +7,37 @@
 //! *heap*. Tiles are stored oldest first, so the coarsest level comes first. `bounds.levels[i]` is the oldest start
 //! that level `i` retains. `Mutation` branches are deliberate bugs that only tests enable.
 
+use featuregrid_protocol::limits::LEVELS_MAX;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::page::{EntityPage, PageMemory};
 use crate::window::{LadderBounds, LadderShape};
+
+/// The progress of `fold_tiles`, which compacts the tiles in place.
+struct TileCompaction {
+    /// The index of the next tile to read.
+    read: usize,
+    /// The number of tiles written, which never exceeds `read`.
+    written: usize,
+    /// The level and start of the tile written last.
+    last_written: Option<(usize, Timestamp)>,
+    /// The number of tiles written to each level.
+    level_lens: [usize; LEVELS_MAX],
+    /// The word offset of the first tile.
+    tiles_at: usize,
+    tile_words: usize,
+    has_cache: bool,
+}
+
+impl TileCompaction {
+    /// The word offset of the tile at `index`.
+    #[inline]
+    fn offset(&self, index: usize) -> usize {
+        self.tiles_at + index * self.tile_words
+    }
+}
 
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Brings the page to its canonical form at T. `leaving` is a scratch buffer.
@@ -68,92 +93,120 @@ impl<M: PageMemory> EntityPage<'_, M> {
             return;
         }
 
-        let shape: &LadderShape = self.shape;
-        let form = self.form();
-        let words = self.tile_words();
-        let at = self.tiles_at();
-        let has_heap = !shape.collection_specs.is_empty() || shape.exact;
-        let has_cache = self.memory.heap().has_cache();
-
-        // The tiles are compacted in place, from index `read` to index `written`. `last` is the level and start of the
-        // tile written last.
-        let mut last: Option<(usize, Timestamp)> = None;
-        let mut written = 0;
-        let mut read = 0;
-        let mut lens = [0usize; featuregrid_protocol::limits::LEVELS_MAX];
-        for from in (0..shape.levels.len()).rev() {
-            let end = read + self.level_len(from);
-            // The heap index of the tile at `read`. Entries of merged or pruned tiles collect in `written..heap_at`,
-            // and are removed after each level.
-            let mut heap_at = written;
-            while read < end {
-                let source = at + read * words;
-                let start = Timestamp(self.word(source) as i64);
-                if start >= bounds.levels[from] {
-                    break;
-                }
-
-                let place = target_tile(shape, bounds, from, start);
-                if shape.lifetime && from == 0 {
-                    self.merge_into_lifetime(source + 1);
-                }
-                if has_cache {
-                    self.memory.heap_mut().move_cached(heap_at, start, place.map(|(_, new_start)| new_start));
-                }
-                if has_heap {
-                    self.fold_heap(heap_at, from, place.map(|_| (written, last == place)));
-                }
-                read += 1;
-                heap_at += 1;
-
-                let Some(place) = place else { continue };
-                let target = at + written * words;
-                if last == Some(place) {
-                    // The tile belongs to the same coarser tile as its predecessor.
-                    let (before, after) = self.memory.words_mut().split_at_mut(source);
-                    shape.cells.merge(&mut before[target - words + 1..target], form, &after[1..words]);
-                    continue;
-                }
-                let all = self.memory.words_mut();
-                all.copy_within(source..source + words, target);
-                let (new_level, new_start) = place;
-                all[target] = new_start.0 as u64;
-                last = Some(place);
-                lens[new_level] += 1;
-                written += 1;
-            }
-            if has_heap && written < heap_at {
-                self.memory.heap_mut().remove_tiles(written..heap_at);
-            }
-
-            // The remaining tiles stay in their level, and move as one block.
-            if written < read {
-                self.memory.words_mut().copy_within(at + read * words..at + end * words, at + written * words);
-            }
-            if read < end {
-                lens[from] += end - read;
-                written += end - read;
-                last = Some((from, Timestamp(self.word(at + (written - 1) * words) as i64)));
-            }
-            read = end;
+        let mut progress = TileCompaction {
+            read: 0,
+            written: 0,
+            last_written: None,
+            level_lens: [0; LEVELS_MAX],
+            tiles_at: self.tiles_at(),
+            tile_words: self.tile_words(),
+            has_cache: self.memory.heap().has_cache(),
+        };
+        let level_count = self.shape.levels.len();
+        for level in (0..level_count).rev() {
+            let level_end = progress.read + self.level_len(level);
+            self.fold_old_tiles(bounds, level, level_end, &mut progress);
+            self.shift_remaining_tiles(level, level_end, &mut progress);
         }
 
-        self.set_tiles_end(at + written * words);
-        for (level, len) in lens.iter().enumerate().take(shape.levels.len()) {
+        self.set_tiles_end(progress.offset(progress.written));
+        for (level, len) in progress.level_lens.iter().enumerate().take(level_count) {
             self.set_level_len(level, *len);
         }
     }
 
-    /// Moves or merges the heap data at `index` along with a tile that leaves its level. `target` is `None` for a
-    /// pruned tile. Otherwise it holds the number of tiles written so far, and whether this tile merges into the last
-    /// of them.
-    fn fold_heap(&mut self, index: usize, level: usize, target: Option<(usize, bool)>) {
+    /// Moves the tiles that are too old for `level` to coarser levels, or prunes them.
+    #[inline]
+    fn fold_old_tiles(&mut self, bounds: &LadderBounds, level: usize, level_end: usize, progress: &mut TileCompaction) {
+        let shape = self.shape;
+        let has_heap = !shape.collection_specs.is_empty() || shape.exact;
+        // The heap has one entry per tile. The unused entries of earlier levels are already removed, so the entry of
+        // the next tile directly follows those of the written tiles.
+        let mut heap_index = progress.written;
+
+        while progress.read < level_end {
+            let source = progress.offset(progress.read);
+            let start = Timestamp(self.word(source) as i64);
+            if start >= bounds.levels[level] {
+                break;
+            }
+
+            let target = target_tile(shape, bounds, level, start);
+            if shape.lifetime && level == 0 {
+                self.merge_into_lifetime(source + 1);
+            }
+            if progress.has_cache {
+                self.memory.heap_mut().move_cached(heap_index, start, target.map(|(_, new_start)| new_start));
+            }
+            if has_heap {
+                self.fold_heap(heap_index, level, target, progress);
+            }
+            if let Some((new_level, new_start)) = target {
+                self.write_folded_tile(new_level, new_start, progress);
+            }
+            progress.read += 1;
+            heap_index += 1;
+        }
+
+        // Remove the heap entries of the tiles that were merged or pruned.
+        if has_heap && progress.written < heap_index {
+            self.memory.heap_mut().remove_tiles(progress.written..heap_index);
+        }
+    }
+
+    /// Writes the tile at `progress.read` with its new `level` and `start`. If the tile written last has the same level
+    /// and start, the two are merged.
+    #[inline]
+    fn write_folded_tile(&mut self, level: usize, start: Timestamp, progress: &mut TileCompaction) {
+        let source = progress.offset(progress.read);
+        let destination = progress.offset(progress.written);
+        if progress.last_written == Some((level, start)) {
+            let form = self.form();
+            let last_cells = progress.offset(progress.written - 1) + 1..destination;
+            let (before, after) = self.memory.words_mut().split_at_mut(source);
+            self.shape.cells.merge(&mut before[last_cells], form, &after[1..progress.tile_words]);
+            return;
+        }
+
+        let words = self.memory.words_mut();
+        words.copy_within(source..source + progress.tile_words, destination);
+        words[destination] = start.0 as u64;
+        progress.last_written = Some((level, start));
+        progress.level_lens[level] += 1;
+        progress.written += 1;
+    }
+
+    /// Moves the tiles that stay in `level` as one block, so that they directly follow the written tiles.
+    #[inline]
+    fn shift_remaining_tiles(&mut self, level: usize, level_end: usize, progress: &mut TileCompaction) {
+        let count = level_end - progress.read;
+        if count == 0 {
+            return;
+        }
+        if progress.written < progress.read {
+            let block = progress.offset(progress.read)..progress.offset(level_end);
+            self.memory.words_mut().copy_within(block, progress.offset(progress.written));
+        }
+
+        progress.read = level_end;
+        progress.written += count;
+        progress.level_lens[level] += count;
+        let last_start = Timestamp(self.word(progress.offset(progress.written - 1)) as i64);
+        progress.last_written = Some((level, last_start));
+    }
+
+    /// Moves or merges the heap entry at `index`, whose tile leaves `level`. `target` is the tile's new level and
+    /// start, or `None` if the tile is pruned.
+    fn fold_heap(&mut self, index: usize, level: usize, target: Option<(usize, Timestamp)>, progress: &TileCompaction) {
         let heap = self.memory.heap_mut();
         if self.shape.lifetime && level == 0 {
             heap.merge_into_lifetime(index);
         }
-        let Some((written, joins_last)) = target else { return };
-        if joins_last { heap.merge_tiles(self.shape, written - 1, index) } else { heap.swap_tiles(written, index) }
+        match target {
+            None => {}
+            Some(_) if target == progress.last_written => heap.merge_tiles(self.shape, progress.written - 1, index),
+            Some(_) => heap.swap_tiles(progress.written, index),
+        }
     }
 
     /// Merges the cells at `cells_at` into the lifetime aggregate. Happens once per tile, when it leaves level 0.

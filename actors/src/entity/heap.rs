@@ -30,6 +30,7 @@ pub(crate) struct PageHeap {
     texts: Vec<RowTexts>,
     /// The bytes that the entries above own, without the vectors themselves.
     bytes: usize,
+    /// Merges of consecutive tiles, which speed up reads.
     pub(super) cache: MergeCache,
 }
 
@@ -158,13 +159,13 @@ impl PageHeap {
     /// Adds the data of the tile `later` to the tile `into`. The caller must remove `later` afterwards.
     pub(super) fn merge_tiles(&mut self, shape: &LadderShape, into: usize, later: usize) {
         // A lookup fails only if the ladder does not use that vector.
-        if let Ok([into, later]) = self.tiles.get_disjoint_mut([into, later]) {
-            change(into, &mut self.bytes, |into| merge(into, later));
+        if let Ok([target, source]) = self.tiles.get_disjoint_mut([into, later]) {
+            change(target, &mut self.bytes, |collections| merge(collections, source));
         }
-        if let Ok([into, later]) = self.rows.get_disjoint_mut([into, later]) {
-            self.bytes -= into.bytes() + later.bytes();
-            into.join(shape, std::mem::take(later));
-            self.bytes += into.bytes();
+        if let Ok([target, source]) = self.rows.get_disjoint_mut([into, later]) {
+            self.bytes -= target.bytes() + source.bytes();
+            target.join(shape, std::mem::take(source));
+            self.bytes += target.bytes();
         }
     }
 

@@ -51,6 +51,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(crate) fn inspect(&self) -> PageFacts {
         // The page of a table has row versions instead of tiles.
         let levels = self.shape.levels.iter().enumerate().filter(|_| self.shape.table.is_none());
+        // A stored position is three words: the partition, its last applied row and its newest event time.
         let entries = self.memory.words()[self.positions_at()..].chunks_exact(POSITION_WORDS);
         let position = |entry: &[u64]| LastApplied {
             position: Position {

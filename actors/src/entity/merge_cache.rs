@@ -142,30 +142,57 @@ impl CachedSegment {
 
     /// Rebuilds the whole run for `range`. Returns the number of tiles that had to be merged or cloned.
     fn update(&mut self, tiles: TileSlice<'_>, collections: &[TileCollections], range: Range<usize>) -> usize {
-        let reuse = |run: Option<MergedRun>| {
-            run.and_then(|run| Some((tiles.spanned_within(&run.starts, &range)?, run.collections)))
-        };
-        let [mut merged, mut cloned] = [0, 0];
-        // Extends `run`, which covers the tiles in `known`, to cover `first..range.end`.
-        let mut complete = |first: usize, known: Range<usize>, mut run: TileCollections| {
-            for tile in collections[first..known.start].iter().chain(&collections[known.end..range.end]) {
-                merge(&mut run, tile);
-                merged += 1;
-            }
-            MergedRun { starts: tiles.starts(&(first..range.end)), collections: run }
+        let mut tiles_read = 0;
+        let mut whole = if let Some(old_whole) = GrowingRun::reuse(self.whole.take(), tiles, &range) {
+            old_whole
+        } else {
+            // Bring the core up to date, and start from a copy of the core.
+            let mut core = if let Some(old_core) = GrowingRun::reuse(self.core.take(), tiles, &range) {
+                old_core
+            } else {
+                let first = range.start + range.len().isqrt();
+                tiles_read += 1;
+                GrowingRun { covered: first..first + 1, collections: collections[first].clone() }
+            };
+            tiles_read += core.extend_to(core.covered.start..range.end, collections);
+            let copy = core.clone();
+            self.core = Some(core.finish(tiles));
+            copy
         };
 
-        // Start from the old whole if it is still inside the range, or else from the core, or else from one tile.
-        let (known, whole) = reuse(self.whole.take()).unwrap_or_else(|| {
-            let first = range.start + range.len().isqrt();
-            let (known, core) = reuse(self.core.take()).unwrap_or_else(|| {
-                cloned = 1;
-                (first..first + 1, collections[first].clone())
-            });
-            let core = self.core.insert(complete(known.start, known.clone(), core));
-            (known.start..range.end, core.collections.clone())
-        });
-        self.whole = Some(complete(range.start, known, whole));
-        merged + cloned
+        tiles_read += whole.extend_to(range, collections);
+        self.whole = Some(whole.finish(tiles));
+        tiles_read
+    }
+}
+
+/// A run that is being extended.
+#[derive(Clone)]
+struct GrowingRun {
+    /// The indexes of the tiles that are merged so far.
+    covered: Range<usize>,
+    collections: TileCollections,
+}
+
+impl GrowingRun {
+    /// Continues a cached run, if all its tiles are within `range`.
+    fn reuse(cached: Option<MergedRun>, tiles: TileSlice<'_>, range: &Range<usize>) -> Option<Self> {
+        let MergedRun { starts, collections } = cached?;
+        Some(Self { covered: tiles.spanned_within(&starts, range)?, collections })
+    }
+
+    /// Merges the tiles of `range` that are not covered yet, and returns their number.
+    fn extend_to(&mut self, range: Range<usize>, all_tiles: &[TileCollections]) -> usize {
+        let older = &all_tiles[range.start..self.covered.start];
+        let newer = &all_tiles[self.covered.end..range.end];
+        for tile in older.iter().chain(newer) {
+            merge(&mut self.collections, tile);
+        }
+        self.covered = range;
+        older.len() + newer.len()
+    }
+
+    fn finish(self, tiles: TileSlice<'_>) -> MergedRun {
+        MergedRun { starts: tiles.starts(&self.covered), collections: self.collections }
     }
 }

@@ -7,8 +7,8 @@
 //! ```text
 //! word 0        newest tiled event time (i64::MIN: none)
 //! word 1        raw rows u16 | key bytes u16 | positions u16 | flags u16
-//! word 2        weight: rows that may be in a cell, an upper bound of any n
-//! word 3        end of the tiles, in words, u32 | magnitude u32: bits of the largest number that may be in a cell
+//! word 2        weight: an upper bound on the row count of any cell
+//! word 3        magnitude u32: bit length of the largest number in any cell | end of the tiles, in words, u32
 //! ...           tiles per level, u16 each, finest level first
 //! ...           key bytes, zero padded
 //! ...           positions: partition, last row place applied, newest event time, ascending by partition
@@ -18,8 +18,8 @@
 //! ... end       raw rows, newest first, so that the newest is written where the free words end
 //! ```
 //!
-//! Fields within a word are listed from the low bits in word 1, and from the high bits in word 3. A *place* is a
-//! record's offset and the number of a row in it. Column 0 counts all rows.
+//! Fields within a word are listed from the low bits. A *place* is a record's offset and the number of a row in it.
+//! Column 0 counts all rows.
 //!
 //! Cells start in a narrow form, and are widened before they can overflow. [`super::weight`] explains how weight and
 //! magnitude decide that. `Mutation` branches are deliberate bugs that only tests enable.
@@ -194,8 +194,11 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
 
     /// The newest event time.
     pub(crate) fn newest(&self) -> Timestamp {
-        let raw = self.raw_len().checked_sub(1).map(|newest| self.raw(newest).ts());
-        raw.map_or(self.newest_tiled(), |raw| raw.max(self.newest_tiled()))
+        if self.raw_len() == 0 {
+            return self.newest_tiled();
+        }
+        let newest_raw = self.raw(self.raw_len() - 1).ts();
+        newest_raw.max(self.newest_tiled())
     }
 
     /// The newest event time before the evaluation time, which must be after all tiled events; [`Timestamp::MIN`] if
@@ -210,7 +213,8 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     pub(crate) fn is_empty(&self) -> bool {
         let has_lifetime_rows = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
         // A page whose rows were all retracted (change data capture) is still needed, to override its earlier state in
-        // the snapshot. The page counts as empty only when its positions have expired (trace U6).
+        // the snapshot. The page counts as empty only when its positions have expired (`docs/internals/protocols.md`,
+        // trace U6).
         let was_emptied =
             self.shape.has_retractions && self.positions_len() > 0 && !enabled(Mutation::U6DropsEmptyPage);
         self.raw_len() == 0 && self.tiles_end() == self.tiles_at() && !has_lifetime_rows && !was_emptied
@@ -413,20 +417,21 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         }
     }
 
+    /// Resizes the page to at least `needed` words, and moves the raw rows to the new end.
     fn relocate(&mut self, needed: usize) {
-        let raw = self.raw_words();
-        let old = self.memory.words().len();
-        if needed < old {
+        let raw_words = self.raw_words();
+        let old_len = self.memory.words().len();
+        if needed < old_len {
             // Raw rows are at the end, so move them before truncating.
-            self.memory.words_mut().copy_within(old - raw..old, needed - raw);
+            self.memory.words_mut().copy_within(old_len - raw_words..old_len, needed - raw_words);
             self.memory.resize(needed);
             // `resize` may round up, so move the rows again to the actual end.
-            let new = self.memory.words().len();
-            self.memory.words_mut().copy_within(needed - raw..needed, new - raw);
+            let new_len = self.memory.words().len();
+            self.memory.words_mut().copy_within(needed - raw_words..needed, new_len - raw_words);
         } else {
             self.memory.resize(needed);
-            let new = self.memory.words().len();
-            self.memory.words_mut().copy_within(old - raw..old, new - raw);
+            let new_len = self.memory.words().len();
+            self.memory.words_mut().copy_within(old_len - raw_words..old_len, new_len - raw_words);
         }
     }
 
@@ -447,11 +452,11 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
 
         // The partition is new to this page, so insert its position in sorted order.
         self.reserve(POSITION_WORDS);
-        let at = at + before * POSITION_WORDS;
+        let insert_at = at + before * POSITION_WORDS;
         let end = self.tiles_end();
         let words = self.memory.words_mut();
-        words.copy_within(at..end, at + POSITION_WORDS);
-        words[at..at + POSITION_WORDS].copy_from_slice(&[u64::from(partition), place, ts.0 as u64]);
+        words.copy_within(insert_at..end, insert_at + POSITION_WORDS);
+        words[insert_at..insert_at + POSITION_WORDS].copy_from_slice(&[u64::from(partition), place, ts.0 as u64]);
         self.set_tiles_end(end + POSITION_WORDS);
         self.set_positions_len(len + 1);
     }

@@ -19,6 +19,7 @@ use crate::window::LadderBounds;
 /// How the page stores the events of an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartKind {
+    /// The aggregate of all rows that are older than level 0.
     Lifetime,
     Tile,
     /// Raw rows of one microsecond.
@@ -44,6 +45,15 @@ pub(crate) struct PartView {
     pub(crate) is_session: bool,
 }
 
+/// A part whose pieces are still being added up.
+struct PartTotals {
+    times: Range<Timestamp>,
+    kind: PartKind,
+    cells: Vec<u64>,
+    collections: TileCollections,
+}
+
+/// What is added to a part: an aggregate with its collections, or one row with its texts.
 enum PagePiece<'p> {
     Cells(&'p [u64], &'p [ValueCollection]),
     Row(RawRow<'p>, &'p [Option<Box<str>>]),
@@ -66,11 +76,17 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let heap = self.memory.heap();
         let has_collections = !shape.collection_specs.is_empty();
 
+        // The parts by start time. `add` adds a piece to the part that `interval` chooses.
         let mut sums = BTreeMap::new();
         let mut add = |time, stored_interval, kind, piece: PagePiece<'_>| {
             let Some(times) = interval(time, stored_interval) else { return };
-            let empty = || (times.clone(), kind, vec![0; shape.cells.words(form)], shape.empty_collections());
-            let (_, _, cells, collections) = sums.entry(times.start).or_insert_with(empty);
+            let empty = || PartTotals {
+                times: times.clone(),
+                kind,
+                cells: vec![0; shape.cells.words(form)],
+                collections: shape.empty_collections(),
+            };
+            let PartTotals { cells, collections, .. } = sums.entry(times.start).or_insert_with(empty);
             match piece {
                 PagePiece::Cells(more, gathered) => {
                     shape.cells.merge(cells, form, more);
@@ -88,14 +104,15 @@ impl<M: PageMemory> EntityPage<'_, M> {
             add(Timestamp::MIN, Timestamp::MIN..bounds.levels[0], PartKind::Lifetime, piece);
         }
 
+        // The interval of the tile visited last. Tiles are visited oldest first.
         let mut newest_tile = Timestamp::MIN..Timestamp::MIN;
         let level_count = if view.is_lifetime { 1 } else { shape.levels.len() };
         for level in (0..level_count).rev() {
             // A coarse tile ends early where the next finer level begins.
-            let finer = level.checked_sub(1).map_or(Timestamp::MAX, |finer| bounds.levels[finer]);
+            let level_end = if level == 0 { Timestamp::MAX } else { bounds.levels[level - 1] };
             for index in self.level_start(level)..self.level_start(level) + self.level_len(level) {
                 let (start, cells) = self.tile(index);
-                newest_tile = start..shape.tile_end(level, start).min(finer);
+                newest_tile = start..shape.tile_end(level, start).min(level_end);
                 // For exact windows, a tile also stores its individual rows.
                 if shape.exact
                     && let Some(rows) = heap.rows(index).stored(shape)
@@ -121,7 +138,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             }
         }
 
-        let part = |(times, kind, cells, collections): (_, _, Vec<u64>, _)| PagePart {
+        let part = |PartTotals { times, kind, cells, collections }| PagePart {
             times,
             kind,
             rows: shape.cells.load(&cells, form, view.column),

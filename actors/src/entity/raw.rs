@@ -74,7 +74,7 @@ impl<'a> RawRow<'a> {
         let (ts, position) = self.order();
         for (CollectionSpec { column, .. }, collection) in shape.collection_specs.iter().zip(collections) {
             let input = shape.inputs[*column];
-            if taken >> column & 1 == 1 {
+            if has_bit(taken, *column) {
                 let word = input.value.map_or(0, |value| self.number(value));
                 let text = input.text.and_then(|text| texts.get(text)?.as_deref());
                 collection.add(&CollectionItem { ts, position, word, text });
@@ -128,7 +128,7 @@ impl<'a> RawRows<'a> {
                 let (words, rest) = left.split_at_checked(stride)?;
                 left = rest;
                 let row = RawRow { words, packed: PACKED };
-                let is_bad = row.bad() >> column & 1 == 1;
+                let is_bad = has_bit(row.bad(), column);
                 // `&` and the multiplication avoid branches.
                 let is_taken = (row.present() >> column & 1 == 1) & !is_bad;
                 let number = input.value.map_or(0, |value| row.number(value)) * i64::from(is_taken);
@@ -179,47 +179,63 @@ pub(crate) struct IncomingRow<'a> {
 #[inline]
 pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }: IncomingRow<'_>, words: &mut [u64]) {
     let head = row.head;
-    // Converts a mask with one bit per measure of the view into one with a bit per column.
-    let by_column = |bits: u64| {
-        // With the identity mapping, column c is measure c.
-        let taken = if shape.is_identity_mapping {
-            bits & (u64::MAX >> (64 - shape.inputs.len()))
-        } else {
-            let inputs = shape.inputs.iter().enumerate();
-            inputs.fold(0, |out, (column, input)| out | (bits >> input.measure & 1) << column)
-        };
-        taken & columns
-    };
+    let present = column_mask(shape, head.present) & columns;
     // A row can be bad only for measures that have a value.
-    let present = by_column(head.present);
-    let bad = by_column(head.present & head.bad & shape.value_measures);
+    let bad = column_mask(shape, head.present & head.bad & shape.value_measures) & columns;
 
     // An incoming row contains only its valid numbers, so a number's index is the count of lower bits in this mask.
     let with_number = head.present & !head.bad & shape.value_measures;
-    let numbers = shape.row_head_words();
+    let numbers_at = shape.row_head_words();
     let mut in_order = row.numbers.iter();
     for input in &shape.inputs {
         let Some(value) = input.value else { continue };
-        let number = match with_number >> input.measure & 1 {
-            0 => None,
-            _ if shape.is_identity_mapping => in_order.next(),
-            _ => row.numbers.get((with_number & ((1 << input.measure) - 1)).count_ones() as usize),
+        let number = if !has_bit(with_number, input.measure as usize) {
+            None
+        } else if shape.is_identity_mapping {
+            in_order.next()
+        } else {
+            row.numbers.get(ones_below(with_number, input.measure as usize))
         };
-        words[numbers + value] = number.copied().unwrap_or_default() as u64;
+        words[numbers_at + value] = number.copied().unwrap_or_default() as u64;
     }
     RawHead { order: order(partition, row), present, bad }.write(shape, words);
+}
+
+/// Converts a mask with one bit per measure into one with a bit per column.
+#[inline]
+fn column_mask(shape: &LadderShape, measure_mask: u64) -> u64 {
+    // With the identity mapping, column c is measure c.
+    if shape.is_identity_mapping {
+        return measure_mask & (u64::MAX >> (64 - shape.inputs.len()));
+    }
+    let mut mask = 0;
+    for (column, input) in shape.inputs.iter().enumerate() {
+        mask |= u64::from(has_bit(measure_mask, input.measure as usize)) << column;
+    }
+    mask
+}
+
+#[inline]
+fn has_bit(mask: u64, bit: usize) -> bool {
+    (mask >> bit) & 1 == 1
+}
+
+/// The number of set bits of `mask` that are lower than `bit`.
+#[inline]
+fn ones_below(mask: u64, bit: usize) -> usize {
+    (mask & ((1 << bit) - 1)).count_ones() as usize
 }
 
 /// The row's texts, one per text column of `shape`.
 pub(crate) fn texts(shape: &LadderShape, IncomingRow { row, columns, .. }: IncomingRow<'_>) -> RowTexts {
     let with_text = row.head.present & !row.head.bad & shape.text_measures;
     let column_text = |(column, input): (usize, &ColumnInput)| {
-        input.text?;
-        let is_taken = (columns >> column) & (with_text >> input.measure) & 1 == 1;
-        let text_index = (with_text & ((1 << input.measure) - 1)).count_ones() as usize;
-        Some(is_taken.then(|| row.texts.clone().nth(text_index).unwrap_or_default().into()))
+        let is_taken = has_bit(columns, column) && has_bit(with_text, input.measure as usize);
+        let text_index = ones_below(with_text, input.measure as usize);
+        is_taken.then(|| Box::<str>::from(row.texts.clone().nth(text_index).unwrap_or_default()))
     };
-    shape.inputs.iter().enumerate().filter_map(column_text).collect()
+    let text_columns = shape.inputs.iter().enumerate().filter(|(_, input)| input.text.is_some());
+    text_columns.map(column_text).collect()
 }
 
 #[inline]
@@ -241,6 +257,7 @@ pub(crate) fn magnitude(shape: &LadderShape, row: &Row<'_>) -> u64 {
     let mut remaining = with_number;
     let mut bits = 0;
     for number in row.numbers {
+        // Isolate the lowest set bit, and clear it.
         let measure_bit = remaining & remaining.wrapping_neg();
         remaining ^= measure_bit;
         if measure_bit & shape.summed_measures != 0 {

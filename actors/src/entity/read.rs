@@ -53,26 +53,37 @@ impl<M: PageMemory> EntityPage<'_, M> {
         }
 
         let form = self.form();
-        let has_collections = !shape.collection_specs.is_empty();
-        let heap = self.memory.heap();
         let mut pass = match self.session(group_index, at, cache.as_deref_mut()) {
             Some(session) => WindowPass::for_session(out, shape, group, form, session),
             None => WindowPass::start(out, shape, group, form, at, |piece| self.is_crowded(piece)),
         };
         self.read_rows(&mut pass);
+        self.read_tiles(group_index, cache, &mut pass);
+        pass.finish();
+    }
 
+    /// Feeds the tiles, newest first, in one batch per interval between two window edges.
+    #[inline]
+    fn read_tiles(&self, group: usize, mut cache: Option<&mut MergeCache>, pass: &mut WindowPass<'_>) {
+        let shape = self.shape;
+        let form = self.form();
+        let has_collections = !shape.collection_specs.is_empty();
+        let heap = self.memory.heap();
         let tiles = self.tiles();
         // The tiles before index `end` are still to be visited.
         let mut end = self.tiles_len();
         // The collections of the tiles from this index on are already merged. Collections can be ahead of the cells.
         let mut gathered_from = end;
-        // Late rows mostly change the finest level, so it has cached runs of its own.
-        for (is_finest, first) in [(true, end - self.level_len(0)), (false, 0)] {
+
+        // Visit two parts: the finest level, and then all coarser ones. The parts are cached separately, because late
+        // rows mostly change the finest level.
+        let finest_start = end - self.level_len(0);
+        for (is_finest, part_start) in [(true, finest_start), (false, 0)] {
             // The newest tile of this part can still change, so it is never cached.
-            let open = end.saturating_sub(1);
+            let open_tile = end.saturating_sub(1);
             // The lifetime aggregate needs all of level 0.
             let needs_whole_level = is_finest && shape.lifetime;
-            while first < end {
+            while part_start < end {
                 // If a window edge cuts the tile, feed its rows individually. A tile without stored rows contains no
                 // edge, because edges in crowded intervals are rounded.
                 if shape.exact
@@ -80,7 +91,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
                     && let Some(rows) = heap.rows(end - 1).stored(shape)
                 {
                     for (row, texts) in rows.rev() {
-                        feed(shape, form, row, texts, &mut pass);
+                        feed(shape, form, row, texts, pass);
                     }
                     end -= 1;
                     continue;
@@ -90,29 +101,31 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 // window's end.
                 let PassInterval { is_within, down_to } = pass.advance_to(tiles.start(end - 1));
                 if pass.is_past_all() && !needs_whole_level {
-                    return pass.finish();
+                    return;
                 }
-                let from = tiles.first_from(down_to, first..end);
+                let from = tiles.first_from(down_to, part_start..end);
                 if is_within {
-                    let id = SegmentId { group: group_index, window: pass.closed_windows(), is_finest };
-                    let closed = end.min(open);
-                    let mut uncached = from..end;
-                    if let Some(cache) = cache.as_deref_mut().filter(|_| uncached.len() > CACHED_CELLS_MIN) {
-                        cache.cells.merge_into(pass.running(), id, &shape.cells, form, tiles, from..closed);
-                        uncached.start = closed;
+                    let id = SegmentId { group, window: pass.closed_windows(), is_finest };
+                    let closed_end = end.min(open_tile);
+                    if let Some(cache) = cache.as_deref_mut()
+                        && end - from > CACHED_CELLS_MIN
+                    {
+                        cache.cells.merge_into(pass.running(), id, &shape.cells, form, tiles, from..closed_end);
+                        shape.cells.merge_tiles(pass.running(), form, tiles.words(closed_end..end));
+                    } else {
+                        shape.cells.merge_tiles(pass.running(), form, tiles.words(from..end));
                     }
-                    shape.cells.merge_tiles(pass.running(), form, tiles.words(uncached));
 
                     // Merge collections in one step down to the edge of the next window that needs them.
                     if has_collections
                         && end <= gathered_from
                         && let Some(edge) = pass.gathering_edge()
                     {
-                        gathered_from = tiles.first_from(edge, first..end);
-                        for index in closed..end {
+                        gathered_from = tiles.first_from(edge, part_start..end);
+                        for index in closed_end..end {
                             merge(pass.collected(), heap.tile(index));
                         }
-                        self.merge_closed(id, gathered_from..closed, cache.as_deref_mut(), &mut pass);
+                        self.merge_closed(id, gathered_from..closed_end, cache.as_deref_mut(), pass);
                     }
                 }
                 end = from;
@@ -123,7 +136,6 @@ impl<M: PageMemory> EntityPage<'_, M> {
                 pass.close_lifetime(shape, self.lifetime(), heap.lifetime());
             }
         }
-        pass.finish();
     }
 
     /// Feeds the collections of closed tiles.
@@ -159,6 +171,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             if is_within {
                 rows.add_to(self.form(), pass.running());
                 if has_collections {
+                    // Rows are iterated newest first, but their texts are indexed from the oldest row.
                     let older = others.iter().len();
                     for (row, index) in rows.iter().zip((older..older + batch_len).rev()) {
                         row.gather(self.shape, heap.texts(index), pass.collected());
@@ -171,20 +184,21 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     /// Whether an event at `ts`, before the evaluation time, lies in the longest window.
     pub(crate) fn is_in_longest_window(&self, ts: Timestamp, evaluation_time: Timestamp) -> bool {
-        let begins = |tail: &WindowTail| {
-            let crowded = tail.edge_hop(evaluation_time).filter(|piece| self.is_crowded(piece));
-            crowded.map_or_else(|| tail.edge(evaluation_time), |piece| piece.start)
+        // An edge within a crowded interval is rounded down to the start of that interval.
+        let window_start = |tail: &WindowTail| match tail.edge_hop(evaluation_time) {
+            Some(interval) if self.is_crowded(&interval) => interval.start,
+            _ => tail.edge(evaluation_time),
         };
-        self.shape.lifetime || self.shape.longest().is_some_and(|tail| begins(tail) <= ts)
+        self.shape.lifetime || self.shape.longest().is_some_and(|tail| window_start(tail) <= ts)
     }
 
     /// Whether the newest tile alone shows that the longest window has a row, which saves a pass over all tiles.
     pub(crate) fn has_recent_tile(&self, evaluation_time: Timestamp) -> bool {
-        self.tiles_len().checked_sub(1).map(|newest| self.tile(newest)).is_some_and(|(start, cells)| {
-            self.newest_tiled() < evaluation_time
-                && self.shape.cells.n(cells, self.form(), 0) > 0
-                && self.is_in_longest_window(start, evaluation_time)
-        })
+        let Some(newest) = self.tiles_len().checked_sub(1) else { return false };
+        let (start, cells) = self.tile(newest);
+        self.newest_tiled() < evaluation_time
+            && self.shape.cells.n(cells, self.form(), 0) > 0
+            && self.is_in_longest_window(start, evaluation_time)
     }
 
     /// Whether an event lies in a tile-aligned interval.
@@ -212,11 +226,13 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let tiled = self.tiles_len();
         let times_of = self.shape.cells.times(self.form(), 0);
         // Pieces are numbered oldest first: all tiles, then the raw rows.
-        let piece = |index: usize| match index.checked_sub(tiled).map(|row| self.raw(row).ts()) {
-            Some(ts) => SessionPiece { place: ts, first: ts, last: ts },
-            None => {
+        let piece = |index: usize| {
+            if index < tiled {
                 let (first, last) = times_of(tiles.cells(index));
                 SessionPiece { place: tiles.start(index), first, last }
+            } else {
+                let ts = self.raw(index - tiled).ts();
+                SessionPiece { place: ts, first: ts, last: ts }
             }
         };
         // `unbroken` is a range of pieces that is known to have no session gap.

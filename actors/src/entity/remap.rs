@@ -24,6 +24,17 @@ impl ColumnRemap {
             && old.cells == new.cells
             && old.collection_specs == new.collection_specs
     }
+
+    /// Converts a mask with one bit per old column into one with a bit per new column.
+    fn convert_mask(&self, old_mask: u64) -> u64 {
+        let mut new_mask = 0;
+        for (column, old_column) in self.0.iter().enumerate() {
+            if let Some(old_column) = old_column {
+                new_mask |= ((old_mask >> old_column) & 1) << column;
+            }
+        }
+        new_mask
+    }
 }
 
 /// Returns a standalone copy of `old` in the layout `new`. Both ladders must have the same levels.
@@ -54,9 +65,10 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
     let copy_collections = |old_collections: &[ValueCollection]| {
         let mut collections = new.empty_collections();
         for (CollectionSpec { column, collects }, collection) in new.collection_specs.iter().zip(&mut *collections) {
-            let from = map.0[*column].and_then(|from| old.shape.collection_index(from, *collects));
-            if let Some(from) = from {
-                collection.clone_from(&old_collections[from]);
+            if let Some(old_column) = map.0[*column]
+                && let Some(old_index) = old.shape.collection_index(old_column, *collects)
+            {
+                collection.clone_from(&old_collections[old_index]);
                 collection.truncate(*collects);
             }
         }
@@ -123,23 +135,23 @@ fn move_row(
     texts: &[Option<Box<str>>],
     words: &mut [u64],
 ) -> RowTexts {
-    // Reorders a mask with one bit per column.
-    let bits = |bits: u64| {
-        map.0.iter().enumerate().fold(0, |out, (column, from)| out | from.map_or(0, |from| bits >> from & 1) << column)
-    };
-    RawHead { order: row.order(), present: bits(row.present()), bad: bits(row.bad()) }.write(new, words);
+    let present = map.convert_mask(row.present());
+    let bad = map.convert_mask(row.bad());
+    RawHead { order: row.order(), present, bad }.write(new, words);
 
     // `value` and `text` are a column's indexes among the row's numbers and texts, if it has any.
     for (column, input) in new.inputs.iter().enumerate() {
         let Some(value) = input.value else { continue };
-        let number = map.0[column].and_then(|from| old.inputs[from].value).map_or(0, |from| row.number(from));
+        let old_index = map.0[column].and_then(|old_column| old.inputs[old_column].value);
+        let number = old_index.map_or(0, |index| row.number(index));
         words[new.row_head_words() + value] = number as u64;
     }
 
     let with_texts = new.inputs.iter().enumerate().filter(|(_, input)| input.text.is_some());
     let old_text = |(column, _): (usize, &ColumnInput)| {
-        let from = map.0[column].and_then(|from| old.inputs[from].text)?;
-        texts.get(from).cloned().flatten()
+        let old_column = map.0[column]?;
+        let old_index = old.inputs[old_column].text?;
+        texts.get(old_index).cloned().flatten()
     };
     with_texts.map(old_text).collect()
 }

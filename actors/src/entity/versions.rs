@@ -1,6 +1,6 @@
-//! Stores the versions of one table row in a *page*, the memory of one entity (PROTOCOLS T R7 and R8). A *version* is
-//! the row's values, or its deletion, with the time from which it is valid. Versions occupy the words
-//! `tiles_at()..tiles_end()`, which other pages use for aggregates.
+//! Stores the versions of one table row in a *page*, the memory of one entity (`docs/internals/protocols.md`, section
+//! T, rules R7 and R8). A *version* is the row's values, or its deletion, with the time from which it is valid.
+//! Versions occupy the words `tiles_at()..tiles_end()`, which other pages use for aggregates.
 //!
 //! ```text
 //! version     time, offset, number of words, then the words of the row; a deletion has none
@@ -31,6 +31,7 @@ const HEAD_WORDS: usize = 3;
 pub(crate) struct RowVersion<'a> {
     pub(crate) time: Timestamp,
     pub(crate) offset: Offset,
+    /// The packed values of the row. Empty for a deletion.
     pub(crate) words: &'a [u64],
 }
 
@@ -57,8 +58,8 @@ impl RowVersion<'_> {
 impl<M: PageMemory> EntityPage<'_, M> {
     /// The versions, oldest first. Empty unless the page belongs to a table.
     pub(crate) fn versions(&self) -> impl Iterator<Item = RowVersion<'_>> + Clone {
-        let mut left =
-            self.shape.table.as_ref().map_or(&[][..], |_| &self.memory.words()[self.tiles_at()..self.tiles_end()]);
+        let is_table = self.shape.table.is_some();
+        let mut left: &[u64] = if is_table { &self.memory.words()[self.tiles_at()..self.tiles_end()] } else { &[] };
         std::iter::from_fn(move || {
             let ([time, offset, len], rest) = left.split_first_chunk()?;
             let (words, rest) = rest.split_at(*len as usize);
@@ -85,7 +86,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         if self.shape.table.as_ref().is_some_and(|table| table.is_row_view) {
             self.set_tiles_end(self.tiles_at());
         }
-        if self.versions().all(|other| other.time != time || other.offset < offset) {
+        let is_superseded = self.versions().any(|other| other.time == time && other.offset >= offset);
+        if !is_superseded {
             self.insert_version(time, offset, row.numbers.iter().map(|word| *word as u64));
         }
     }
@@ -122,9 +124,15 @@ impl<M: PageMemory> EntityPage<'_, M> {
         };
         // Drop all versions before the one in force at `from`, and that one too if it is not needed.
         let in_force = self.versions().take_while(|version| version.time <= from).enumerate().last();
-        let past = in_force.map_or(0, |(at, version)| at + usize::from(!is_needed(&version)));
+        let obsolete = match in_force {
+            Some((index, version)) if is_needed(&version) => index,
+            Some((index, _)) => index + 1,
+            None => 0,
+        };
         // Also drop the oldest versions beyond the limit. `from` lags the newest load by `slack`.
-        let dropped = past.max(self.limited_versions(table, from + self.shape.slack).saturating_sub(ROW_VERSIONS_MAX));
+        let newest_load = from + self.shape.slack;
+        let excess = self.limited_versions(table, newest_load).saturating_sub(ROW_VERSIONS_MAX);
+        let dropped = obsolete.max(excess);
 
         if dropped > 0 {
             self.splice(0, self.versions().take(dropped).map(|version| version.len()).sum(), 0);

@@ -13,8 +13,9 @@ use crate::aggregate::CellForm;
 /// The words [`WEIGHT`] and [`END`] of a page after one more row with numbers up to `magnitude`.
 #[inline]
 pub(super) fn with_row(words: &[u64], magnitude: u64) -> (u64, u64) {
+    let end_with_row_magnitude = (words[END] & END_BITS) | u64::from(bits(magnitude));
     // Both operands of `max` have the same high half, so it selects the larger magnitude.
-    (words[WEIGHT] + 1, words[END].max((words[END] & END_BITS) | u64::from(bits(magnitude))))
+    (words[WEIGHT] + 1, words[END].max(end_with_row_magnitude))
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
@@ -106,8 +107,8 @@ fn bits(magnitude: u64) -> u32 {
     u64::BITS - magnitude.leading_zeros()
 }
 
-/// Whether `weight` rows of `magnitude` bits keep counts below 2^32, sums below 2^63 and sums of squares below 2^128.
+/// Whether `weight` rows of this bit length keep counts below 2^32, sums below 2^63 and sums of squares below 2^128.
 #[inline]
-pub(super) fn fits(weight: u64, magnitude: u32) -> bool {
-    weight <= u64::from(u32::MAX) && bits(weight) + magnitude <= 63
+pub(super) fn fits(weight: u64, magnitude_bits: u32) -> bool {
+    weight <= u64::from(u32::MAX) && bits(weight) + magnitude_bits <= 63
 }

@@ -31,7 +31,7 @@ impl CellShape {
     pub(crate) fn basic_slots(&self, cell_set: usize, column: usize, operator: Operator) -> Option<BasicSlots> {
         let of_form = |form| {
             let place = &self.layout(form).places[column];
-            let first = cell_set * self.words(form);
+            let set_start = cell_set * self.words(form);
             let (value, is_sum) = match operator {
                 Operator::Count => (0, false),
                 Operator::Sum | Operator::Mean => (place.sum?, true),
@@ -40,9 +40,9 @@ impl CellShape {
                 _ => return None,
             };
             Some(FormSlots {
-                n: place.n.after(first),
-                bad: place.bad.map_or(CountSlot::ZERO, |bad| bad.after(first)),
-                value: first + value,
+                n: place.n.after(set_start),
+                bad: place.bad.map_or(CountSlot::ZERO, |bad| bad.after(set_start)),
+                value: set_start + value,
                 is_wide_sum: is_sum && form == CellForm::Wide,
             })
         };

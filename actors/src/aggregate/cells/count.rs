@@ -54,10 +54,10 @@ impl CellShape {
             // Only a column with an input value counts bad rows. Without an input, there are no numbers to add.
             None => place.n.add(cells, rows.clone().map(|row| u64::from(row.is_taken)).sum()),
             Some(bad) => {
-                let numbers = BatchTotals::of(rows.clone());
-                place.n.add(cells, numbers.n);
-                bad.add(cells, numbers.bad);
-                numbers.add_to(place, cells, form);
+                let totals = BatchTotals::of(rows.clone());
+                place.n.add(cells, totals.n);
+                bad.add(cells, totals.bad);
+                totals.add_to(place, cells, form);
             }
         }
 
@@ -104,13 +104,13 @@ fn add_rare_statistics(
 impl BatchTotals {
     #[inline(always)]
     fn of(rows: impl Iterator<Item = CellInput>) -> Self {
-        rows.fold(Self::default(), |sum, row| Self {
-            n: sum.n + u64::from(row.is_taken),
-            bad: sum.bad + u64::from(row.is_bad),
+        rows.fold(Self::default(), |totals, row| Self {
+            n: totals.n + u64::from(row.is_taken),
+            bad: totals.bad + u64::from(row.is_bad),
             // An uncounted row contributes 0 to the sums and the empty value to the extremes.
-            sum: sum.sum + i128::from(row.number),
-            min: sum.min.max(if row.is_taken { mirror(row.number) } else { 0 }),
-            max: sum.max.max(if row.is_taken { bias(row.number) } else { 0 }),
+            sum: totals.sum + i128::from(row.number),
+            min: u64::max(totals.min, if row.is_taken { mirror(row.number) } else { 0 }),
+            max: u64::max(totals.max, if row.is_taken { bias(row.number) } else { 0 }),
         })
     }
 
@@ -159,17 +159,20 @@ fn update_first_and_last_row(
     }
 }
 
+/// Adds a row to the sums of the time-decayed operators: of the weights, the weighted numbers and the weighted squares.
 #[inline]
 fn add_weight(place: &ColumnOffsets, cells: &mut [u64], decay: ExponentialDecay, row: CellInput) {
     let weight = decay::weight(decay, row.ts);
     let number = i128::from(row.number);
-    let mut add = |at: Option<usize>, product: fn(i128, u64) -> I256| {
-        if let Some(at) = at {
-            add_words::<WEIGHT_WORDS>(&mut cells[at..], &weight_words(product(number, weight)));
-        }
-    };
+    let mut add = |at: usize, term: I256| add_words::<WEIGHT_WORDS>(&mut cells[at..], &weight_words(term));
 
-    add(place.weights, |_, weight| I256::from(weight));
-    add(place.weighted, |number, weight| I256::from(number * i128::from(weight)));
-    add(place.weighted_squares, |number, weight| I256::from(number.pow(2)) * I256::from(weight));
+    if let Some(at) = place.weights {
+        add(at, I256::from(weight));
+    }
+    if let Some(at) = place.weighted {
+        add(at, I256::from(number * i128::from(weight)));
+    }
+    if let Some(at) = place.weighted_squares {
+        add(at, I256::from(number.pow(2)) * I256::from(weight));
+    }
 }

@@ -104,79 +104,98 @@ impl CountSlot {
     }
 }
 
+/// Allocates consecutive slots of equal size within one section.
+struct SlotAllocator {
+    /// The offset of the next free slot.
+    next: usize,
+    slot_size: usize,
+}
+
+impl SlotAllocator {
+    fn new(start: usize, slot_size: usize) -> Self {
+        Self { next: start, slot_size }
+    }
+
+    /// Returns the offset of a new slot.
+    fn reserve(&mut self) -> usize {
+        let at = self.next;
+        self.next += self.slot_size;
+        at
+    }
+
+    fn reserve_if(&mut self, is_tracked: bool) -> Option<usize> {
+        is_tracked.then(|| self.reserve())
+    }
+}
 impl CellLayout {
-    pub(super) fn new(spec: &[CellSpec], form: CellForm) -> Self {
-        let columns_with = |what: AccumulatorSet| spec.iter().filter(|spec| spec.keeps.has(what)).count();
-        let counts = spec.len() + spec.iter().filter(|spec| spec.has_value).count();
+    pub(super) fn new(specs: &[CellSpec], form: CellForm) -> Self {
+        // Count the statistics of each kind.
+        let columns_with = |statistic: AccumulatorSet| specs.iter().filter(|spec| spec.keeps.has(statistic)).count();
+        let counts = specs.len() + specs.iter().filter(|spec| spec.has_value).count();
         let sums = columns_with(AccumulatorSet::SUM);
         let squares = columns_with(AccumulatorSet::SQUARES);
+        let weights = columns_with(AccumulatorSet::WEIGHTS)
+            + columns_with(AccumulatorSet::WEIGHTED)
+            + columns_with(AccumulatorSet::WEIGHTED_SQUARES);
+        let extremes = columns_with(AccumulatorSet::MIN)
+            + columns_with(AccumulatorSet::MAX)
+            + columns_with(AccumulatorSet::FIRST)
+            + columns_with(AccumulatorSet::LAST);
 
-        // Section sizes, in layout order.
+        // Find the start of each section.
         let [count_words, sum_words, pair_words, triple_words] = match form {
             CellForm::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
             CellForm::Wide => [counts, 0, 2 * sums, 3 * squares],
         };
-        let first_sum = count_words;
-        let first_pair = first_sum + sum_words;
-        let first_triple = first_pair + pair_words;
-        let first_weight = first_triple + triple_words;
-        let weight_count = [AccumulatorSet::WEIGHTS, AccumulatorSet::WEIGHTED, AccumulatorSet::WEIGHTED_SQUARES]
-            .into_iter()
-            .map(columns_with)
-            .sum::<usize>();
-        let extremes = first_weight + WEIGHT_WORDS * weight_count;
+        let sums_start = count_words;
+        let pairs_start = sums_start + sum_words;
+        let triples_start = pairs_start + pair_words;
+        let weights_start = triples_start + triple_words;
+        let extremes_start = weights_start + WEIGHT_WORDS * weights;
+        let rows_start = extremes_start + extremes;
 
-        // The mutable variables hold the next free position in each section.
-        let [mut sum, mut square] = match form {
-            CellForm::Narrow => [first_sum, first_pair],
-            CellForm::Wide => [first_pair, first_triple],
+        // Assign the slots. Counts are only numbered, and `CountSlot::new` maps a number to its word.
+        let mut count_slots = SlotAllocator::new(0, 1);
+        let (mut sum_slots, mut square_slots) = match form {
+            CellForm::Narrow => (SlotAllocator::new(sums_start, 1), SlotAllocator::new(pairs_start, 2)),
+            CellForm::Wide => (SlotAllocator::new(pairs_start, 2), SlotAllocator::new(triples_start, 3)),
         };
-        let [sum_step, square_step] = match form {
-            CellForm::Narrow => [1, 2],
-            CellForm::Wide => [2, 3],
-        };
-        let rows = extremes
-            + [AccumulatorSet::MIN, AccumulatorSet::MAX, AccumulatorSet::FIRST, AccumulatorSet::LAST]
-                .into_iter()
-                .map(columns_with)
-                .sum::<usize>();
-        let mut count = 0;
-        let mut weight = first_weight;
-        let mut extreme = extremes;
-        let mut row = rows;
-        let mut places = Vec::with_capacity(spec.len());
+        let mut weight_slots = SlotAllocator::new(weights_start, WEIGHT_WORDS);
+        let mut extreme_slots = SlotAllocator::new(extremes_start, 1);
+        let mut row_slots = SlotAllocator::new(rows_start, ROW_WORDS);
 
-        // Reserves `step` positions at `next` if the column tracks the statistic.
-        let reserve = |next: &mut usize, step: usize, is_tracked: bool| {
-            let at = *next;
-            *next += if is_tracked { step } else { 0 };
-            is_tracked.then_some(at)
-        };
-        for CellSpec { has_value, keeps } in spec {
-            let n = CountSlot::new(count, form);
-            count += 1;
-            let bad = reserve(&mut count, 1, *has_value).map(|index| CountSlot::new(index, form));
+        let mut places = Vec::with_capacity(specs.len());
+        for CellSpec { has_value, keeps } in specs {
             places.push(ColumnOffsets {
-                is_basic: keeps.decay().is_none() && !RARE.into_iter().any(|what| keeps.has(what)),
-                n,
-                bad,
-                sum: reserve(&mut sum, sum_step, keeps.has(AccumulatorSet::SUM)),
-                squares: reserve(&mut square, square_step, keeps.has(AccumulatorSet::SQUARES)),
-                min: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::MIN)),
-                max: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::MAX)),
-                first: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::FIRST)),
-                last: reserve(&mut extreme, 1, keeps.has(AccumulatorSet::LAST)),
-                first_row: reserve(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::FIRST_ROW)),
-                last_row: reserve(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::LAST_ROW)),
-                weights: reserve(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTS)),
-                weighted: reserve(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED)),
-                weighted_squares: reserve(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED_SQUARES)),
+                is_basic: keeps.decay().is_none() && !RARE.into_iter().any(|statistic| keeps.has(statistic)),
+                n: CountSlot::new(count_slots.reserve(), form),
+                bad: count_slots.reserve_if(*has_value).map(|index| CountSlot::new(index, form)),
+                sum: sum_slots.reserve_if(keeps.has(AccumulatorSet::SUM)),
+                squares: square_slots.reserve_if(keeps.has(AccumulatorSet::SQUARES)),
+                min: extreme_slots.reserve_if(keeps.has(AccumulatorSet::MIN)),
+                max: extreme_slots.reserve_if(keeps.has(AccumulatorSet::MAX)),
+                first: extreme_slots.reserve_if(keeps.has(AccumulatorSet::FIRST)),
+                last: extreme_slots.reserve_if(keeps.has(AccumulatorSet::LAST)),
+                first_row: row_slots.reserve_if(keeps.has(AccumulatorSet::FIRST_ROW)),
+                last_row: row_slots.reserve_if(keeps.has(AccumulatorSet::LAST_ROW)),
+                weights: weight_slots.reserve_if(keeps.has(AccumulatorSet::WEIGHTS)),
+                weighted: weight_slots.reserve_if(keeps.has(AccumulatorSet::WEIGHTED)),
+                weighted_squares: weight_slots.reserve_if(keeps.has(AccumulatorSet::WEIGHTED_SQUARES)),
                 decay: keeps.decay(),
             });
         }
 
         // The rows are the last section, so their end is the total size.
-        Self { places, pairs: first_pair, triples: first_triple, weights: first_weight, extremes, rows, words: row }
+        let words = row_slots.next;
+        Self {
+            places,
+            pairs: pairs_start,
+            triples: triples_start,
+            weights: weights_start,
+            extremes: extremes_start,
+            rows: rows_start,
+            words,
+        }
     }
 
     #[inline]

@@ -1,7 +1,7 @@
 //! Frequency counts for a bounded number of distinct values.
 //!
-//! Beyond the limit, the values with the smallest hashes are counted individually and the rest together. In any arrival
-//! order, a value that remains has been counted since its first row.
+//! Beyond the limit, the values with the smallest hashes are counted individually and the rest together. A value that
+//! is displaced by smaller hashes can never return, so the individual counts are exact in any arrival order.
 
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -70,8 +70,9 @@ impl CategorySketch {
         let limit = usize::from(self.limit);
         // If this sketch is full, no value above its largest hash can be counted individually.
         let largest = self.counted.get(limit - 1).map_or(u64::MAX, |last| last.hash);
-        let (within, beyond) =
-            incoming.counted.split_at(incoming.counted.partition_point(|category| category.hash <= largest));
+        let within_count = incoming.counted.partition_point(|category| category.hash <= largest);
+        let (within, beyond) = incoming.counted.split_at(within_count);
+        // Match categories by hash: copy the new ones, and add up the counts of the others.
         merge_sorted(
             &mut self.counted,
             within.iter().map(|category| (category.hash, category)),

@@ -39,9 +39,10 @@ impl DistinctSketch {
                 let Err(at) = hashes.binary_search(&hash) else { return };
                 if hashes.len() < self.limit as usize {
                     hashes.insert(at, hash);
-                    return hashes.shrink_to(self.limit as usize);
+                    hashes.shrink_to(self.limit as usize);
+                } else {
+                    self.form = Self::approximate(hashes.iter().chain([&hash]));
                 }
-                self.form = Self::approximate(hashes.iter().chain([&hash]));
             }
             SketchForm::Registers(registers) => raise(registers, hash),
         }
@@ -102,7 +103,8 @@ impl DistinctSketch {
     /// Whether this sketch can result from `n` rows.
     pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
         match &self.form {
-            SketchForm::Exact(hashes) => hashes.len() as u64 <= n && hashes.is_empty() == (n == 0),
+            SketchForm::Exact(hashes) if n == 0 => hashes.is_empty(),
+            SketchForm::Exact(hashes) => (1..=n).contains(&(hashes.len() as u64)),
             SketchForm::Registers(_) => n > self.limit.into(),
         }
     }
@@ -168,10 +170,12 @@ fn raise(registers: &mut [u8; REGISTERS], hash: u64) {
     *register = (*register).max(rank);
 }
 
+/// Estimates the number of distinct values with Ertl's algorithm 6.
 fn estimate(registers: &[u8; REGISTERS]) -> f64 {
     /// 1 / (2 ln 2)
     const ALPHA: f64 = 0.721_347_520_444_481_7;
 
+    // The number of registers with each rank, from 0 (empty) to `RANK_BITS + 1` (saturated).
     let mut counts = [0u32; RANK_BITS as usize + 2];
     for rank in registers {
         counts[usize::from(*rank)] += 1;

@@ -1,8 +1,11 @@
 //! A quantile sketch: a histogram with a bounded number of buckets.
 //!
-//! At `s` bits of precision a bucket holds the numbers of one sign whose magnitudes share the highest `s + 1` bits, so
-//! coarser buckets are unions of finer ones. The sketch uses the highest precision that fits the bucket limit. It
-//! therefore depends only on the numbers, and is exact while they are few. (Buckets as in HdrHistogram; uniform
+//! At precision `s`, a bucket holds the numbers of one sign whose magnitudes share the highest `s + 1` bits. For
+//! example, at precision 1 the numbers 8 to 11 (binary `10xx`) form one bucket, and 12 to 15 (`11xx`) the next. A
+//! bucket is identified by `low`, its bound nearest to zero.
+//!
+//! The sketch uses the highest precision that fits the bucket limit, so it is exact while the numbers are few. Coarser
+//! buckets are unions of finer ones, so the order of the numbers does not matter. (Buckets as in HdrHistogram; uniform
 //! collapse as in UDDSketch: Epicoco et al., 2020.)
 
 use std::cmp::Ordering;
@@ -37,8 +40,8 @@ fn shift(magnitude: u64, precision: u8) -> u32 {
 /// The number nearest to zero in the bucket of `number`.
 fn bucket(number: i64, precision: u8) -> i64 {
     let magnitude = number.unsigned_abs();
-    let shift = shift(magnitude, precision);
-    let low = magnitude >> shift << shift;
+    let ignored_bits = shift(magnitude, precision);
+    let low = (magnitude >> ignored_bits) << ignored_bits;
     if number < 0 { (low as i64).wrapping_neg() } else { low as i64 }
 }
 
@@ -54,7 +57,7 @@ impl QuantileSketch {
             Ok(at) => self.buckets[at].1 += 1,
             Err(at) => {
                 self.buckets.insert(at, (low, 1));
-                self.bound();
+                self.enforce_limit();
             }
         }
     }
@@ -73,11 +76,11 @@ impl QuantileSketch {
         let run = other.buckets.iter().map(|(low, n)| (bucket(*low, precision), *n));
         // Match buckets by their bound: insert the new ones, and add up the counts of the others.
         merge_sorted(&mut self.buckets, run, |(low, _)| *low, |low, n| (low, n), |(_, sum), n| *sum += n);
-        self.bound();
+        self.enforce_limit();
     }
 
     /// Lowers the precision just enough to fit the bucket limit.
-    fn bound(&mut self) {
+    fn enforce_limit(&mut self) {
         if self.buckets.len() > BUCKETS_MAX {
             // Binary search: the bucket count is monotonic in the precision, and precision 0 always fits (fewer than
             // two buckets per bit).
@@ -98,9 +101,11 @@ impl QuantileSketch {
         for (low, _) in &mut self.buckets {
             *low = bucket(*low, precision);
         }
-        self.buckets.dedup_by(|later, first| {
-            let is_same = later.0 == first.0;
-            first.1 += if is_same { later.1 } else { 0 };
+        self.buckets.dedup_by(|(low, n), (previous_low, previous_n)| {
+            let is_same = low == previous_low;
+            if is_same {
+                *previous_n += *n;
+            }
             is_same
         });
     }

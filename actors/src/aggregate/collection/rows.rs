@@ -70,7 +70,7 @@ impl CollectedRows {
     }
 
     /// Whether the list keeps the first rows rather than the last.
-    fn is_first(&self) -> bool {
+    fn keeps_first(&self) -> bool {
         matches!(self.collects, CollectionKind::FirstRows(_) | CollectionKind::LeastRows(_))
     }
 
@@ -90,7 +90,7 @@ impl CollectedRows {
     /// Iterates from the best row to the worst: ascending if the list keeps the first rows, otherwise descending.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &CollectedRow> {
         // One slice is empty. Chaining both yields the same iterator type for either direction.
-        let (first, last) = if self.is_first() { (&self.rows[..], &[][..]) } else { (&[][..], &self.rows[..]) };
+        let (first, last) = if self.keeps_first() { (&self.rows[..], &[][..]) } else { (&[][..], &self.rows[..]) };
         first.iter().chain(last.iter().rev())
     }
 
@@ -101,9 +101,10 @@ impl CollectedRows {
             false => self.order_of(row) < order,
         };
         let at = self.rows.partition_point(is_before);
-        let len = self.rows.len();
         let limit = self.limit();
-        let is_beyond_limit = if self.is_first() { at >= limit } else { at == 0 && len >= limit };
+        let is_full = self.rows.len() >= limit;
+        // Ignore a row that is worse than all rows of a full list.
+        let is_beyond_limit = if self.keeps_first() { at >= limit } else { at == 0 && is_full };
         if is_beyond_limit {
             return;
         }
@@ -113,21 +114,25 @@ impl CollectedRows {
         {
             // Keep only the latest row of each value.
             if known < at {
-                self.rows[known..at].rotate_left(1);
-                self.rows[at - 1] = CollectedRow::of(item);
+                self.replace_earlier(known, at, item);
             }
             return;
         }
 
-        // A full list drops its worst row to make room: the front row if it keeps the last rows, otherwise the back
-        // row.
-        if len >= limit && !self.is_first() {
-            self.rows[..at].rotate_left(1);
-            self.rows[at - 1] = CollectedRow::of(item);
-            return;
+        // A full list drops its worst row to make room.
+        if is_full && !self.keeps_first() {
+            self.replace_earlier(0, at, item);
+        } else {
+            self.rows.truncate(limit - 1);
+            self.rows.insert(at, CollectedRow::of(item));
         }
-        self.rows.truncate(limit - 1);
-        self.rows.insert(at, CollectedRow::of(item));
+    }
+
+    /// Removes the row at index `removed`, and inserts `item` before the row at index `at`. Requires `removed < at`.
+    #[inline]
+    fn replace_earlier(&mut self, removed: usize, at: usize, item: &CollectionItem<'_>) {
+        self.rows[removed..at].rotate_left(1);
+        self.rows[at - 1] = CollectedRow::of(item);
     }
 
     /// The last `n` rows, ascending.
@@ -138,14 +143,18 @@ impl CollectedRows {
     /// Whether `row` is better than `other`, which comes from the list being merged in.
     fn prefers(&self, row: &CollectedRow, other: &CollectedRow) -> bool {
         let is_tie = if self.is_ranked() { row.word == other.word } else { row.ts == other.ts };
-        let is_better = (self.order_of(row) < self.order_of(other)) == self.is_first();
-        (mutations::enabled(Mutation::Q3TiesByTile) && is_tie) || is_better
+        if mutations::enabled(Mutation::Q3TiesByTile) && is_tie {
+            return true;
+        }
+        let sorts_before = self.order_of(row) < self.order_of(other);
+        if self.keeps_first() { sorts_before } else { !sorts_before }
     }
 
     /// Merges `other` into this list in one pass over both. Only the rows that are retained are cloned.
     pub(super) fn merge(&mut self, other: &Self) {
         let limit = self.limit();
         let Some(best) = other.in_order().next() else { return };
+        // A full list is unchanged if even its worst row beats all incoming rows.
         if self.in_order().nth(limit - 1).is_some_and(|worst| self.prefers(worst, best)) {
             return;
         }
@@ -155,7 +164,7 @@ impl CollectedRows {
 
         // Use the existing rows as a stack with the best row on top.
         let mut existing = std::mem::take(&mut self.rows);
-        if self.is_first() {
+        if self.keeps_first() {
             existing.reverse();
         }
         self.rows.reserve_exact(limit.min(existing.len() + other.rows.len()).next_power_of_two());
@@ -163,14 +172,18 @@ impl CollectedRows {
         let mut others = other.in_order().peekable();
         let mut words = BTreeSet::new();
         while self.rows.len() < limit {
-            let next = existing.pop_if(|row| others.peek().is_none_or(|other| self.prefers(row, other)));
-            let Some(row) = next.or_else(|| others.next().cloned()) else { break };
+            let next = match (existing.last(), others.peek()) {
+                (Some(row), Some(incoming)) if self.prefers(row, incoming) => existing.pop(),
+                (_, Some(_)) => others.next().cloned(),
+                (_, None) => existing.pop(),
+            };
+            let Some(row) = next else { break };
             if !self.repeats(&row, &mut words) {
                 self.rows.push(row);
             }
         }
 
-        if !self.is_first() {
+        if !self.keeps_first() {
             self.rows.reverse();
         }
     }
@@ -189,7 +202,7 @@ impl CollectedRows {
     pub(crate) fn truncate(&mut self, collects: CollectionKind) {
         self.collects = collects;
         let limit = self.limit();
-        if self.is_first() {
+        if self.keeps_first() {
             self.rows.truncate(limit);
         } else {
             drop(self.rows.drain(..self.rows.len().saturating_sub(limit)));
@@ -200,7 +213,7 @@ impl CollectedRows {
     pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
         let len = self.rows.len() as u64;
         match self.collects {
-            CollectionKind::LastDistinct(_) => len <= n && (len == 0) == (n == 0),
+            CollectionKind::LastDistinct(_) if n > 0 => (1..=n).contains(&len),
             _ => len == n.min(self.limit() as u64),
         }
     }
@@ -226,9 +239,9 @@ impl CollectedRows {
     }
 
     pub(super) fn take(collects: CollectionKind, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
-        let mut rows = Self::new(collects);
+        let mut list = Self::new(collects);
         let count = input.count()?;
-        if count > rows.limit() {
+        if count > list.limit() {
             return Err(CorruptState("a list has too many rows"));
         }
 
@@ -236,17 +249,17 @@ impl CollectedRows {
         for _ in 0..count {
             let ts = Timestamp(input.word()?);
             let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
-            let (word, text) = if rows.is_ranked() { take_ranked(input)? } else { take_value(input)? };
+            let (word, text) = if list.is_ranked() { take_ranked(input)? } else { take_value(input)? };
             let row = CollectedRow { ts, position, word, text };
-            if rows.rows.last().is_some_and(|last| rows.order_of(last) >= rows.order_of(&row)) {
+            if list.rows.last().is_some_and(|last| list.order_of(last) >= list.order_of(&row)) {
                 return Err(CorruptState("rows of a list are not sorted"));
             }
-            if rows.repeats(&row, &mut words) {
+            if list.repeats(&row, &mut words) {
                 return Err(CorruptState("a value occurs twice"));
             }
-            rows.rows.push(row);
+            list.rows.push(row);
         }
-        Ok(rows)
+        Ok(list)
     }
 }
 

@@ -35,8 +35,9 @@ impl WideTotals {
         if n == 0 {
             return *self == Self::EMPTY;
         }
-        let [least, most] = [self.min, self.max].map(|number| I256::from(number) * I256::from(n));
-        self.min.unsigned_abs().max(self.max.unsigned_abs()) <= WIDE_MAX && (least..=most).contains(&self.sum)
+        let largest_magnitude = self.min.unsigned_abs().max(self.max.unsigned_abs());
+        let [least_sum, greatest_sum] = [self.min, self.max].map(|number| I256::from(number) * I256::from(n));
+        largest_magnitude <= WIDE_MAX && (least_sum..=greatest_sum).contains(&self.sum)
     }
 
     /// Format: 0 if empty; else 1, the high and low half of the sum, minimum and maximum, all signed.

@@ -31,8 +31,9 @@ impl PageQuery {
     }
 
     pub(crate) fn time_micros(&self, name: &str) -> Result<Option<i64>, PageError> {
-        let time = self.get(name).map(Timestamp::parse).transpose();
-        Ok(time.map_err(|error| PageError::bad_input(format!("`{name}`: {error}")))?.map(|time| time.0))
+        let Some(text) = self.get(name) else { return Ok(None) };
+        let time = Timestamp::parse(text).map_err(|error| PageError::bad_input(format!("`{name}`: {error}")))?;
+        Ok(Some(time.0))
     }
 
     /// The parameters whose names begin with `prefix`, keyed by the rest of the name.
@@ -42,8 +43,11 @@ impl PageQuery {
 
     /// Replaces a parameter. An empty value removes it.
     pub(crate) fn with(&self, name: &str, value: &str) -> Self {
-        let others = self.0.iter().filter(|(key, _)| key != name).cloned();
-        Self(others.chain((!value.is_empty()).then(|| (name.to_owned(), value.to_owned()))).collect())
+        let mut parameters: Vec<_> = self.0.iter().filter(|(key, _)| key != name).cloned().collect();
+        if !value.is_empty() {
+            parameters.push((name.to_owned(), value.to_owned()));
+        }
+        Self(parameters)
     }
 
     /// The link to a page with these parameters. An empty `page` is the current one.

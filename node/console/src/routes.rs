@@ -47,9 +47,11 @@ async fn page(backend: Arc<ConsoleBackend>, request: &Parts, name: &str) -> Resp
         Err(error) => return render(name, "", Err(error)),
     };
     let (description, page) = tokio::join!(calls.description(), pages::page(name, &calls, &query));
-    render(name, description.ok().flatten().map_or("", |description| &description.project), page)
+    let project = description.ok().flatten().map_or("", |description| &description.project);
+    render(name, project, page)
 }
 
+/// Renders the page, or an error page. `project` is shown in the header, and is empty if unknown.
 fn render(name: &str, project: &str, page: Result<ConsolePage, PageError>) -> Response {
     let status = page.as_ref().map_or_else(|error| error.status, |_| StatusCode::OK);
     (status, Html(page.unwrap_or_else(ConsolePage::from).into_html(name, project))).into_response()

@@ -39,10 +39,10 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let status = status?;
     let cluster = cluster?;
 
-    let name = cluster.own.as_ref().map_or("this node", |own| &own.name);
+    let own_name = cluster.own.as_ref().map_or("this node", |own| &own.name);
     let mut nodes: Vec<NamedStatus<'_>> =
         cluster.others.iter().map(|member| (&*member.name, member.status.as_ref())).collect();
-    nodes.push((name, Some(&status)));
+    nodes.push((own_name, Some(&status)));
     nodes.sort_by_key(|(name, _)| *name);
     let traffic: Vec<_> =
         cluster.others.iter().filter_map(|member| member.traffic.as_ref()).chain(&own_traffic).collect();
@@ -67,7 +67,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let versions = format!("control index {} · format level {}", status.control_index, status.format_level.max(1));
     let content = html! {
         div data-live {
-            (heading("Overview", html! { "As " (name) " sees it · " (versions) }))
+            (heading("Overview", html! { "As " (own_name) " sees it · " (versions) }))
             #problems {
                 (problems.into_markup())
                 @if let Err(error) = &tables { (missing_part("Tables", error)) }
@@ -83,7 +83,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
             }
             (partitions(query, &status.partitions, may_operate))
             (input_problems(calls, query, &nodes))
-            .columns { (views(query, name, &status, may_operate)) (node_table(query, &nodes)) }
+            .columns { (views(query, own_name, &status, may_operate)) (node_table(query, &nodes)) }
             @if let Ok(tables) = &tables { (table_states(query, tables)) (derived_states(query, tables)) }
             @if !status.imports.is_empty() { (imports(query, &status)) }
             @if !status.partial_features.is_empty() { (partial_coverage(query, &status)) }
@@ -184,16 +184,16 @@ fn partitions(query: &PageQuery, partitions: &[PartitionStatus], may_operate: bo
 fn input_problems(calls: &NodeCalls, query: &PageQuery, nodes: &[NamedStatus<'_>]) -> Markup {
     let problems =
         BTreeSet::from_iter(nodes.iter().filter_map(|(_, status)| *status).flat_map(|node| &node.input_problems));
-    match calls.require("operate") {
-        _ if problems.is_empty() => Markup::default(),
-        Err(error) => missing_part("Problems with records", &error),
-        Ok(()) => {
-            let columns = [Left("A recent example of each kind")];
-            let rows =
-                table(query, "input-problems", columns, &Vec::from_iter(problems), |problem| [sentence(problem)]);
-            card("Problems with records", html! { a href="dead-letters" { "Dead letters" } }, rows)
-        }
+    if problems.is_empty() {
+        return Markup::default();
     }
+    if let Err(error) = calls.require("operate") {
+        return missing_part("Problems with records", &error);
+    }
+
+    let columns = [Left("A recent example of each kind")];
+    let rows = table(query, "input-problems", columns, &Vec::from_iter(problems), |problem| [sentence(problem)]);
+    card("Problems with records", html! { a href="dead-letters" { "Dead letters" } }, rows)
 }
 
 fn views(query: &PageQuery, node: &str, status: &GetStatusResponse, may_operate: bool) -> Markup {
@@ -203,6 +203,7 @@ fn views(query: &PageQuery, node: &str, status: &GetStatusResponse, may_operate:
         [name, count(view.rows), count(view.applied), count(view.duplicate), count(view.rejected)]
     });
 
+    // In a cluster, this node may hold only some of the key ranges.
     let is_partial = status.held_ranges < status.ranges;
     let note = html! {
         @if is_partial { "Applied and duplicate rows are those of " (node) ". " }

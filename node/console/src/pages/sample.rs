@@ -44,13 +44,14 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let name = FeatureName { view: query.require("view")?, feature: query.require("feature")? };
     let definitions = CurrentDefinitions::fetch(calls).await?;
     let view = definitions.view(name.view)?;
+    // Fails if the view has no such feature.
     view.feature(name.feature)?;
 
     let no_keys = || PageError::bad_input(format!("no view has the join keys of `{}`; sample its inputs", view.name));
     let keys = calls.keys(definitions.view_with_keys(view).ok_or_else(no_keys)?, KEYS).await?.recent;
     let mut values = Vec::new();
-    for keys in keys.chunks(CALLS_AT_A_TIME) {
-        values.extend(try_join_all(keys.iter().map(|key| SampledValue::fetch(calls, name, key))).await?);
+    for batch in keys.chunks(CALLS_AT_A_TIME) {
+        values.extend(try_join_all(batch.iter().map(|key| SampledValue::fetch(calls, name, key))).await?);
     }
     // Greatest first, and non-numeric values last.
     values.sort_by(|a, b| b.number().unwrap_or(f64::MIN).total_cmp(&a.number().unwrap_or(f64::MIN)));

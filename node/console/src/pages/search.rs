@@ -40,12 +40,14 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let wanted = typed.to_lowercase();
     let entries = entries(&definitions);
     let containing = |part: &str| entries.iter().filter(|entry| entry.contains(part)).collect::<Vec<_>>();
-    let found = containing(&wanted);
+    let mut found = containing(&wanted);
 
-    // Without a match, search for the closest name instead.
+    // Without a match, search for the closest name instead. Of `VIEW:FEATURE`, only the feature is compared.
     let names = entries.iter().flat_map(|entry| entry.name.rsplit(':').next());
-    let nearest = closest(&wanted, names).filter(|_| found.is_empty());
-    let found = nearest.map_or(found, |nearest| containing(&nearest.to_lowercase()));
+    let nearest = if found.is_empty() { closest(&wanted, names) } else { None };
+    if let Some(nearest) = nearest {
+        found = containing(&nearest.to_lowercase());
+    }
 
     let note = html! {
         @if let Some(nearest) = nearest { "No name contains " (code(typed)) ". The nearest is " (code(nearest)) "." }
@@ -64,7 +66,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 }
 
 fn entries(definitions: &CurrentDefinitions) -> Vec<SearchEntry> {
-    let boxes = LineageGraph::of(definitions).boxes.into_iter().map(|object| SearchEntry {
+    let objects = LineageGraph::of(definitions).boxes.into_iter().map(|object| SearchEntry {
         name: object.name.to_owned(),
         kind: object.kind.name(),
         link: object.link(),
@@ -84,11 +86,12 @@ fn entries(definitions: &CurrentDefinitions) -> Vec<SearchEntry> {
             metadata: view.metadata_of(feature),
         })
     });
-    boxes.chain(entities).chain(features).collect()
+    objects.chain(entities).chain(features).collect()
 }
 
 /// A link for each join key that identifies an entity by itself.
 fn lookups(definitions: &CurrentDefinitions, value: &str) -> Markup {
+    // A link needs a view, so each join key is paired with the first view that has no other key.
     let mut first_views = BTreeMap::new();
     for view in definitions.views() {
         if let [key] = view.join_keys {

@@ -21,14 +21,16 @@ const RUN_BARS_MAX: usize = 60;
 /// The minimum width of the chart in bars, so that a few tiles are not drawn as wide blocks.
 const CHART_BARS_MIN: usize = 40;
 
+/// Draws `tiles`, and below them a line for each of the `windows`, which are named after their features.
 pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str, ExplainedWindow)]) -> Markup {
     // The bars show the tiles' values if all are numeric, and otherwise their event counts.
     let numbers: Option<Vec<f64>> = tiles.iter().map(number).collect();
     let runs: Vec<_> = tiles.chunk_by(|a, b| length_label(a) == length_label(b)).collect();
     // A lone tile with a different length is the remainder of a longer tile that an edge has cut, and gets no label.
     let has_label = |run: &[ExplainedTile]| run.len() > 1 || run[0].kind != "tile";
-    let room = |run: &[ExplainedTile]| if has_label(run) { run.len().clamp(RUN_BARS_MIN, RUN_BARS_MAX) } else { 1 };
-    let all_room = runs.iter().map(|run| room(run)).sum::<usize>().max(CHART_BARS_MIN) as f64;
+    let width_in_bars =
+        |run: &[ExplainedTile]| if has_label(run) { run.len().clamp(RUN_BARS_MIN, RUN_BARS_MAX) } else { 1 };
+    let chart_bars = runs.iter().map(|run| width_in_bars(run)).sum::<usize>().max(CHART_BARS_MIN) as f64;
 
     let mut bars: Vec<ChartBar> = Vec::new();
     let mut labels = Vec::new();
@@ -39,28 +41,29 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
             labels.push(tick(next_left, &length_label(&run[0])));
         }
         // The bars of a longer run than `RUN_BARS_MAX` are narrowed to fit.
-        let width = 1.0 / all_room * (RUN_BARS_MAX as f64 / run.len() as f64).min(1.0);
+        let width = 1.0 / chart_bars * (RUN_BARS_MAX as f64 / run.len() as f64).min(1.0);
         for (index, tile) in run.iter().enumerate() {
+            // Every earlier tile has one bar.
+            let tile_index = bars.len();
             bars.push(ChartBar {
                 left: next_left + index as f64 * width,
                 width,
-                value: numbers.as_ref().map_or(tile.events as f64, |numbers| numbers[bars.len()]),
+                value: numbers.as_ref().map_or(tile.events as f64, |numbers| numbers[tile_index]),
                 class: if tile.in_window { "" } else { "muted" },
                 title: format!("{}\nevents {}\n{}", interval(tile), tile.events, tile.value),
                 link: Some(link(query, tile)),
             });
         }
-        next_left += room(run) as f64 / all_room;
+        next_left += width_in_bars(run) as f64 / chart_bars;
     }
 
     // Below the bars come the labels, and a line for each window that spans the tiles it covers.
     let below = html! {
         @for label in labels { (label) }
         @for (line, (name, window)) in windows.iter().enumerate() {
-            @let first = tiles.iter().position(|tile| window.start_micros.is_none_or(|start| tile.end_micros > start));
-            @let last = tiles.iter().rposition(|tile| tile.start_micros.is_none_or(|start| start < window.end_micros));
             @let y = BASELINE + (line + 1) as f64 * LINE_HEIGHT + 2.0;
-            @let covered = first.zip(last).filter(|(first, last)| first <= last);
+            @let covered = covered_tiles(tiles, window);
+            // A window without tiles has no width, and is placed after the last bar.
             @let (left, right) = covered
                 .map_or((next_left, next_left), |(first, last)| (bars[first].left, bars[last].left + bars[last].width));
             g.window.chosen[query.get("feature") == Some(*name)] {
@@ -75,6 +78,13 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
     let measure = if numbers.is_some() { "Value" } else { "Events" };
     let scale = |highest| format!("{measure} per tile, up to {}", format::estimate(highest));
     bar_chart(&bars, scale, 1 + windows.len(), below)
+}
+
+/// The indexes of the first and the last tile that overlap `window`; `None` if no tile does.
+fn covered_tiles(tiles: &[ExplainedTile], window: &ExplainedWindow) -> Option<(usize, usize)> {
+    let first = tiles.iter().position(|tile| window.start_micros.is_none_or(|start| tile.end_micros > start))?;
+    let last = tiles.iter().rposition(|tile| tile.start_micros.is_none_or(|start| start < window.end_micros))?;
+    (first <= last).then_some((first, last))
 }
 
 /// The tile's value as a number, with null as 0; `None` if the value is not numeric.

@@ -19,11 +19,14 @@ pub(crate) struct ChartBar {
     pub(crate) link: Option<String>,
 }
 
-/// Draws a chart. `scale` labels the highest value, and `below` takes `lines` lines under the baseline. Screen readers
-/// and keyboards skip the chart, so a table must show the same data.
+/// Draws a chart. `scale` formats the label of the highest value. `below` is drawn under the bars, where room is left
+/// for `lines` lines of text.
+///
+/// Screen readers and keyboards skip the chart, so a table must show the same data.
 pub(crate) fn bar_chart(bars: &[ChartBar], scale: impl Fn(f64) -> String, lines: usize, below: Markup) -> Markup {
     let highest = bars.iter().map(|bar| bar.value.abs()).fold(0.0, f64::max);
     let shape = |bar: &ChartBar| {
+        // Every bar stays visible, and a small value is drawn higher than zero.
         let height = if bar.value == 0.0 { 1.0 } else { (bar.value.abs() / highest * (BASELINE - TOP)).max(2.0) };
         html! {
             rect class=(bar.class) x=(percent(bar.left + bar.width * 0.08)) width=(percent(bar.width * 0.84))

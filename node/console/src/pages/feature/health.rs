@@ -13,6 +13,7 @@ use crate::view::table::table;
 
 const HOUR_MICROS: i64 = 3_600_000_000;
 const HOURS: i64 = 48;
+/// The maximum number of labels under the histogram.
 const TICKS: usize = 6;
 
 pub(super) fn section(query: &PageQuery, reply: &GetFeatureHealthResponse) -> Markup {
@@ -63,9 +64,10 @@ fn distribution(query: &PageQuery, reply: &GetFeatureHealthResponse, health: &Fe
         @if let Some(reference) = reference { span.swatch.reference {} "reference: " (reference) }
     };
 
-    let summaries = [("served", &health.served), ("reference", &health.reference)];
-    let summaries: Vec<_> =
-        summaries.into_iter().filter_map(|(name, summary)| Some((name, summary.as_ref()?))).collect();
+    let summaries: Vec<_> = [("served", &health.served), ("reference", &health.reference)]
+        .into_iter()
+        .filter_map(|(name, summary)| Some((name, summary.as_ref()?)))
+        .collect();
     let columns = [
         Left("Values"),
         Right("Rows"),
@@ -111,6 +113,7 @@ fn histogram(health: &FeatureHealth) -> Markup {
         let title = format!("{from} to {to}: {served} served, {reference} in the reference");
         let bar = |left, width, value, class| ChartBar { left, width, value, class, title: title.clone(), link: None };
         let left = index as f64 * width;
+        // With a reference, a bucket has two narrow bars side by side.
         match health.reference {
             Some(_) => bars.extend([
                 bar(left + width * 0.05, width * 0.45, bucket.reference_share, "reference"),
@@ -120,20 +123,20 @@ fn histogram(health: &FeatureHealth) -> Markup {
         }
     }
 
-    let ticks = health.bars.iter().enumerate().step_by(health.bars.len().div_ceil(TICKS));
+    let labeled = health.bars.iter().enumerate().step_by(health.bars.len().div_ceil(TICKS));
     let ticks =
-        html! { @for (index, bucket) in ticks { (tick(index as f64 * width, &format::estimate(bucket.from))) } };
+        html! { @for (index, bucket) in labeled { (tick(index as f64 * width, &format::estimate(bucket.from))) } };
     bar_chart(&bars, |share| format!("{} of the rows", format::percent(share)), 1, ticks)
 }
 
 fn hours(query: &PageQuery, reply: &GetFeatureHealthResponse, hours: &[HealthHour]) -> Markup {
     // `since_micros` is the start of the previous hour, and the chart ends with the current one.
-    let first = reply.since_micros - (HOURS - 2) * HOUR_MICROS;
+    let chart_start = reply.since_micros - (HOURS - 2) * HOUR_MICROS;
     // `shown` formats a value, and bars above `alarming` are highlighted.
     let chart = |label: &str, value: fn(&HealthHour) -> Option<f64>, shown: fn(f64) -> String, alarming: f64| {
         let bar = |hour: &HealthHour| {
             value(hour).map(|value| ChartBar {
-                left: ((hour.start_micros - first) / HOUR_MICROS) as f64 / HOURS as f64,
+                left: ((hour.start_micros - chart_start) / HOUR_MICROS) as f64 / HOURS as f64,
                 width: 1.0 / HOURS as f64,
                 value,
                 class: if value > alarming { "alarming" } else { "" },
@@ -150,19 +153,19 @@ fn hours(query: &PageQuery, reply: &GetFeatureHealthResponse, hours: &[HealthHou
         bar_chart(&bars, scale, 1, ticks)
     };
 
-    let psi = |psi: f64| format!("{psi:.2}");
+    let format_psi = |psi: f64| format!("{psi:.2}");
     let rows = table(query, "hours", [Left("Hour"), Right("Rows"), Right("Missing"), Right("PSI")], hours, |hour| {
         [
             text(format::time(hour.start_micros)),
             count(hour.rows),
             text(format::percent(hour.missing_ratio)),
-            or_dash(hour.psi.map(psi)),
+            or_dash(hour.psi.map(format_psi)),
         ]
     });
     let content = html! {
         .columns {
             (chart("Missing", |hour| Some(hour.missing_ratio), format::percent, f64::INFINITY))
-            (chart("PSI", |hour| hour.psi, psi, reply.drift_threshold))
+            (chart("PSI", |hour| hour.psi, format_psi, reply.drift_threshold))
         }
         details { summary { "As a table" } (rows) }
     };

@@ -42,8 +42,8 @@ impl ProblemList {
             let time = format::duration(format::now_micros().saturating_sub(obstacle.since_micros));
             // A sink's obstacle has the form `SINK: ERROR`, and the error may quote a record. A node of release 0.2.0
             // does not hide the error, so it is cut off here.
-            let redacted =
-                obstacle.waiting_for.split(": ").next().filter(|_| obstacle.cause == "sink" && !may_quote_records);
+            let must_redact = obstacle.cause == "sink" && !may_quote_records;
+            let redacted = if must_redact { obstacle.waiting_for.split(": ").next() } else { None };
             let help = if obstacle.help.is_empty() { String::new() } else { format!("; {}", obstacle.help) };
             self.add(Bad, format!("{name} has waited {time} for {}{help}", redacted.unwrap_or(&obstacle.waiting_for)));
         }
@@ -85,8 +85,8 @@ impl ProblemList {
             let remedy = format!("`featuregrid import {source} FILES --until TIME` adds their events");
             self.add(Neutral, format!("The topic of `{source}` had already deleted records, or its import begins later than its events; {remedy}"));
         }
-        // The cluster's stored formats are older than this node supports. A node that knows only level 1 reports 0.
-        if (1..status.newest_format_level).contains(&status.format_level) {
+        // The format level is the version of the cluster's stored formats. A node that knows only level 1 reports 0.
+        if status.format_level >= 1 && status.format_level < status.newest_format_level {
             self.add(Neutral, "When all nodes run this release, `featuregrid upgrade` raises the format level");
         }
     }

@@ -54,16 +54,18 @@ fn latency(micros: i64) -> String {
 }
 
 fn lag(query: &PageQuery, replies: &[&GetTrafficResponse]) -> Markup {
+    // The highest lag of any node, in records, by the start of the minute.
     let mut peaks: BTreeMap<i64, u64> = BTreeMap::new();
     for minute in replies.iter().flat_map(|reply| &reply.lag) {
         let peak = peaks.entry(minute.start_micros).or_default();
         *peak = minute.records.max(*peak);
     }
 
-    let first = peaks.keys().next_back().map_or(0, |last| last - (MINUTES - 1) * MINUTE_MICROS);
-    let minutes: Vec<_> = peaks.split_off(&first).into_iter().rev().collect();
+    let chart_start = peaks.keys().next_back().map_or(0, |newest| newest - (MINUTES - 1) * MINUTE_MICROS);
+    // The minutes that fit in the chart, newest first.
+    let minutes: Vec<_> = peaks.split_off(&chart_start).into_iter().rev().collect();
     let bars = minutes.iter().map(|&(start, records)| ChartBar {
-        left: ((start - first) / MINUTE_MICROS) as f64 / MINUTES as f64,
+        left: ((start - chart_start) / MINUTE_MICROS) as f64 / MINUTES as f64,
         width: 1.0 / MINUTES as f64,
         value: records as f64,
         class: "",

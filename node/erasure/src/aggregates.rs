@@ -80,22 +80,24 @@ impl<'a> AggregateSearch<'a> {
     ) -> anyhow::Result<ObjectReport> {
         let get = |bytes| store.get(&part.key, Some(bytes));
         let mut report = ObjectReport::default();
-        let Some(footer) = get(part.bytes.saturating_sub(FOOTER_BYTES)..part.bytes)? else { return Ok(report) };
-        let footer = PartFooter::read(&footer, part.bytes)?;
-        let Some(index) = get(footer.index())? else { return Ok(report) };
-        let index = PartIndex::read(&footer, &index)?;
+        // The footer locates the index, which locates the blocks of pages.
+        let Some(footer_bytes) = get(part.bytes.saturating_sub(FOOTER_BYTES)..part.bytes)? else { return Ok(report) };
+        let footer = PartFooter::read(&footer_bytes, part.bytes)?;
+        let Some(index_bytes) = get(footer.index())? else { return Ok(report) };
+        let index = PartIndex::read(&footer, &index_bytes)?;
 
         // `head.index` is the version of the definitions under which the part was written.
         let plan = self.history.plan(index.head.index).context("the control log lacks its definitions")?;
-        let mut owners = self.owners.borrow_mut();
-        let owners = owners.entry(plan.index).or_insert_with(|| PageOwners::new(plan, self.keys));
+        let mut owners_by_plan = self.owners.borrow_mut();
+        let owners = owners_by_plan.entry(plan.index).or_insert_with(|| PageOwners::new(plan, self.keys));
 
-        for (first, blocks) in (0..).step_by(BLOCKS_PER_REQUEST).zip(index.blocks.chunks(BLOCKS_PER_REQUEST)) {
+        for (request, blocks) in index.blocks.chunks(BLOCKS_PER_REQUEST).enumerate() {
+            let first_block = request * BLOCKS_PER_REQUEST;
             let start = blocks[0].stored.start;
             let Some(bytes) = get(start..blocks[blocks.len() - 1].stored.end)? else {
                 return Ok(ObjectReport::default());
             };
-            for (number, block) in (first..).zip(blocks) {
+            for (number, block) in (first_block..).zip(blocks) {
                 let within = (block.stored.start - start) as usize..(block.stored.end - start) as usize;
                 let pages = index.read_block(number, bytes.get(within).unwrap_or_default())?;
                 let counts = EntityCounts::of(pages.iter(), &self.mentions, |page| {

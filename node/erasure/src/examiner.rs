@@ -68,6 +68,7 @@ pub(crate) struct ObjectExaminer<'a> {
 /// The result for the records of one object.
 #[derive(Default)]
 struct FoundRecords {
+    /// What remains of each record of the keys after the erasure.
     replacements: RemainsByOffset,
     mentions: u64,
 }
@@ -121,15 +122,20 @@ impl<'a> ObjectExaminer<'a> {
     fn inheriting(&self, parent: PartitionId, first: Offset) -> BTreeMap<PartitionId, Offset> {
         let is_child =
             |id: &&SourceId| self.plan.sources.derived(**id).is_some_and(|derived| derived.parent == parent.source());
-        let starts = self.fills.keys().filter(is_child).filter_map(|id| {
-            let partition = parent.in_source(*id);
-            let past = &self.history.latest().plan.source(*id)?.past.derived;
+        let mut starts = BTreeMap::new();
+        for &child in self.fills.keys().filter(is_child) {
+            let Some(source) = self.history.latest().plan.source(child) else { continue };
+            let partition = parent.in_source(child);
             // A derived source inherits all imported rows of its parent.
-            Some((partition, if parent.is_import() { Offset::MAX } else { past.start_of(partition).next }))
-        });
-        starts.filter(|(partition, start)| first < *start && self.is_concerned(*partition, first)).collect()
+            let start = if parent.is_import() { Offset::MAX } else { source.past.derived.start_of(partition).next };
+            if first < start && self.is_concerned(partition, first) {
+                starts.insert(partition, start);
+            }
+        }
+        starts
     }
 
+    /// Whether the object that begins at `first` concerns its own source or a source that inherits its records.
     fn is_needed(&self, partition: PartitionId, first: Offset) -> bool {
         self.is_concerned(partition, first) || !self.inheriting(partition, first).is_empty()
     }
@@ -229,17 +235,18 @@ impl<'a> ObjectExaminer<'a> {
     ) -> anyhow::Result<FoundRecords> {
         let inheriting = self.inheriting(partition, first).into_iter().map(|(derived, start)| (derived, Some(start)));
         let mut found = FoundRecords::default();
-        for (partition, inherited_until) in inheriting.chain([(partition, None)]) {
-            let mut finder = RecordFinder::new(plan, partition, self.schemas);
+        for (examined, inherited_until) in inheriting.chain([(partition, None)]) {
+            let mut finder = RecordFinder::new(plan, examined, self.schemas);
             finder.search = self.mentions();
-            finder.fills = self.fills.get_mut(&partition.source());
-            finder.sequence = import.map_or(finder.sequence, RecordSequence::Import);
+            finder.fills = self.fills.get_mut(&examined.source());
+            if let Some(import) = import {
+                finder.sequence = RecordSequence::Import(import);
+            }
             finder.inherited_until = inherited_until;
             read(&mut finder)?;
 
-            if finder.search.is_none()
-                && let Some(fills) = finder.fills
-            {
+            let is_rewrite = finder.search.is_none();
+            if is_rewrite && let Some(fills) = finder.fills {
                 fills.erase_found()?;
             }
             found = FoundRecords { replacements: finder.found, mentions: finder.mentions };
@@ -254,7 +261,8 @@ impl<'a> ObjectExaminer<'a> {
         encode: impl FnOnce(RemainsByOffset) -> anyhow::Result<Vec<u8>>,
     ) -> anyhow::Result<ObjectReport> {
         let found = replacements.len() as u64;
-        let replacement = (found > 0 && self.search.is_none()).then(|| encode(replacements)).transpose()?;
+        let is_rewrite = self.search.is_none();
+        let replacement = if is_rewrite && found > 0 { Some(encode(replacements)?) } else { None };
         Ok(ObjectReport { found, mentions, replacement })
     }
 
@@ -287,8 +295,8 @@ impl<'a> ObjectExaminer<'a> {
             from = until;
         }
 
-        // Such a record also contributed to other entities, and no longer does so in the same way. The header
-        // `REWRITTEN` keeps a replica from building its state from it.
+        // An enriched record (one with looked-up fields) also contributed to other entities, and its replacement would
+        // contribute differently. The header `REWRITTEN` keeps a replica from building its state from the replacement.
         let feeds_others = self.plan.source(partition.source()).is_some_and(|source| source.has_enriched_records());
         self.report(all, |mut replacements| {
             if feeds_others {
@@ -320,8 +328,10 @@ impl<'a> ObjectExaminer<'a> {
         if self.import_index.as_ref().is_none_or(|(key, _)| *key != index_key) {
             self.import_index = self.store.get(&index_key, None)?.map(|index| (index_key.clone(), index));
         }
-        let Some((_, index)) = &self.import_index else { return self.without_index(object, import_plan.is_some()) };
-        let index: ImportIndex = codec::decode(index).map_err(|error| self.store.damaged(&index_key, error))?;
+        let Some((_, index_bytes)) = &self.import_index else {
+            return self.without_index(object, import_plan.is_some());
+        };
+        let index: ImportIndex = codec::decode(index_bytes).map_err(|error| self.store.damaged(&index_key, error))?;
         let listed = index.files.iter().find(|file| file.first_row == first).context("its index lacks it")?;
 
         let plan = &Arc::new(self.plan.as_under(import_plan.unwrap_or(self.plan)));
@@ -333,6 +343,7 @@ impl<'a> ObjectExaminer<'a> {
             if finder.source() == source {
                 return block.read(rows, finder);
             }
+            // The finder belongs to a derived source that inherits the rows, so the file is reopened for that source.
             let derived_eraser = ImportFileEraser { source: finder.source(), ..eraser };
             derived_eraser.open(first, content)?.read(rows, finder)
         })?;

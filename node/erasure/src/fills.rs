@@ -19,6 +19,7 @@ use crate::store::{ObjectReport, PassStore};
 pub(crate) struct SourceFills<'a> {
     store: PassStore<'a>,
     source: String,
+    /// The place of every registered block.
     places: BTreeMap<BlockId, BlockPlace>,
     /// The blocks of the current fill, which is the one that backfills read.
     in_force: BTreeSet<BlockId>,
@@ -32,6 +33,7 @@ pub(crate) struct SourceFills<'a> {
 /// What one fill has looked up for a record.
 pub(crate) struct FillEntry {
     block: BlockId,
+    /// The record's offset, relative to the start of the block.
     offset: Offset,
     pub(crate) is_in_force: bool,
     /// The encoded lookups; empty if the entry was erased.
@@ -84,15 +86,15 @@ impl<'a> SourceFills<'a> {
     /// The entries of all fills for one record. Only the blocks of one place are cached, so calls should be in offset
     /// order.
     pub(crate) fn entries(&mut self, sequence: RecordSequence, offset: Offset) -> anyhow::Result<Vec<FillEntry>> {
-        let (place, offset) = BlockPlace::in_sequence(sequence, offset);
+        let (place, offset_in_block) = BlockPlace::in_sequence(sequence, offset);
         if self.open_place != Some(place) {
             self.open = self.load(place)?;
             self.open_place = Some(place);
         }
 
         let entries = self.open.iter().filter_map(|(&block, entries)| {
-            let lookups = entries.0.get(&offset)?.clone();
-            Some(FillEntry { block, offset, is_in_force: self.in_force.contains(&block), lookups })
+            let lookups = entries.0.get(&offset_in_block)?.clone();
+            Some(FillEntry { block, offset: offset_in_block, is_in_force: self.in_force.contains(&block), lookups })
         });
         Ok(entries.collect())
     }
@@ -137,8 +139,9 @@ impl<'a> SourceFills<'a> {
         mentions: &MentionSearch,
     ) -> anyhow::Result<ObjectReport> {
         let found = self.found.remove(&id).unwrap_or_default();
-        let others = LookupBlock::decode(id, bytes)?.0.into_iter().filter(|(offset, _)| !found.contains(offset));
-        let mentions = others.filter(|(_, lookups)| mentions.is_in(lookups)).count() as u64;
-        Ok(ObjectReport { found: found.len() as u64, mentions, replacement: None })
+        let block = LookupBlock::decode(id, bytes)?;
+        let others = block.0.into_iter().filter(|(offset, _)| !found.contains(offset));
+        let mention_count = others.filter(|(_, lookups)| mentions.is_in(lookups)).count() as u64;
+        Ok(ObjectReport { found: found.len() as u64, mentions: mention_count, replacement: None })
     }
 }

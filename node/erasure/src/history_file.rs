@@ -47,6 +47,7 @@ pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow:
     let mut last_replaced = None;
     for batch in file.batches()? {
         let (_, mut columns, lines) = batch?.into_parts();
+        // If the new schema has added a headers column, it starts as nulls.
         columns.extend(schema.fields()[columns.len()..].iter().map(|added| new_null_array(added.data_type(), lines)));
         let batch = RecordBatch::try_new(Arc::clone(&schema), columns)?;
         let offsets = batch.column_by_name("offset").and_then(|column| column.as_primitive_opt::<Int64Type>());
@@ -59,20 +60,32 @@ pub(crate) fn rewrite(content: Bytes, replacements: &RemainsByOffset) -> anyhow:
             let is_first = last_replaced != Some(*offset);
             last_replaced = Some(*offset);
 
-            let cells =
-                schema.fields().iter().zip(batch.columns()).map(|(column, cells)| match ColumnRole::of(column) {
-                    ColumnRole::Headers if is_first => header_cell(column, remains),
-                    ColumnRole::Position => Ok(cells.slice(line, 1)),
-                    ColumnRole::Content if remains.payload.is_some() => Ok(cells.slice(line, 1)),
-                    _ => Ok(new_null_array(column.data_type(), 1)),
-                });
             writer.write(&batch.slice(written, line - written))?;
-            writer.write(&RecordBatch::try_new(Arc::clone(&schema), cells.collect::<anyhow::Result<_>>()?)?)?;
+            writer.write(&replaced_line(&batch, line, remains, is_first)?)?;
             written = line + 1;
         }
         writer.write(&batch.slice(written, lines - written))?;
     }
     Ok(checksums::insert(writer.into_inner()?))
+}
+
+/// Builds the one-line batch that replaces `line`. `is_first` tells whether this is the first line of its record.
+fn replaced_line(
+    batch: &RecordBatch,
+    line: usize,
+    remains: &TableRecord,
+    is_first: bool,
+) -> anyhow::Result<RecordBatch> {
+    let mut cells = Vec::with_capacity(batch.num_columns());
+    for (column, stored) in batch.schema_ref().fields().iter().zip(batch.columns()) {
+        cells.push(match ColumnRole::of(column) {
+            ColumnRole::Headers if is_first => header_cell(column, remains)?,
+            ColumnRole::Position => stored.slice(line, 1),
+            ColumnRole::Content if remains.payload.is_some() => stored.slice(line, 1),
+            ColumnRole::Headers | ColumnRole::Content => new_null_array(column.data_type(), 1),
+        });
+    }
+    Ok(RecordBatch::try_new(batch.schema(), cells)?)
 }
 
 /// Adapts a schema so that it can hold remains. Files of the first release have no headers, and require a payload.

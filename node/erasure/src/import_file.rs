@@ -1,4 +1,5 @@
-//! Removes the rows of erased keys from a file of an import. Its index stays as it is.
+//! Removes the rows of erased keys from a file of an import (past events that a user has uploaded). The import's index,
+//! which lists the files and their checksums, is not changed.
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use crate::records::{RecordFinder, RemainsByOffset};
 pub struct ImportFileEraser<'a> {
     pub plan: &'a Arc<Plan>,
     pub source: SourceId,
+    /// The column layouts of the uploaded CSV and Parquet files.
     pub tables: &'a [ImportTable],
     pub schemas: &'a SharedSchemas,
 }
@@ -48,7 +50,7 @@ impl<'a> ImportFileEraser<'a> {
     }
 }
 
-/// Encodes the new file, and seals it with the original checksum, which the unchanged index still lists.
+/// Encodes the new file. `seal` appends a trailer with the original checksum, which the unchanged index still lists.
 pub(crate) fn encode(file: &[u8], block: &ImportBlock<'_>, replacements: &RemainsByOffset) -> anyhow::Result<Vec<u8>> {
     Ok(rewritten::seal(block.encode_with(replacements)?, rewritten::checksum(file)))
 }

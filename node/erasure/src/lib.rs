@@ -1,4 +1,5 @@
-//! Finds the records of keys in the object store, and removes those of erased keys (PROTOCOLS X R5).
+//! Finds the records of keys in the object store, and removes those of erased keys. The rule is R5 of protocol X in
+//! `docs/internals/protocols.md`.
 //!
 //! [`ObjectPass`] does both: a search is a dry run of erasing all data of the keys. Only the decoder decides which
 //! records belong to a key, so a reader gets the same rows before and after a rewrite.
@@ -10,7 +11,7 @@
 //! | `history_file`, `import_file`, `sink_objects`, `parquet_file` | the formats that are written again |
 //! | `aggregates` | snapshots and health profiles, which are only searched |
 //! | `records` | decides on each record of an object |
-//! | `fills` | the lookups that fills have stored for a derived record |
+//! | `fills` | the values that were looked up for the past records of a derived source |
 //! | `store` | reads an object, and replaces it unless it has changed |
 //! | `findings`, `mentions` | the result of a search; the text of keys in the data of others |
 

@@ -97,6 +97,7 @@ struct RunningPass<'a> {
     store: PassStore<'a>,
     examiner: ObjectExaminer<'a>,
     checkpoints: &'a PassCheckpoints<'a>,
+    /// The replacements that are waiting to be stored in one batch.
     unwritten: Vec<PendingWrite>,
     /// The number of objects so far, and the number at which the next checkpoint is due.
     examined: u64,
@@ -106,6 +107,7 @@ struct RunningPass<'a> {
 
 struct PendingWrite {
     object: ListedObject,
+    /// The version that was read. The write succeeds only if the object still has it.
     version: ObjectEtag,
     replacement: Arc<[u8]>,
     report: ObjectReport,
@@ -143,15 +145,15 @@ impl RunningPass<'_> {
         }
         folders.sort_by_cached_key(ObjectPrefix::path);
 
-        let skipped =
+        let unneeded =
             self.examiner.unconcerned_folders().into_iter().chain([ObjectPrefix::Control, ObjectPrefix::Leases]);
-        let skipped: Vec<String> = skipped.map(|folder| folder.path()).collect();
+        let skipped: Vec<String> = unneeded.map(|folder| folder.path()).collect();
         let done = self.checkpoints.done;
         folders.retain(|folder| {
             let path = folder.path();
             // The folder that contains the checkpoint also sorts before it, but is unfinished.
             let is_done = *path < *done && !done.starts_with(&path);
-            !is_done && !skipped.iter().any(|skipped| path.starts_with(skipped))
+            !is_done && !skipped.iter().any(|prefix| path.starts_with(prefix))
         });
         Ok(folders)
     }
@@ -184,17 +186,16 @@ impl RunningPass<'_> {
     }
 
     fn visit(&mut self, object: &ListedObject, found: StoredObject) -> anyhow::Result<()> {
-        let mut report = self.examiner.examine(object, Bytes::from_owner(found.bytes));
-        let Some(replacement) = report.as_mut().ok().and_then(|report| report.replacement.take()) else {
-            return Ok(self.note(&object.key, report)?);
+        let mut report = match self.examiner.examine(object, Bytes::from_owner(found.bytes)) {
+            Ok(report) => report,
+            Err(error) => return Ok(self.note_problem(&object.key, error)?),
+        };
+        let Some(replacement) = report.replacement.take() else {
+            return Ok(self.note(&object.key, Ok(report))?);
         };
 
-        let write = PendingWrite {
-            object: object.clone(),
-            version: found.etag,
-            replacement: replacement.into(),
-            report: report?,
-        };
+        let write =
+            PendingWrite { object: object.clone(), version: found.etag, replacement: replacement.into(), report };
         self.unwritten.push(write);
 
         let bytes = self.unwritten.iter().map(|write| write.replacement.len() as u64).sum();
@@ -230,6 +231,7 @@ impl RunningPass<'_> {
         Ok(())
     }
 
+    /// Records the result for one object: its counts, or the problem with it.
     fn note(&mut self, key: &ObjectKey, report: anyhow::Result<ObjectReport>) -> Result<(), PastError> {
         let is_rewrite = self.examiner.search.is_none();
         match report {

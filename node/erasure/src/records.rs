@@ -91,8 +91,9 @@ impl<'a> RecordFinder<'a, '_> {
             return Ok(());
         }
 
+        // An inherited record was written by the parent source, and so has no lookups in its header.
         let has_own_lookups = self.inherited_until.is_none() && self.decoder.source_plan().is_derived();
-        let header_lookups = has_own_lookups.then(|| record.headers.last(RecordLookups::HEADER)).flatten();
+        let header_lookups = if has_own_lookups { record.headers.last(RecordLookups::HEADER) } else { None };
         let mut remains_with = |lookups: Option<&[u8]>| {
             self.decoder.set_filled_lookups(lookups);
             remains_of(&mut self.decoder)
@@ -108,10 +109,15 @@ impl<'a> RecordFinder<'a, '_> {
         // the record too. A search ignores such an entry, because it may have belonged to any key.
         let is_rewrite = self.search.is_none();
         let entries = fills.entries(self.sequence, record.offset)?;
-        let filled = entries.iter().find(|entry| entry.is_in_force && (is_rewrite || !entry.lookups.is_empty()));
-        let remains = remains_with(filled.map(|entry| &entry.lookups[..]).or(header_lookups));
+        let deciding_entry =
+            entries.iter().find(|entry| entry.is_in_force && (is_rewrite || !entry.lookups.is_empty()));
+        let remains = match deciding_entry {
+            Some(entry) => remains_with(Some(&entry.lookups)),
+            None => remains_with(header_lookups),
+        };
 
-        // A rewrite also erases the entries of a record that is already remains.
+        // All entries go with an erased record, which in a rewrite includes one that was erased earlier. Otherwise,
+        // each superseded entry is judged by its own lookups.
         let erases_all_entries = remains.is_some() || (is_rewrite && record.is_erased());
         for entry in entries.iter().filter(|entry| !entry.lookups.is_empty()) {
             if erases_all_entries || (!entry.is_in_force && remains_with(Some(&entry.lookups)).is_some()) {

@@ -39,17 +39,18 @@ impl<'a> SinkObjects<'a> {
         name: &str,
         search: Option<&'a MentionSearch>,
     ) -> Option<Self> {
-        let all = history
-            .iter()
-            .filter_map(|past| Some(past.plan.erasure_rules().sink_keys(past.plan.sink(name)?)))
-            .flatten();
         let mut keys = Vec::new();
-        for key in all.filter(|key| plan.erasures.join_keys().contains(key.name)) {
-            if !keys.contains(&key) {
-                keys.push(key);
+        for past in history.iter() {
+            let Some(sink) = past.plan.sink(name) else { continue };
+            for key in past.plan.erasure_rules().sink_keys(sink) {
+                if plan.erasures.join_keys().contains(key.name) && !keys.contains(&key) {
+                    keys.push(key);
+                }
             }
         }
-        (search.is_some() || !keys.is_empty()).then_some(Self { plan, history, name: name.to_owned(), search, keys })
+
+        let must_read = search.is_some() || !keys.is_empty();
+        must_read.then_some(Self { plan, history, name: name.to_owned(), search, keys })
     }
 
     pub(crate) fn dead_letters(&self, content: &[u8]) -> anyhow::Result<ObjectReport> {
@@ -68,8 +69,10 @@ impl<'a> SinkObjects<'a> {
     pub(crate) fn file(&self, content: Bytes) -> anyhow::Result<ObjectReport> {
         let file = StoredParquet::open(content)?;
         // Erasures are numbered by their control log entries. The file names the last one that its writer knew, if any.
-        let applied =
-            ControlIndex(file.schema.metadata().get(SinkPlan::LAST_ERASURE).map_or(Ok(0), |text| text.parse())?);
+        let applied = match file.schema.metadata().get(SinkPlan::LAST_ERASURE) {
+            Some(text) => ControlIndex(text.parse()?),
+            None => ControlIndex(0),
+        };
 
         let mut report = ObjectReport::default();
         for batch in file.batches()? {
@@ -96,9 +99,12 @@ impl<'a> SinkObjects<'a> {
         let mut rows = BTreeSet::new();
         for key in &self.keys {
             let Some(column) = batch.column_by_name(key.name) else { continue };
-            let erasure =
-                |row| key.erasure(&self.plan.erasures, &TableCell::of(column, row).with_whole_floats().into_text());
-            rows.extend((0..batch.num_rows()).filter(|row| erasure(*row).is_some_and(|found| found.index > applied)));
+            for row in 0..batch.num_rows() {
+                let value = TableCell::of(column, row).with_whole_floats().into_text();
+                if key.erasure(&self.plan.erasures, &value).is_some_and(|erasure| erasure.index > applied) {
+                    rows.insert(row);
+                }
+            }
         }
         rows
     }

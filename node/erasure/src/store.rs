@@ -82,6 +82,7 @@ impl PassStore<'_> {
         let verdict = write::put(self.objects, key, body, PutCondition::Matches(version), WRITE_TIMEOUT).await?;
         let is_done = matches!(verdict, WriteVerdict::Done { .. });
         if is_done {
+            // Only crash tests stop the process at this point.
             crash::at(CrashPoint::DuringErasureRewrite);
         }
         Ok(is_done)

@@ -38,6 +38,7 @@ pub fn unfit_int(result_type: ResultType, value: &Value) -> Option<i128> {
 
 fn scalars(value_type: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
     let values = values.iter().map(|value| Some(*value).filter(|value| **value != Value::Null));
+    // The integer that Arrow stores: a decimal's digits without the point, or a time in microseconds.
     let unscaled = |value: Option<&Value>| match value? {
         Value::Int(int) | Value::Decimal { unscaled: int, .. } => Some(*int),
         Value::Timestamp(at) => Some(at.0.into()),
@@ -60,11 +61,15 @@ fn scalars(value_type: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef>
 }
 
 fn lists(value_type: ValueType, values: &[&Value]) -> anyhow::Result<ArrayRef> {
-    let lists = || values.iter().map(|value| if let Value::List(items) = value { Some(&**items) } else { None });
-    let items = scalars(value_type, &lists().flatten().flatten().collect::<Vec<_>>())?;
-    let offsets = OffsetBuffer::from_lengths(lists().map(|list| list.unwrap_or_default().len()));
+    // Arrow stores the items of all rows in one array, and separately each row's offset and whether it is null.
+    let rows = || values.iter().map(|value| if let Value::List(items) = value { Some(&**items) } else { None });
+    let all_items: Vec<&Value> = rows().flat_map(Option::unwrap_or_default).collect();
+    let items = scalars(value_type, &all_items)?;
+    let offsets = OffsetBuffer::from_lengths(rows().map(|list| list.unwrap_or_default().len()));
+    let validity = rows().map(|list| list.is_some()).collect();
+
     let field = Field::new_list_field(items.data_type().clone(), true);
-    Ok(Arc::new(ListArray::try_new(field.into(), offsets, items, Some(lists().map(|list| list.is_some()).collect()))?))
+    Ok(Arc::new(ListArray::try_new(field.into(), offsets, items, Some(validity))?))
 }
 
 fn vectors(values: &[&Value]) -> ArrayRef {

@@ -105,7 +105,8 @@ impl DefinitionInput {
             if path.is_dir() || self.paths.len() > 1 {
                 found.retain(|file| !is_test(file) && !has_suffix(file, ".vars"));
             }
-            ensure!(!found.is_empty() || !path.is_dir(), "{}: {NO_DEFINITIONS}", path.display());
+            let is_empty_folder = found.is_empty() && path.is_dir();
+            ensure!(!is_empty_folder, "{}: {NO_DEFINITIONS}", path.display());
             paths.extend(found);
         }
         ensure!(!paths.is_empty(), "{}: {NO_DEFINITIONS}", self.name());
@@ -127,7 +128,8 @@ impl LoadedDefinitions {
     pub fn request(&self) -> v1::ApplyRequest {
         let only = self.set.owner().is_some();
         // A single file that equals the merged text is not sent twice.
-        let files = self.files.iter().filter(|file| only || self.files.len() > 1 || file.text != self.set.text());
+        let sends_all = only || self.files.len() > 1;
+        let files = self.files.iter().filter(|file| sends_all || file.text != self.set.text());
         v1::ApplyRequest {
             // With `--only`, the merged text has just one team's objects, and must not be taken for the whole
             // definitions.
@@ -158,7 +160,8 @@ pub fn files_below(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
         // A broken link may have been a folder, whose objects an `apply` would remove.
         let target = next.canonicalize().with_context(name)?;
         if !target.is_dir() {
-            if has_suffix(&next, "") {
+            let is_yaml = has_suffix(&next, "");
+            if is_yaml {
                 found.push(next);
             }
             continue;

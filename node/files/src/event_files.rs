@@ -1,9 +1,12 @@
 //! Reads files of events as blocks of records, for training sets, imports and backfills.
 //!
-//! A row is a log record if it has `payload` and `offset`, and otherwise an event. `json`, `tabular` and `imported`
-//! split a file into blocks, and pass them to a `feed`. Any thread can interpret a `block`, with `log_record`,
-//! `tabular_layout`, `columns`, `nested` and `added_members`. `source_files` does both on one thread, and `row_payload`
-//! turns a row into a payload. `staged_records` warns about changes in a table's history that may have been cancelled.
+//! A row is a *log record* if it has `payload` and `offset`, and otherwise an *event*, with a value for each field.
+//!
+//! - `json`, `tabular` and `imported` split a file into blocks, and pass them to a `feed`.
+//! - Any thread can interpret a `block`, using `log_record`, `tabular_layout`, `columns`, `nested` and `added_members`.
+//! - `source_files` splits and interprets files on one thread.
+//! - `row_payload` turns a row into a payload.
+//! - `staged_records` warns about changes in a table's history that may have been cancelled.
 
 mod added_members;
 mod block;
@@ -79,10 +82,6 @@ impl<'p> EventFile<'p> {
     /// Whether a file for a table source holds log records rather than plain rows. Plain rows may also have columns
     /// named `offset` and `payload`, so they are recognized by the table's other declared columns.
     pub fn has_log_records(&self, rows: &mut FileRows) -> anyhow::Result<bool> {
-        let has = |columns: &[String], name: &str| input::names::find(columns.iter(), name).is_some();
-        let has_offset_and_payload = |columns: &[String]| {
-            [LogColumn::Payload, LogColumn::Offset].iter().all(|column| has(columns, column.name()))
-        };
         let columns: Vec<String> = match rows {
             FileRows::Json(rows) => match rows.peek()? {
                 Some(first) if json::is_log_record(self, first) => input::members(first)?.into_keys().collect(),
@@ -92,13 +91,20 @@ impl<'p> EventFile<'p> {
             FileRows::Parquet(table) => table.schema().fields().iter().map(|field| field.name().clone()).collect(),
         };
 
+        let has = |name: &str| input::names::find(columns.iter(), name).is_some();
+
+        // For JSON, `is_log_record` has already checked these two columns.
+        let has_offset_and_payload =
+            matches!(rows, FileRows::Json(_)) || (has(LogColumn::Payload.name()) && has(LogColumn::Offset.name()));
+        if !has_offset_and_payload {
+            return Ok(false);
+        }
+
         let is_log_column =
             |name: &str| LogColumn::ALL.iter().any(|column| column.name() == name) || KCAT_COLUMNS.contains(&name);
+        let has_declared_columns = self.source.columns().into_iter().any(|name| !is_log_column(name) && has(name));
         // History files also have the declared columns, but they have a log timestamp as well.
-        let has_plain_rows = self.source.columns().into_iter().any(|name| !is_log_column(name) && has(&columns, name))
-            && !has(&columns, LogColumn::LogTimestamp.name());
-        // JSON has already passed the check of `is_log_record` above.
-        Ok(!has_plain_rows && (matches!(rows, FileRows::Json(_)) || has_offset_and_payload(&columns)))
+        Ok(!has_declared_columns || has(LogColumn::LogTimestamp.name()))
     }
 
     pub fn read_rows(self, rows: FileRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {

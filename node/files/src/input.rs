@@ -1,10 +1,11 @@
 //! Reads files of rows, such as events and spines (the keys and times of a training set), and detects their format from
 //! their content.
 //!
-//! Parts: `folder` lists the files of a `disk_tree` or a `bucket_tree`. `stream` decompresses and transcodes one, and
-//! `json`, `csv` and `parquet` split it into rows. `cell` and `column` read the values of a table, and `names` finds
-//! its columns. `notation` rewrites the numbers and dates of spreadsheets. `text_signs` notes what suggests a cut or
-//! damaged text, and `lines` bounds a line.
+//! - `folder` lists the files of a `disk_tree` or a `bucket_tree`.
+//! - `stream` decompresses and transcodes a file, and `json`, `csv` and `parquet` split it into rows.
+//! - `cell` and `column` read the values of a table, and `names` finds its columns.
+//! - `notation` rewrites the numbers and dates of spreadsheets.
+//! - `text_signs` records signs of a truncated or damaged text, and `lines` limits the length of a line.
 
 mod bucket_tree;
 pub mod cell;
@@ -106,18 +107,15 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
         bail!("it is not a Parquet file; export it again, or correct its name");
     }
 
-    // Text that does not begin like JSON is CSV, unless it has no known header and seems to hold one record per line.
     let head = text.head().trim_ascii();
     let layout = if expected.plain_lines { JsonLayout::Lines } else { JsonLayout::detect(head) };
     // `Lines` is also the layout of text that is not JSON at all.
-    if !head.is_empty() && !head.starts_with(b"{") && layout == JsonLayout::Lines {
+    let may_be_csv = !head.is_empty() && !head.starts_with(b"{") && layout == JsonLayout::Lines;
+    if may_be_csv {
         let csv = CsvLayout::detect(text.head(), expected.columns);
-        // JSON lines may begin with a tombstone or a damaged record.
-        let has_lines = expected.plain_lines
-            || matches!(extension.as_str(), "json" | "jsonl" | "ndjson")
-            || head.starts_with(b"[")
-            || head.windows(2).any(|pair| pair == b"\n{");
-        if csv.known_columns > 1 || !has_lines {
+        let has_known_header = csv.known_columns > 1;
+        let has_record_per_line = expected.plain_lines || resembles_json_lines(head, &extension);
+        if has_known_header || !has_record_per_line {
             return Ok(FileRows::Csv(Box::new(CsvTable::open(
                 path,
                 text.into_reader(),
@@ -128,6 +126,14 @@ fn detect(path: &Path, expected: &ExpectedRows<'_>) -> anyhow::Result<FileRows> 
         }
     }
     Ok(FileRows::Json(JsonRows::new(path, text.into_reader(), layout, has_byte_order_mark, signs)))
+}
+
+/// Whether a text seems to be JSON lines, although it does not begin with an object. The first line may be a tombstone
+/// or a damaged record.
+fn resembles_json_lines(head: &[u8], extension: &str) -> bool {
+    matches!(extension, "json" | "jsonl" | "ndjson")
+        || head.starts_with(b"[")
+        || head.windows(2).any(|pair| pair == b"\n{")
 }
 
 #[cfg(test)]

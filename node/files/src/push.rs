@@ -1,5 +1,5 @@
-//! Turns files of events into the batches of a push. All are read before the first is sent, so that a mistake in a file
-//! leaves nothing half done.
+//! Turns files of events into the batches of a *push*, which appends them to a source's log. All files are read before
+//! the first batch is sent, so that a mistake in a file leaves nothing half done.
 
 use std::path::PathBuf;
 
@@ -146,6 +146,7 @@ impl RecordVisitor for BlockWriter<'_, '_> {
             declared.format.is_json() || !record.is_json,
             "the row is JSON, which is not the format of the source; {advice}"
         );
+        // `RecordPart::Record` means that the source takes the event time from the log timestamp.
         ensure!(
             record.log_timestamp.is_none() || declared.event_timestamp.from != RecordPart::Record,
             "the event time is the timestamp of the record, which a push sets to now; add the file with `featuregrid import`"

@@ -43,12 +43,13 @@ impl<'a> AddedMembers<'a> {
                 return None;
             };
             // `constants` are the `name=value` folders. A value is converted to the type that the field needs.
-            let value = file.input.constants.iter().find(|(constant_name, _)| names::are_alike(constant_name, step));
-            let constant = value.and_then(|(_, value)| value.clone()).map(|value| {
+            let folder = file.input.constants.iter().find(|(folder_name, _)| names::are_alike(folder_name, step));
+            let constant = folder.and_then(|(_, value)| value.clone()).map(|value| {
                 FieldUse::of(file.plan, file.id, file.source, slot).typed(TableCell::Text(value.into()), field)
             });
-            let field = (is_tabular && rest.is_empty()).then_some(name);
-            Some(DeclaredMember { name: step, key: format!("\"{step}\":"), field, constant })
+            let reads_whole_member = rest.is_empty();
+            let field_name = (is_tabular && reads_whole_member).then_some(name);
+            Some(DeclaredMember { name: step, key: format!("\"{step}\":"), field: field_name, constant })
         });
         let added = Self { declared: declared.collect(), expects_additions: false };
 
@@ -66,7 +67,10 @@ impl<'a> AddedMembers<'a> {
     /// The undeclared member of `row` whose name resembles the name of `member` or of its field.
     fn alias<'r>(&self, member: &DeclaredMember<'_>, row: &'r JsonMembers<'_>) -> Option<&'r String> {
         let unused = row.keys().filter(|name| self.declared.iter().all(|declared| declared.name != *name));
-        let find = |name: &str| unused.clone().nth(names::find(unused.clone(), name)?);
+        let find = |name: &str| {
+            let position = names::find(unused.clone(), name)?;
+            unused.clone().nth(position)
+        };
         find(member.name).or_else(|| find(member.field?))
     }
 
@@ -101,7 +105,10 @@ impl<'a> AddedMembers<'a> {
         }
 
         let row = members(payload).ok()?;
-        let added = Some(self.missing_in(&row)).filter(|added| !added.is_empty())?;
+        let added = self.missing_in(&row);
+        if added.is_empty() {
+            return None;
+        }
         let existing = row.iter().map(|(name, value)| (name.as_str(), TableCell::Nested(value.get().into())));
         Some(json_object(added.into_iter().chain(existing)))
     }

@@ -11,7 +11,7 @@ use arrow_array::Array;
 use arrow_array::cast::AsArray as _;
 use featuregrid_actors::decode::{DecodedField, follow_json};
 use featuregrid_base::error::ClassifiedError;
-use featuregrid_protocol::expression::ValueType;
+use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::plan::TableValue;
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, PathStep, Plan, RecordPart, SourcePlan, TimeUnit};
@@ -56,36 +56,7 @@ pub(super) enum FieldUse {
 impl FieldUse {
     /// Infers the use of a slot from all keys and expressions that read it.
     pub(super) fn of(plan: &Plan, id: SourceId, source: &SourcePlan, slot: usize) -> Self {
-        let mut expressions = Vec::new();
-        // A source and those derived from it read the same cells. Only declared fields need this search, because the
-        // uses of the event time and the event id are fixed.
-        let is_related = |other: SourceId| {
-            plan.sources.root_source(other) == plan.sources.root_source(id) && slot < source.fields.len()
-        };
-        let mut keys: Vec<&JoinKey> = Vec::new();
-        let related_ids = plan.derivations().derived_sources().into_iter().filter(|other| is_related(*other));
-        for derived in related_ids.filter_map(|other| plan.sources.derived(other)) {
-            keys.extend(derived.lookups.iter().flat_map(|lookup| &lookup.key));
-            expressions.extend(derived.lookups.iter().flat_map(|lookup| lookup.request.values()));
-        }
-        if let Some(row_key) = source.row_key() {
-            keys.extend(row_key.parts.iter().map(|(_, key)| key));
-            expressions.extend(&row_key.delete_if);
-        }
-        for view in plan.views.iter().filter(|view| is_related(view.source)) {
-            expressions.extend(&view.filter);
-            keys.extend(view.keys.iter().map(|(_, key)| key));
-            for field in view.table.iter().flat_map(|row| &row.fields) {
-                if let TableValue::Scalar(value) = &field.value {
-                    expressions.push(value);
-                }
-            }
-            for measure in &view.measures {
-                expressions.extend(measure.filter.iter().chain(&measure.rank));
-                expressions.extend(measure.value.iter().map(|(value, _)| value));
-            }
-        }
-
+        let SlotReaders { keys, mut expressions } = SlotReaders::of(plan, id, source, slot);
         let is_key = keys.iter().any(|key| matches!(key, JoinKey::Field(key_slot) if *key_slot == slot));
         for key in keys {
             if let JoinKey::Computed(expression) = key {
@@ -124,6 +95,52 @@ impl FieldUse {
             Self::Time if field.rules.pattern.is_none() && is_number(&text) => TableCell::Number(text),
             _ => TableCell::Text(text),
         }
+    }
+}
+
+/// The keys and expressions that may read a slot: those of lookups, of the source's row key, and of views.
+struct SlotReaders<'p> {
+    keys: Vec<&'p JoinKey>,
+    expressions: Vec<&'p Expression>,
+}
+
+impl<'p> SlotReaders<'p> {
+    fn of(plan: &'p Plan, id: SourceId, source: &'p SourcePlan, slot: usize) -> Self {
+        let mut keys: Vec<&JoinKey> = Vec::new();
+        let mut expressions = Vec::new();
+        if let Some(row_key) = source.row_key() {
+            keys.extend(row_key.parts.iter().map(|(_, key)| key));
+            expressions.extend(&row_key.delete_if);
+        }
+
+        // Lookups and views do not affect how the event time and the event id are read.
+        let is_declared_field = slot < source.fields.len();
+        if !is_declared_field {
+            return Self { keys, expressions };
+        }
+
+        // A source and those derived from it read the same cells.
+        let is_related = |other: SourceId| plan.sources.root_source(other) == plan.sources.root_source(id);
+        let related_ids = plan.derivations().derived_sources().into_iter().filter(|other| is_related(*other));
+        for derived in related_ids.filter_map(|other| plan.sources.derived(other)) {
+            keys.extend(derived.lookups.iter().flat_map(|lookup| &lookup.key));
+            expressions.extend(derived.lookups.iter().flat_map(|lookup| lookup.request.values()));
+        }
+
+        for view in plan.views.iter().filter(|view| is_related(view.source)) {
+            expressions.extend(&view.filter);
+            keys.extend(view.keys.iter().map(|(_, key)| key));
+            for field in view.table.iter().flat_map(|row| &row.fields) {
+                if let TableValue::Scalar(value) = &field.value {
+                    expressions.push(value);
+                }
+            }
+            for measure in &view.measures {
+                expressions.extend(measure.filter.iter().chain(&measure.rank));
+                expressions.extend(measure.value.iter().map(|(value, _)| value));
+            }
+        }
+        Self { keys, expressions }
     }
 }
 
@@ -183,19 +200,21 @@ impl<'p> FieldColumn<'p> {
         let mut candidates = candidates(name, field);
         // If every slot has a column under its field name, paths are ignored, because the path of one field may be the
         // name of another.
-        if candidates.iter().any(|(candidate, _)| candidate != name)
-            && named_slots(source).all(|(name, _)| exact(name).is_some())
-        {
+        let has_path_candidates = candidates.iter().any(|(candidate, _)| candidate != name);
+        if has_path_candidates && named_slots(source).all(|(slot_name, _)| exact(slot_name).is_some()) {
             candidates.retain(|(candidate, _)| candidate == name);
         }
 
         // An exact match for any candidate wins over a loosely matching name.
+        let loose = |candidate: &str| names::find(columns.iter(), candidate);
         let place = candidates
             .iter()
-            .find_map(|(name, rest)| Some((exact(name)?, *rest)))
-            .or_else(|| candidates.iter().find_map(|(name, rest)| Some((names::find(columns.iter(), name)?, *rest))));
-        // The error is the best candidate's name.
-        let (column, rest) = place.ok_or_else(|| candidates.swap_remove(0).0)?;
+            .find_map(|(candidate, rest)| Some((exact(candidate)?, *rest)))
+            .or_else(|| candidates.iter().find_map(|(candidate, rest)| Some((loose(candidate)?, *rest))));
+        let Some((column, rest)) = place else {
+            let (best_name, _) = candidates.swap_remove(0);
+            return Err(best_name);
+        };
         Ok(Self { column, field, rest, usage })
     }
 
@@ -246,6 +265,7 @@ impl<'p> FieldColumn<'p> {
         }
     }
 
+    /// Follows the path through Arrow structs as far as possible, and then inside the cell that it has reached.
     fn read_nested<'a>(&self, mut array: &'a dyn Array, row: usize, is_untyped: bool) -> DecodedField<'a> {
         let mut rest = self.rest;
         while let [PathStep::Name(name), inner @ ..] = rest

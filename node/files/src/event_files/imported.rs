@@ -25,6 +25,7 @@ use super::visitor::{RecordVisitor, RowOfBlock};
 use crate::input::RowLocation;
 use crate::input::cell::TableCell;
 
+/// The name of an encoded row in error messages.
 const ROW: &str = "row of an import";
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -139,10 +140,14 @@ impl<'p> ImportReader<'p> {
                 let TablePlaces { typed, slots, former } =
                     self.tables.get(table).context("its table is not in the index")?;
                 let field = |place: &FieldColumn<'_>| {
-                    Some(place.read_cell(cells.get(place.column)?.clone(), place.column >= *typed))
+                    let is_untyped = place.column >= *typed;
+                    Some(place.read_cell(cells.get(place.column)?.clone(), is_untyped))
                 };
-                let places = slots.iter().map(|place| place.as_ref().ok()).chain(former.iter().map(Option::as_ref));
-                let fields = places.map(|place| place.and_then(field).unwrap_or(DecodedField::Missing));
+                let current_places = slots.iter().map(|place| place.as_ref().ok());
+                let former_places = former.iter().map(Option::as_ref);
+                let fields = current_places
+                    .chain(former_places)
+                    .map(|place| place.and_then(field).unwrap_or(DecodedField::Missing));
                 visitor.event(self.source, &metadata, &fields.collect::<Vec<_>>(), row)
             }
         }
@@ -166,11 +171,12 @@ impl<'p> ImportBlock<'p> {
 
         let mut rows = Vec::new();
         let mut rest = &frames[..];
-        while let Some((time, after)) = rest.split_first_chunk() {
-            let (length, after) = after.split_first_chunk().with_context(damaged)?;
-            let from = frames.len() - after.len();
-            rest = after.get(u32::from_le_bytes(*length) as usize..).with_context(damaged)?;
-            rows.push((Timestamp(i64::from_le_bytes(*time)), from..frames.len() - rest.len()));
+        while let Some((time, after_time)) = rest.split_first_chunk() {
+            let (length_bytes, after_length) = after_time.split_first_chunk().with_context(damaged)?;
+            let length = u32::from_le_bytes(*length_bytes) as usize;
+            let start = frames.len() - after_length.len();
+            rest = after_length.get(length..).with_context(damaged)?;
+            rows.push((Timestamp(i64::from_le_bytes(*time)), start..start + length));
         }
         Ok(Self { reader, path, first_row, frames, rows })
     }
@@ -200,8 +206,10 @@ impl<'p> ImportBlock<'p> {
         let mut frames = Vec::with_capacity(self.frames.len());
         for (number, (time, byte_range)) in (self.first_row..).zip(&self.rows) {
             let stored = &self.frames[byte_range.clone()];
-            let new = replacements.get(&number).map(|new| ImportedRow::replace(stored, new)).transpose()?;
-            write_frame(&mut frames, *time, new.as_deref().unwrap_or(stored))?;
+            match replacements.get(&number) {
+                Some(record) => write_frame(&mut frames, *time, &ImportedRow::replace(stored, record)?)?,
+                None => write_frame(&mut frames, *time, stored)?,
+            }
         }
         Ok(zstd::bulk::compress(&frames, zstd::DEFAULT_COMPRESSION_LEVEL)?)
     }

@@ -27,9 +27,9 @@ pub(super) type JsonMembers<'a> = BTreeMap<String, &'a RawValue>;
 const KCAT_TIMESTAMP: &str = "ts";
 
 pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
-    let Some(first) = rows.next().transpose()? else { return Ok(()) };
-    let first_members = members(&first.1).unwrap_or_default();
-    let has_log_records = is_log_record(&file, &first.1);
+    let Some((first_line, first_text)) = rows.next().transpose()? else { return Ok(()) };
+    let first_members = members(&first_text).unwrap_or_default();
+    let has_log_records = is_log_record(&file, &first_text);
     // An array of payloads is treated like a CSV file: its rows have no order of arrival, and names match loosely.
     let is_tabular = rows.layout == JsonLayout::Array && !has_log_records;
     let order = feed.begin_file(is_tabular)?;
@@ -53,7 +53,7 @@ pub(super) fn read<'p>(file: EventFile<'p>, mut rows: JsonRows, feed: &mut Event
     let restores_mark = rows.is_marked && rows.layout == JsonLayout::Lines && !has_log_records;
     let reader = Arc::new(JsonReader { file, order, has_log_records, is_json, restores_mark, added_members });
 
-    let mut rows = [Ok(first)].into_iter().chain(rows).peekable();
+    let mut rows = [Ok((first_line, first_text))].into_iter().chain(rows).peekable();
     while rows.peek().is_some() {
         let mut block = JsonBlock { reader: Arc::clone(&reader), text: String::new(), rows: Vec::new() };
         // The rows before an unreadable one are sent, because one of them may have the first error.
@@ -136,8 +136,8 @@ impl JsonBlock<'_> {
         for index in rows {
             let (line, place) = self.rows[index].clone();
             let at = RowLocation::Line(file.path(), line);
-            let text = &self.text[place];
-            let mut text = added_members.extend(text).map_or(Cow::Borrowed(text), Cow::Owned);
+            let original = &self.text[place];
+            let mut text = added_members.extend(original).map_or(Cow::Borrowed(original), Cow::Owned);
             if restores_mark && line == 1 {
                 text.to_mut().insert(0, '\u{feff}');
             }
@@ -181,8 +181,10 @@ pub(super) fn is_log_record(file: &EventFile<'_>, text: &str) -> bool {
 fn payload_record<'t>(text: &'t str, file: &EventFile<'_>) -> anyhow::Result<FileRecord<'t>> {
     // The line `null` is a tombstone.
     let mut record = FileRecord { payload: (text != "null").then(|| text.as_bytes().into()), ..FileRecord::default() };
-    let time = file.source.row_key().and_then(|_| member(&members(text).ok()?, LogColumn::LogTimestamp.name()));
-    if let Some(time) = time {
+    if file.source.row_key().is_some()
+        && let Ok(row) = members(text)
+        && let Some(time) = member(&row, LogColumn::LogTimestamp.name())
+    {
         record.set(LogColumn::LogTimestamp, TableCell::of_json(time))?;
     }
     Ok(record)

@@ -18,6 +18,7 @@ use crate::input::column::TableColumn;
 
 pub(crate) type HeaderList = Vec<(String, Option<Vec<u8>>)>;
 
+/// A column that holds one part of a log record. The fields of `FileRecord` describe the parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogColumn {
     Source,
@@ -99,7 +100,8 @@ impl<'a> FileRecord<'a> {
             .sources
             .id_of(name)
             .with_context(|| format!("there is no source `{name}`; available: {}", plan.sources.names()))?;
-        plan.sources[source].require_own_events().map(|()| source).map_err(anyhow::Error::msg)
+        plan.sources[source].require_own_events().map_err(anyhow::Error::msg)?;
+        Ok(source)
     }
 
     /// Converts the record for the decoder, with defaults for missing parts. `next` supplies a missing offset.
@@ -140,8 +142,8 @@ impl<'a> FileRecord<'a> {
         next: impl FnOnce(PartitionId) -> Offset,
     ) -> anyhow::Result<(PartitionId, ParsedRecord<'f>)> {
         let (partition, RawRecord { offset, log_timestamp, admit, .. }) = self.to_raw(plan, source, next)?;
-        let source = &plan.sources[source];
-        let event_time = fields[source.record_fields()].event_time(&source.event_timestamp.rules, source.level);
+        let declared = &plan.sources[source];
+        let event_time = fields[declared.record_fields()].event_time(&declared.event_timestamp.rules, declared.level);
         Ok((partition, ParsedRecord { offset, log_timestamp, admit, event_time, fields }))
     }
 
@@ -224,6 +226,7 @@ impl<'a> FileRecord<'a> {
     }
 }
 
+/// Parses a partition number or an offset.
 fn whole(cell: TableCell<'_>) -> anyhow::Result<u64> {
     let number = match cell.clone().with_whole_floats() {
         TableCell::Int(int) => Some(int),
@@ -241,8 +244,10 @@ fn timestamp(cell: TableCell<'_>) -> anyhow::Result<Timestamp> {
         return Ok(time);
     }
     let text = cell.into_text();
-    let time = text.parse().ok().and_then(Timestamp::from_millis).map_or_else(|| Timestamp::parse(&text), Ok);
-    Ok(time.or_else(|error| civil::parse_exported(&text).ok_or(error))?)
+    if let Some(time) = text.parse().ok().and_then(Timestamp::from_millis) {
+        return Ok(time);
+    }
+    Ok(Timestamp::parse(&text).or_else(|error| civil::parse_exported(&text).ok_or(error))?)
 }
 
 /// The bytes of a cell. A text loses its quotes; any other JSON value stays as written.

@@ -25,7 +25,8 @@ impl<'p> ListColumn<'p> {
         let Some([PathStep::Name(name), ..]) = source.explode.as_deref() else { return Ok(None) };
         let Some(column) = names::find(columns.iter(), name) else { return Ok(None) };
 
-        // `rest` is the part of a field's path inside its cell, so the column must stand for exactly the first step.
+        // `rest` is the part of a field's path inside its cell. The column must cover exactly the first step: for the
+        // path `user.id`, a column `user` does, but a column `user.id` does not.
         let is_top_level_member = |place: &FieldColumn<'_>| {
             place.field.from == RecordPart::Payload && place.field.path.len() == place.rest.len() + 1
         };
@@ -52,7 +53,8 @@ impl<'p> ListColumn<'p> {
             if let Some(PathStep::Name(name)) = place.field.path.first()
                 && members.iter().all(|(added, _)| added != name)
             {
-                let cell = place.typed(columns[place.column].cell(row), place.column >= typed);
+                let is_untyped = place.column >= typed;
+                let cell = place.typed(columns[place.column].cell(row), is_untyped);
                 members.push((name, if place.rest.is_empty() { cell } else { unquoted(cell) }));
             }
         }

@@ -32,11 +32,16 @@ impl<'a> PayloadObject<'a> {
         match self.0.iter_mut().find(|(existing, _)| existing == name) {
             Some((_, PayloadValue::Object(inner))) => inner.insert(rest, cell),
             Some((_, PayloadValue::Cell(existing))) => {
+                // Setting the same value again is not a conflict.
                 rest.is_empty() && existing.clone().into_text() == cell.into_text()
             }
             None => {
-                let nest = |value, name: &&'a str| PayloadValue::Object(Self(vec![(*name, value)]));
-                self.0.push((name, rest.iter().rev().fold(PayloadValue::Cell(cell), nest)));
+                // Wrap the cell in one object for each remaining step, innermost first.
+                let mut value = PayloadValue::Cell(cell);
+                for step in rest.iter().rev() {
+                    value = PayloadValue::Object(Self(vec![(*step, value)]));
+                }
+                self.0.push((name, value));
                 true
             }
         }
@@ -68,7 +73,7 @@ pub(super) fn write(
             field.location()
         );
 
-        let (path, cell) = match &cells[place.column] {
+        let (steps, cell) = match &cells[place.column] {
             // The field is inside a JSON cell, which is copied whole.
             TableCell::Nested(json) | TableCell::Text(json)
                 if !place.rest.is_empty() && json.starts_with(['{', '[']) =>
@@ -80,12 +85,14 @@ pub(super) fn write(
                     "the column spells {} in another way; rename its members",
                     field.location()
                 );
-                (&field.path[..field.path.len() - place.rest.len()], TableCell::Nested(json.clone()))
+                let steps_to_cell = field.path.len() - place.rest.len();
+                (&field.path[..steps_to_cell], TableCell::Nested(json.clone()))
             }
             TableCell::Null if !place.rest.is_empty() => continue,
             _ => (&field.path[..], cell_of(place, value).with_context(unwritable)?),
         };
-        let path: Vec<&str> = path.iter().map(PathStep::name).collect::<Option<_>>().with_context(unwritable)?;
+        // A path with a list index cannot be written.
+        let path: Vec<&str> = steps.iter().map(PathStep::name).collect::<Option<_>>().with_context(unwritable)?;
         let is_inserted = payload.insert(&path, cell);
         ensure!(is_inserted, unwritable());
     }

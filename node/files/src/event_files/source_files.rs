@@ -27,6 +27,7 @@ impl SourceFiles<'_> {
         mut take: impl FnMut(&RecordBlock<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<String>> {
         let Self { plan, source, notation, schemas } = self;
+        // Each distinct warning, with the first file that caused it.
         let mut warnings = BTreeMap::new();
         let send = &mut |piece: InputPiece<'_>| {
             match piece {

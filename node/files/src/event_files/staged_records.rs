@@ -1,5 +1,5 @@
-//! Warns about staged records in a copy of a table's history. Only the cluster's control log tells whether the change
-//! that loaded these records was served or cancelled.
+//! Warns about *staged* records in a copy of a table's history: rows that `featuregrid apply` loaded for a definition
+//! change that was still pending. Only the cluster's control log tells whether that change was served or cancelled.
 
 use featuregrid_actors::decode::{DecodedField, RecordHeaders};
 use featuregrid_protocol::ids::SourceId;

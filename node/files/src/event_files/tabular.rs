@@ -60,6 +60,7 @@ struct TableReader<'p> {
     layout: TableLayout<'p>,
     /// The index of each column of a batch among those of the file.
     selected: Vec<usize>,
+    /// Describes a row's position for errors: a line in CSV, or a row number in Parquet.
     location: fn(&Path, usize) -> RowLocation<'_>,
 }
 
@@ -150,17 +151,22 @@ impl TableBlock<'_> {
                 continue;
             }
 
-            if record.source.as_ref().and_then(|name| file.plan.sources.id_of(name)).is_some_and(|id| id != file.id) {
+            if let Some(name) = &record.source
+                && let Some(named_source) = file.plan.sources.id_of(name)
+                && named_source != file.id
+            {
                 bail!("{at}: the row is of another source than its file; write one file for each, as SOURCE=FILE");
             }
+
             fields.clear();
-            for field in places {
-                field.read(&columns[field.column], index, field.column >= types.len(), &mut fields);
+            let is_untyped = |column: usize| column >= types.len();
+            for place in places {
+                place.read(&columns[place.column], index, is_untyped(place.column), &mut fields);
             }
             // Erasures also need the key fields of earlier definitions.
-            for field in &self.reader.layout.former {
-                match field {
-                    Some(field) => field.read(&columns[field.column], index, field.column >= types.len(), &mut fields),
+            for former in &self.reader.layout.former {
+                match former {
+                    Some(place) => place.read(&columns[place.column], index, is_untyped(place.column), &mut fields),
                     None => fields.push(DecodedField::Missing),
                 }
             }

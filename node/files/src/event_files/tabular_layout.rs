@@ -75,64 +75,86 @@ impl<'p> TableLayout<'p> {
             list: None,
             row_number: None,
         };
-        let path = layout.file.path();
+        layout.find_fields(feed)?;
+
+        let has_offset = layout.find(LogColumn::Offset).is_some();
+        layout.order = feed.begin_file(!has_offset)?;
+        layout.find_log_columns(feed)?;
+        Ok(layout)
+    }
+
+    /// Decides whether the rows are events or log records, and for events finds the column of each field.
+    fn find_fields(&mut self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let source = self.file.source;
+        let path = self.file.path();
 
         // A payload with an offset means log records. Otherwise field columns are preferred, if all are present.
-        let has_payload = LogColumn::PAYLOADS.iter().any(|column| layout.find(*column).is_some());
-        if !has_payload || layout.find(LogColumn::Offset).is_none() {
-            match FieldColumn::all(feed.plan, layout.file.id, source, &layout.names) {
-                Ok(fields) => layout.fields = fields,
+        let has_payload = LogColumn::PAYLOADS.iter().any(|column| self.find(*column).is_some());
+        if !has_payload || self.find(LogColumn::Offset).is_none() {
+            match FieldColumn::all(feed.plan, self.file.id, source, &self.names) {
+                Ok(fields) => self.fields = fields,
                 Err(_) if has_payload => {}
                 Err(missing) => return Err(missing.context(path.display().to_string())),
             }
         }
 
-        if layout.fields.is_empty() {
-            layout.row_number = layout
-                .names
-                .iter()
-                .zip(&layout.types)
-                .position(|(name, kind)| name == "row" && *kind == DataType::Int32);
-        } else {
-            // Only erasures need former key fields. A reader of all columns sends the rows to the cluster, which
-            // applies the erasures.
-            if !feed.reads_all_columns {
-                layout.former = FieldColumn::former(feed.plan, layout.file.id, source, &layout.names);
-            }
-            layout.list =
-                ListColumn::find(source, &layout.names, &layout.fields).with_context(|| path.display().to_string())?;
+        let has_log_records = self.fields.is_empty();
+        if has_log_records {
+            self.row_number =
+                self.names.iter().zip(&self.types).position(|(name, kind)| name == "row" && *kind == DataType::Int32);
+            return Ok(());
         }
+
+        // Only erasures need former key fields. A reader of all columns sends the rows to the cluster, which applies
+        // the erasures.
+        if !feed.reads_all_columns {
+            self.former = FieldColumn::former(feed.plan, self.file.id, source, &self.names);
+        }
+        self.list = ListColumn::find(source, &self.names, &self.fields).with_context(|| path.display().to_string())?;
+
         // The events of an exploded record may share its id. Written as separate rows, they would be deduplicated.
-        let has_one_event_per_row = !layout.fields.is_empty() && layout.list.is_none();
+        let has_one_event_per_row = self.list.is_none();
         if source.rows_share_ids() && !feed.reads_all_columns && has_one_event_per_row {
             feed.warn(path, "each row is a record, so rows with the same `event_id` and key are duplicates".into())?;
         }
+        Ok(())
+    }
 
-        let has_offset = layout.find(LogColumn::Offset).is_some();
-        let order = feed.begin_file(!has_offset)?;
-        layout.order = order;
+    /// Selects the columns with record metadata, and warns about missing ones that fields depend on.
+    fn find_log_columns(&mut self, feed: &mut EventFeed<'_, 'p>) -> anyhow::Result<()> {
+        let source = self.file.source;
+        let order = self.order;
+        let has_log_records = self.fields.is_empty();
+        let has_field_from = |part| has_log_records && source.slots().any(|field| field.from == part);
 
-        // Select the columns with record metadata, and warn about missing ones that fields depend on.
         for column in LogColumn::ALL.into_iter().filter(|column| column.applies_to(order)) {
-            let has_log_records = layout.fields.is_empty();
-            let is_declared = |part| has_log_records && source.slots().any(|field| field.from == part);
-            let (is_read, is_needed) = match column {
-                LogColumn::Payload | LogColumn::PayloadBytes | LogColumn::PayloadBase64 => (has_log_records, false),
-                LogColumn::Key => (has_log_records, is_declared(RecordPart::Key)),
-                LogColumn::Headers => (has_log_records, is_declared(RecordPart::Headers)),
+            let is_read = match column {
+                LogColumn::Payload
+                | LogColumn::PayloadBytes
+                | LogColumn::PayloadBase64
+                | LogColumn::Key
+                | LogColumn::Headers => has_log_records,
                 // In a file of events that are ordered by time, names such as `source` and `partition` have other
                 // meanings.
-                _ => (has_log_records || order == EventOrder::Arrival, false),
+                _ => has_log_records || order == EventOrder::Arrival,
             };
-            match layout.find(column) {
-                Some(index) if is_read => layout.log.push((column, index)),
+            let is_needed = match column {
+                LogColumn::Key => has_field_from(RecordPart::Key),
+                LogColumn::Headers => has_field_from(RecordPart::Headers),
+                _ => false,
+            };
+            match self.find(column) {
+                Some(index) if is_read => self.log.push((column, index)),
                 None if is_needed => {
-                    feed.warn(path, format!("column `{}` is missing, so fields from it are null", column.name()))?;
+                    feed.warn(
+                        self.file.path(),
+                        format!("column `{}` is missing, so fields from it are null", column.name()),
+                    )?;
                 }
                 _ => {}
             }
         }
-        Ok(layout)
+        Ok(())
     }
 
     /// The index of a column of the log. A declared field takes precedence.
@@ -162,7 +184,9 @@ impl<'p> TableLayout<'p> {
             let notation = field.notation(slot == event_time_slot);
             // A column that is also a key or a text stays as it is written.
             let kind = kinds.entry(field.column).or_insert(notation);
-            *kind = Option::and(*kind, notation);
+            if kind.is_some() {
+                *kind = notation;
+            }
         }
 
         let log_times =

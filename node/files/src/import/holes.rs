@@ -10,8 +10,10 @@ const MEAN_GAPS_MIN: i64 = 20;
 #[derive(Debug)]
 pub(super) struct HoleFinder {
     length_min: Span,
+    /// The first and the last time that were added. `last` is meaningful only if `first` is set.
     first: Option<Timestamp>,
     last: Timestamp,
+    /// The number of gaps between consecutive times.
     gaps: i64,
     /// The start and the end of each gap that lasts at least `length_min`.
     long_gaps: Vec<[Timestamp; 2]>,
@@ -38,10 +40,15 @@ impl HoleFinder {
     }
 
     pub(super) fn warning(&self) -> Option<String> {
-        let all = (self.last - self.first?).0;
+        let total_length = (self.last - self.first?).0;
+        let other_gaps = self.gaps - 1;
+        if other_gaps < 1 {
+            return None;
+        }
         let is_hole = |[from, to]: &&[Timestamp; 2]| {
             let length = (*to - *from).0;
-            self.gaps > 1 && length / MEAN_GAPS_MIN > (all - length) / (self.gaps - 1)
+            let mean_of_others = (total_length - length) / other_gaps;
+            length / MEAN_GAPS_MIN > mean_of_others
         };
 
         let holes = self.long_gaps.iter().filter(is_hole);

@@ -64,8 +64,7 @@ impl PreparedImport {
         let index = ImportIndex { until: options.until, files: Vec::new(), tables: checker.tables };
         let content = ChunkFile::new().context(NO_SPACE)?;
         let mut import = Self { index, counts: checker.counts, warnings, content };
-        let mut frames = Vec::new();
-        let mut rows = 0;
+
         // Without `--from`, the start is `Timestamp::MIN`. A hole is a suspiciously long time without events. The
         // bounds of an interval are added like events, so that a hole at either end is found.
         let is_interval = options.from > Timestamp::MIN;
@@ -74,12 +73,16 @@ impl PreparedImport {
             holes.add(options.from);
         }
 
+        // The encoded rows of the file that is being packed.
+        let mut frames = Vec::new();
+        let mut packed_rows = 0;
         let pack = |time, row: &[u8]| {
             holes.add(time);
             write_frame(&mut frames, time, row)?;
-            rows += 1;
-            if frames.len() >= IMPORT_FILE_BYTES || rows == import.counts.imported {
-                import.add_file(&std::mem::take(&mut frames), rows, time)?;
+            packed_rows += 1;
+            let is_last_row = packed_rows == import.counts.imported;
+            if frames.len() >= IMPORT_FILE_BYTES || is_last_row {
+                import.add_file(&std::mem::take(&mut frames), packed_rows, time)?;
             }
             Ok(())
         };

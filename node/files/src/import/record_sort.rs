@@ -8,7 +8,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::sort::RowSorter;
 
-/// The memory limit of one sort. A table load runs two at a time.
+/// A sort uses 1/128 of the memory limit, but at most this much. A table load runs two sorts at a time.
 const SORT_BYTES_MAX: usize = 32 << 20;
 
 pub struct DiskSort(RowSorter);
@@ -38,5 +38,5 @@ fn no_space(error: io::Error) -> LoadError {
 
 /// Flips the sign bit, so that unsigned keys keep their order when the sorter compares them as signed times.
 fn flip(order: u64) -> u64 {
-    order ^ 1 << 63
+    order ^ (1 << 63)
 }

@@ -144,10 +144,11 @@ impl<'p> RowChecker<'p> {
         self.reader.read(&encoded, counts.rows, Timestamp::MIN, row, trial)?;
         counts.rows += 1;
 
-        let too_large =
-            || (encoded.len() > RECORD_BYTES_MAX).then(|| format!("it has more than {RECORD_BYTES_MAX} bytes"));
-        let problem = trial.problem.take().or_else(too_large);
-        if let Some(problem) = problem.as_ref().filter(|_| !*skip_invalid) {
+        let mut problem = trial.problem.take();
+        if problem.is_none() && encoded.len() > RECORD_BYTES_MAX {
+            problem = Some(format!("it has more than {RECORD_BYTES_MAX} bytes"));
+        }
+        if !*skip_invalid && let Some(problem) = &problem {
             bail!(ClassifiedError::invalid(format!("{problem}; correct the row, or add --skip-invalid")));
         }
         // A tombstone or an empty list is no mistake, but has no event.
@@ -156,10 +157,12 @@ impl<'p> RowChecker<'p> {
             return Ok(());
         }
 
-        for time in &trial.times {
-            counts.times =
-                Some(counts.times.map_or((*time, *time), |(oldest, newest)| (oldest.min(*time), newest.max(*time))));
+        for &time in &trial.times {
+            let (oldest, newest) = counts.times.unwrap_or((time, time));
+            counts.times = Some((oldest.min(time), newest.max(time)));
         }
+
+        // A row with several events is sorted by its newest one in the interval.
         let inside = trial.times.iter().copied().filter(|time| (*from..*until).contains(time));
         let Some(time) = inside.clone().max() else {
             match trial.times[0] < *from {
@@ -179,12 +182,13 @@ impl<'p> RowChecker<'p> {
     /// flat file is a separate record, so such rows would be dropped as duplicates.
     fn check_id(&mut self, fields: &[DecodedField<'_>]) -> anyhow::Result<()> {
         let source = self.trial.decoder.source_plan();
-        let id_field = source.event_id.as_ref().filter(|_| source.rows_share_ids());
-        // The event id is the last field.
-        let Some(id) = id_field.zip(fields.last()).and_then(|(id_field, id)| id.text().or_else(|| id.key(id_field)))
-        else {
+        let Some(id_field) = &source.event_id else { return Ok(()) };
+        if !source.rows_share_ids() {
             return Ok(());
-        };
+        }
+        // The event id is the last field.
+        let Some(id_value) = fields.last() else { return Ok(()) };
+        let Some(id) = id_value.text().or_else(|| id_value.key(id_field)) else { return Ok(()) };
 
         if self.recent_ids.len() == RECENT_IDS_MAX {
             self.recent_ids.clear();
@@ -201,9 +205,11 @@ impl<'p> RowChecker<'p> {
 
 pub(crate) const NO_SPACE: &str = "cannot write a temporary file; set TMPDIR to a folder with space for the events";
 
+/// Passes the rows of one block to a `RowChecker`.
 struct BlockChecker<'a, 'p, 'b> {
     checker: &'a mut RowChecker<'p>,
     block: &'a RecordBlock<'b>,
+    /// The index of the block's column layout in `RowChecker::tables`, looked up at the first row.
     table: Option<usize>,
 }
 
@@ -235,7 +241,8 @@ impl TrialDecoder<'_> {
         let Some(outcome) = outcome else { return };
         self.report.record(&self.decoder, record, outcome, || row.at.to_string());
         self.problem = match outcome {
-            // A dead letter that has passed the time checks counts as accepted, and is imported.
+            // `Dead` means that the row would become a dead letter. If it has passed the time checks, it still counts
+            // as accepted and is imported.
             RecordOutcome::Dead(_) if !outcome.is_accepted() => self
                 .decoder
                 .explainer()
@@ -255,6 +262,7 @@ impl TrialDecoder<'_> {
 
 impl RecordVisitor for TrialDecoder<'_> {
     fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        // `|_| 0` would supply a missing offset, but `ImportReader` always sets one.
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
         self.schemas.prepare(&mut self.decoder, record, &raw)?;
         let outcome = self.decoder.record_and_inspect(&raw, |event| self.times.extend(event.event_time));

@@ -17,11 +17,13 @@ use crate::event_files::write_frame;
 const BUFFER_BYTES: (usize, usize) = (512, 1 << 20);
 
 pub(crate) struct RowSorter {
+    /// The approximate memory limit in bytes.
     memory: usize,
     bytes: Vec<u8>,
     /// The rows of the open run, with their places in `bytes`.
     rows: Vec<(Timestamp, Range<usize>)>,
     file: File,
+    /// The byte range of each finished run in `file`.
     runs: Vec<Range<u64>>,
 }
 
@@ -73,6 +75,7 @@ impl RowSorter {
         let capacity = (self.memory / self.runs.len()).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
         let open = |run| BufReader::with_capacity(capacity, RunReader(&self.file, run));
         let mut runs: Vec<_> = self.runs.into_iter().map(open).collect();
+        // A min-heap with the time of each run's next row. The run's reader is positioned just after that time.
         let mut heads = BinaryHeap::new();
         for (number, run) in runs.iter_mut().enumerate() {
             if let Some(time) = next_time(run)? {

@@ -100,8 +100,10 @@ impl StoredImport {
         self.index.tables.extend(new);
 
         for file in index.files {
+            // The overlap of the file and the interval, as numbered in the upload.
             let start = file.first_row.max(interval.stored.start);
-            let rows = (file.first_row + file.rows).min(interval.stored.end).saturating_sub(start);
+            let end = (file.first_row + file.rows).min(interval.stored.end);
+            let rows = end.saturating_sub(start);
             if rows > 0 {
                 let first_row = interval.first_row + start - interval.stored.start;
                 self.index.files.push(ImportFile { first_row, rows, newest: file.newest.min(interval.newest), ..file });
@@ -117,32 +119,37 @@ impl StoredImport {
     pub async fn cut(store: &dyn ObjectStore, plan: &Plan, id: SourceId, time: Timestamp) -> anyhow::Result<ImportCut> {
         let source = &plan.sources[id];
         let import = source.past.import.as_ref().context("the source has no import")?;
-        let mut cut = ImportCut { row: import.rows(), newest_before: time - Span::TICK, oldest_after: None };
+        let just_before = time - Span::TICK;
         let Some(interval) = import.intervals().find(|interval| interval.rows() > 0 && interval.newest >= time) else {
-            return Ok(ImportCut { newest_before: import.newest(), ..cut });
+            // All rows are before `time`.
+            return Ok(ImportCut { row: import.rows(), newest_before: import.newest(), oldest_after: None });
         };
 
-        cut.row = interval.first_row;
         let precedes_all_rows = import.oldest.is_some_and(|oldest| time <= oldest);
-        // `Timestamp::MIN` is no real boundary: the first file is then read, which yields the time of the oldest row.
+        // A cut at `Timestamp::MIN` does not take this shortcut, so that reading the first file yields the time of the
+        // oldest row.
         let precedes_interval = Timestamp::MIN < time && time <= interval.from;
         if precedes_all_rows || precedes_interval {
-            return Ok(cut);
+            return Ok(ImportCut { row: interval.first_row, newest_before: just_before, oldest_after: None });
         }
 
         let stored = Self::open_intervals(store, source.import_name(), vec![interval], None).await?;
-        let (before, after) = stored.index.split_at(time);
-        cut.newest_before = before.last().map_or(cut.newest_before, |file| file.newest);
-        let Some(file) = after.first() else { return Ok(ImportCut { row: interval.end_row(), ..cut }) };
+        let (earlier_files, later_files) = stored.index.split_at(time);
+        let mut newest_before = earlier_files.last().map_or(just_before, |file| file.newest);
+        let Some(file) = later_files.first() else {
+            return Ok(ImportCut { row: interval.end_row(), newest_before, oldest_after: None });
+        };
 
-        cut.row = file.first_row;
+        // The cut lies in this file, before its first row from `time` on.
+        let mut row = file.first_row;
         for row_time in stored.block(plan, id, file, &stored.read(store, file).await?)?.times() {
             if row_time >= time {
-                return Ok(ImportCut { oldest_after: Some(row_time), ..cut });
+                return Ok(ImportCut { row, newest_before, oldest_after: Some(row_time) });
             }
-            cut = ImportCut { row: cut.row + 1, newest_before: row_time, ..cut };
+            row += 1;
+            newest_before = row_time;
         }
-        Ok(cut)
+        Ok(ImportCut { row, newest_before, oldest_after: None })
     }
 
     /// The object key of `file`, which must belong to `self.index`.
@@ -220,6 +227,7 @@ pub async fn damaged_imports(
 ) -> Result<Vec<DamagedObject>, StoreTimeoutError> {
     let remedy = "restore it from a copy of the object store, or delete it if its rows were replaced";
     let mut damaged = Vec::new();
+    // Returns the content of an intact object, and adds a damaged one to `damaged`.
     let mut read = async |key: ObjectKey, checksum: u64| {
         let Some(object) = get(store, &key, None).await? else { return Ok(None) };
         if !has_checksum(&object.bytes, checksum) {
@@ -236,9 +244,9 @@ pub async fn damaged_imports(
             _ => None,
         });
     for (source, id) in unchecked.collect::<BTreeSet<_>>() {
-        let index = read(ObjectKey::Import(source.clone(), id, None), id.0).await?;
-        let index = index.and_then(|bytes| codec::decode::<ImportIndex>(&bytes).ok());
-        for file in index.map(|index| index.files).unwrap_or_default() {
+        let Some(bytes) = read(ObjectKey::Import(source.clone(), id, None), id.0).await? else { continue };
+        let Ok(index) = codec::decode::<ImportIndex>(&bytes) else { continue };
+        for file in index.files {
             let key = ObjectKey::Import(source.clone(), id, Some(file.first_row));
             if !checked.contains(&key) {
                 read(key, file.checksum).await?;

@@ -52,11 +52,13 @@ impl BucketTree {
     /// only folder markers.
     #[must_use]
     pub fn ambiguity(&self, listing: &FolderListing) -> Option<String> {
-        if self.key.is_empty() || listing.files.iter().all(|file| file.name.is_empty()) {
+        let is_whole_bucket = self.key.is_empty();
+        let is_folder = listing.files.iter().any(|file| !file.name.is_empty());
+        if is_whole_bucket || !is_folder {
             return None;
         }
 
-        // A key sorts before all longer keys that begin with it.
+        // If the object exists, it is listed first, because a key sorts before all longer keys that begin with it.
         let first_page = self.find("", 1).ok()?;
         let has_object = first_page.iter().any(|file| file.name.is_empty() && file.bytes > 0);
         let url = self.bucket.url(&self.key);
@@ -73,8 +75,9 @@ impl BucketTree {
     /// The key for a relative name, which may begin with `../`.
     fn key_of(&self, name: &str) -> String {
         let (levels, rest) = split_ascent(name);
-        // Remove one trailing component of the key for each `../`.
-        path_below(self.key.rsplitn(levels + 1, '/').nth(levels).unwrap_or_default(), rest)
+        // Remove one trailing component of the key for each `../`: from `a/b/c`, the name `../x` leads to `a/b/x`.
+        let ancestor = self.key.rsplitn(levels + 1, '/').nth(levels).unwrap_or_default();
+        path_below(ancestor, rest)
     }
 }
 

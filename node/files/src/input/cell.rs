@@ -257,12 +257,13 @@ fn scaled(unscaled: impl ToString, scale: i8) -> String {
     text
 }
 
-/// Turns the digits of an unscaled number into a decimal. Parquet has no negative scales.
+/// Turns the digits of an unscaled number into a decimal: at scale 2, `-5` becomes `-0.05`. Parquet has no negative
+/// scales.
 pub(super) fn insert_point(text: &mut String, scale: i8) {
     if let Ok(scale @ 1..) = usize::try_from(scale) {
-        let sign = usize::from(text.starts_with('-'));
-        while text.len() - sign <= scale {
-            text.insert(sign, '0');
+        let sign_length = usize::from(text.starts_with('-'));
+        while text.len() - sign_length <= scale {
+            text.insert(sign_length, '0');
         }
         text.insert(text.len() - scale, '.');
     }

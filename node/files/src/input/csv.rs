@@ -52,7 +52,6 @@ impl CsvLayout {
         // Lines end with line feeds unless carriage returns clearly outnumber them.
         let has_line_feeds = 2 * count(b'\n') >= count(b'\r');
         let mut best = Self { separator: b',', has_line_feeds, title_rows: 0, known_columns: 0 };
-        // How much a candidate looks like a table: the number of rows as wide as the header, and then that width.
         let mut best_shape = (0, 0);
         let is_known = |cell: &&[u8]| {
             let cell = str::from_utf8(cell).map_or_else(|_| windows_1252(cell).unwrap_or_default().into(), Cow::from);
@@ -60,16 +59,13 @@ impl CsvLayout {
         };
 
         for separator in SEPARATORS {
-            let rows = Self { separator, ..best }.parser(StandardQuotes::new(head, separator)).into_byte_records();
-            let rows: Vec<ByteRecord> = rows.map_while(Result::ok).take(HEADER_ROWS_MAX).collect();
+            let parser = Self { separator, ..best }.parser(StandardQuotes::new(head, separator));
+            let rows: Vec<ByteRecord> =
+                parser.into_byte_records().map_while(Result::ok).take(HEADER_ROWS_MAX).collect();
             for (title_rows, row) in rows.iter().enumerate() {
                 let known_columns = row.iter().filter(is_known).count();
-                let filled_cells = row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
-                let rows_alike = rows[title_rows..].iter().filter(|other| other.len() == row.len()).count();
-                // A title has few cells, and the wrong separator does not split the header like the other rows.
-                let is_mostly_filled = row.len() > 1 && 2 * filled_cells > row.len();
-                let may_be_header = is_mostly_filled || is_narrow_header(&rows[title_rows..]);
-                let shape = (if may_be_header { rows_alike } else { 0 }, row.len());
+                let shape = table_shape(&rows[title_rows..]);
+                // The shape decides only as long as no candidate has an expected name.
                 if known_columns > best.known_columns || (best.known_columns == 0 && shape > best_shape) {
                     best = Self { separator, has_line_feeds, title_rows, known_columns };
                     best_shape = shape;
@@ -85,6 +81,18 @@ impl CsvLayout {
         let mut builder = ReaderBuilder::new();
         builder.has_headers(false).flexible(true).delimiter(self.separator).terminator(end).from_reader(input)
     }
+}
+
+/// Scores how much `rows` look like a table whose header is the first row: by the number of rows as wide as the header,
+/// and then by that width. `rows` must not be empty.
+fn table_shape(rows: &[ByteRecord]) -> (usize, usize) {
+    let width = rows[0].len();
+    let filled_cells = rows[0].iter().filter(|cell| !cell.trim_ascii().is_empty()).count();
+    // A title has few cells, and the wrong separator does not split the header like the other rows.
+    let is_mostly_filled = width > 1 && 2 * filled_cells > width;
+    let may_be_header = is_mostly_filled || is_narrow_header(rows);
+    let rows_alike = if may_be_header { rows.iter().filter(|row| row.len() == width).count() } else { 0 };
+    (rows_alike, width)
 }
 
 /// Whether the first row is a header, although notes beside the table give it many empty cells. The row must begin with
@@ -111,6 +119,7 @@ pub struct CsvTable {
     path: PathBuf,
     layout: CsvLayout,
     parser: Reader<BoundedInput>,
+    /// The row that was read last, and the line in which it begins.
     row: ByteRecord,
     line: usize,
     /// Whether the header has a space after each separator. Otherwise spaces belong to the values.
@@ -180,8 +189,8 @@ impl CsvTable {
         lines: &[usize],
         notation: &TableNotation,
     ) -> anyhow::Result<()> {
-        let kinds = columns.iter().zip(&self.names).enumerate();
-        let kinds = kinds.filter_map(|(at, (cells, name))| Some((at, name.as_str(), ColumnKind::guess(cells)?)));
+        let named = columns.iter().zip(&self.names).enumerate();
+        let kinds = named.filter_map(|(at, (cells, name))| Some((at, name.as_str(), ColumnKind::guess(cells)?)));
         ColumnRewriter::new(kinds, notation, self.layout.separator)
             .rewrite(columns, |row| RowLocation::Line(&self.path, lines[row]))
     }
@@ -216,8 +225,9 @@ impl CsvTable {
         let is_unterminated = bytes.ends_with(SENTINEL) || is_too_long;
         // The parser is at the end of the row, but errors should name the line where the row begins.
         self.line = if self.layout.has_line_feeds {
-            let line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count() + usize::from(!is_unterminated);
-            self.parser.position().line() as usize - line_feeds
+            let inner_line_feeds = bytes.iter().filter(|byte| **byte == b'\n').count();
+            let final_line_feed = usize::from(!is_unterminated);
+            self.parser.position().line() as usize - inner_line_feeds - final_line_feed
         } else {
             self.line + 1
         };
@@ -234,7 +244,8 @@ impl CsvTable {
         if (spans_lines || bytes.contains(&b'\\'))
             && let Some(quote) = stray_quote(written, self.layout.separator)
         {
-            // Empty lines before the row are part of what was read.
+            // Point the error at the line of the quote. `written` may begin with empty lines, which `self.line` already
+            // includes.
             self.line +=
                 written[..quote].iter().skip_while(|byte| **byte == b'\n').filter(|byte| **byte == b'\n').count();
             ensure!(
@@ -257,14 +268,15 @@ impl CsvTable {
             let cells = cells(&self.row, &mut self.encoding, self.is_padded)?;
             // Concatenated exports repeat the header.
             let is_header = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&self.header);
-            // Cells beyond the last name of the header are notes beside the table.
+            // The header may end with blank cells, which are not columns. In a row of the same width, the cells below
+            // them are notes beside the table, and are ignored.
             let named = if cells.len() == self.header.len() { &cells[..columns.len()] } else { &cells[..] };
             if filled(named) == 0 || (is_header && self.layout.known_columns > 0) {
                 continue;
             }
 
             // The row needs a cell for every column, and no value beyond them apart from such notes.
-            let fits_header = (filled(named)..=cells.len()).contains(&columns.len());
+            let fits_header = cells.len() >= columns.len() && filled(named) <= columns.len();
             if !fits_header {
                 bail!(
                     "the header has {} cells, but this row has {}; complete or remove it, and quote values that contain {:?}",
@@ -293,6 +305,7 @@ impl CsvTable {
         let (mut columns, numbers) =
             self.next_rows().with_context(|| RowLocation::Line(&self.path, self.line).to_string())?;
 
+        // Reach through the layers of `BoundedInput`.
         let (standard_quotes, _) = self.parser.get_ref().input.get_ref().get_ref();
         self.signs.has_unclear_backslashes.set(standard_quotes.is_unclear);
 

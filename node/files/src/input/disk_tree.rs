@@ -39,8 +39,9 @@ impl DiskTree {
         }
     }
 
-    fn walk(&self, folder: &Path, name: &str, files: &mut Vec<SourceFile>) -> Result<(), ListingError> {
-        if name.split('/').count() > DEPTH_MAX {
+    /// Adds the files below `folder` to `files`. `folder_name` is the folder's path relative to the tree.
+    fn walk(&self, folder: &Path, folder_name: &str, files: &mut Vec<SourceFile>) -> Result<(), ListingError> {
+        if folder_name.split('/').count() > DEPTH_MAX {
             let why = format!("folders are nested more than {DEPTH_MAX} deep; check for a cycle of links");
             return Err(missing(folder, &io::Error::other(why)));
         }
@@ -53,7 +54,7 @@ impl DiskTree {
             let path = folder.join(&entry);
             let entry_name =
                 entry.to_str().map_or_else(|| entry.as_encoded_bytes().escape_ascii().to_string(), str::to_owned);
-            let name = path_below(name, &entry_name);
+            let name = path_below(folder_name, &entry_name);
             match path.metadata() {
                 Ok(metadata) if metadata.is_file() => {
                     if path.to_str().is_none() {
@@ -91,9 +92,10 @@ impl FileTree for DiskTree {
     }
 
     fn find(&self, prefix: &str, enough: usize) -> Result<Vec<SourceFile>, ListingError> {
+        // The prefix `a/b/par` selects the names in `a/b/` that start with `par`. Unreadable entries are skipped.
         let (folder, start) = prefix.split_at(prefix.rfind('/').map_or(0, |slash| slash + 1));
-        let entries = self.path_of(folder).read_dir().into_iter().flatten().flatten();
-        let found = entries.filter_map(|entry| {
+        let Ok(entries) = self.path_of(folder).read_dir() else { return Ok(Vec::new()) };
+        let found = entries.flatten().filter_map(|entry| {
             let name = entry.file_name().into_string().ok().filter(|name| name.starts_with(start))?;
             Some(source_file([folder, &name].concat(), &entry.metadata().ok()?))
         });

@@ -19,15 +19,15 @@ pub struct InputFile {
 impl InputFile {
     /// `name` is the path of the file below the folder that was listed.
     pub fn new(path: PathBuf, name: &str) -> Self {
-        let (folders, _) = name.rsplit_once('/').unwrap_or_default();
-        let folders = folders.split('/').filter(|folder| folder.contains('='));
+        let (parent, _file_name) = name.rsplit_once('/').unwrap_or_default();
+        let folders = parent.split('/').filter(|folder| folder.contains('='));
         Self { path, constants: folders.filter_map(constant).collect() }
     }
 }
 
 pub struct InputFolder {
     pub files: Vec<InputFile>,
-    /// See [`FolderListing::incompleteness`].
+    /// Advice for the user if the export may be unfinished, judging by its `_SUCCESS` marker.
     pub incompleteness: Option<String>,
 }
 

@@ -16,6 +16,7 @@ use super::text_signs::TextSigns;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JsonLayout {
+    /// One row per line.
     Lines,
     /// Objects that span or share lines, as `jq .` prints them.
     Sequence,
@@ -156,9 +157,12 @@ impl Iterator for JsonRows {
             return Some(Ok(row));
         }
 
-        let text = if self.layout == JsonLayout::Lines { self.next_line() } else { self.next_value() };
-        let text = text.with_context(|| RowLocation::Line(&self.path, self.start).to_string()).transpose()?;
-        Some(text.map(|text| (self.start, text)))
+        let read = if self.layout == JsonLayout::Lines { self.next_line() } else { self.next_value() };
+        match read {
+            Ok(Some(text)) => Some(Ok((self.start, text))),
+            Ok(None) => None,
+            Err(error) => Some(Err(error.context(RowLocation::Line(&self.path, self.start).to_string()))),
+        }
     }
 }
 
@@ -177,6 +181,7 @@ impl ValueScanner {
                 _ if self.escaped => self.escaped = false,
                 b'"' => self.in_string = !self.in_string,
                 _ if self.in_string => self.escaped = *byte == b'\\',
+                // A scalar ends before a delimiter, and an object or array after its closing bracket.
                 b',' | b']' | b'}' | b' ' | b'\r' | b'\n' if self.depth == 0 => return Some(at),
                 b']' | b'}' if self.depth == 1 => return Some(at + 1),
                 b']' | b'}' => self.depth -= 1,

@@ -17,7 +17,11 @@ pub fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<
     let mut number = 0;
     let lines = std::iter::from_fn(move || {
         number += 1;
-        line(&mut file).with_context(|| format!("{name}:{number}")).transpose().map(|line| Ok((number, line?)))
+        match line(&mut file) {
+            Ok(Some(text)) => Some(Ok((number, text))),
+            Ok(None) => None,
+            Err(error) => Some(Err(error.context(format!("{name}:{number}")))),
+        }
     });
     Ok(lines.filter(|line| !matches!(line, Ok((_, text)) if text.trim().is_empty())))
 }

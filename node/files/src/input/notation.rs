@@ -17,6 +17,10 @@ use featuregrid_protocol::time::{Timestamp, civil};
 use super::RowLocation;
 use super::cell::is_number;
 
+/// The two ways to write a number.
+const POINT_WAY: usize = 0;
+const COMMA_WAY: usize = 1;
+
 /// What the user has decided about the files of a command.
 #[derive(Clone, Debug, Default)]
 pub struct TableNotation {
@@ -71,11 +75,12 @@ impl ColumnKind {
     }
 }
 
-/// Two ways to write something.
+/// The two ways to write numbers, or the two ways to write dates.
 struct Convention {
     /// Converts a cell to standard notation, reading it in way 0 or 1. Returns `None` if the cell is invalid in that
     /// way.
     read: fn(&str, usize) -> Option<Cow<'_, str>>,
+    /// The name of each way, and how the user can choose one, for messages.
     names: [&'static str; 2],
     advice: &'static str,
 }
@@ -146,35 +151,39 @@ impl ColumnRewriter {
         batch: &mut [StringArray],
         locate: impl Fn(usize) -> RowLocation<'p>,
     ) -> anyhow::Result<()> {
-        let place = |name: &str, row| format!("{}, column `{name}`", locate(row));
+        let place_in = |name: &str, row| format!("{}, column `{name}`", locate(row));
         let advised =
             |convention, advice| if self.lacks_flags { Convention { advice, ..convention } } else { convention };
         let of_numbers = &advised(NUMBERS, "give the table `decimal_mark: point` or `decimal_mark: comma`");
         let of_dates = &advised(DATES, "give the table `date_order: month-first` or `date_order: day-first`");
 
         // Examine the numbers of all columns first, because one column's decimal mark is a hint for the others.
-        let mut ambiguous = Vec::new();
+        let mut ambiguous_rows = Vec::new();
         for RewrittenColumn { index, name, numbers, .. } in &mut self.columns {
-            ambiguous.push(numbers.learn(of_numbers, &batch[*index], |row| place(name, row))?);
+            ambiguous_rows.push(numbers.learn(of_numbers, &batch[*index], |row| place_in(name, row))?);
         }
         let any_column_uses = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
-        let has_decimal_points = any_column_uses(0);
-        let has_decimal_commas = any_column_uses(1);
+        let has_decimal_points = any_column_uses(POINT_WAY);
+        let has_decimal_commas = any_column_uses(COMMA_WAY);
         let may_have_commas = has_decimal_commas || (self.has_semicolons && !has_decimal_points);
 
-        for (RewrittenColumn { index, name, kind, numbers, dates }, ambiguous) in self.columns.iter_mut().zip(ambiguous)
+        for (RewrittenColumn { index, name, kind, numbers, dates }, ambiguous_number) in
+            self.columns.iter_mut().zip(ambiguous_rows)
         {
             let cells = &mut batch[*index];
-            let place = |row| place(name, row);
+            let place = |row| place_in(name, row);
             // If nothing suggests decimal commas, `1.250` is read with a decimal point, as programs write it.
-            if let Some(row) = ambiguous.filter(|_| !may_have_commas && !cells.values().contains(&b',')) {
-                *numbers = Decision::by_cell(0, cells, row, place);
+            if let Some(row) = ambiguous_number
+                && !may_have_commas
+                && !cells.values().contains(&b',')
+            {
+                *numbers = Decision::by_cell(POINT_WAY, cells, row, place);
             }
-            numbers.apply(of_numbers, cells, ambiguous, place)?;
+            numbers.apply(of_numbers, cells, ambiguous_number, place)?;
 
             if *kind != ColumnKind::Number {
-                let ambiguous = dates.learn(of_dates, cells, place)?;
-                dates.apply(of_dates, cells, ambiguous, place)?;
+                let ambiguous_date = dates.learn(of_dates, cells, place)?;
+                dates.apply(of_dates, cells, ambiguous_date, place)?;
             }
 
             match (*kind, &self.zone) {
@@ -225,14 +234,15 @@ impl Decision {
                 }
                 Self::ByCell(..) => {}
                 Self::Open => match [0, 1].map(|way| read(cell, way)) {
+                    // The cell means the same in both ways, or is invalid in both.
                     [first, second] if first == second => {}
                     [Some(_), Some(_)] => ambiguous = ambiguous.or(Some(row)),
-                    // Exactly one way reads the cell: way 1 if way 0 fails.
-                    [first, _] => *self = Self::by_cell(first.is_none().into(), cells, row, &place),
+                    [Some(_), None] => *self = Self::by_cell(0, cells, row, &place),
+                    [None, _] => *self = Self::by_cell(1, cells, row, &place),
                 },
             }
         }
-        Ok(ambiguous.filter(|_| self.way().is_none()))
+        Ok(if matches!(self, Self::Open) { ambiguous } else { None })
     }
 
     /// Converts the cells to standard notation. Fails if an `ambiguous` row is still undecided.
@@ -250,12 +260,13 @@ impl Decision {
             bail!("{}: `{cell}` is {one} with {first}, and {other} with {second}; {advice}", place(row));
         }
 
+        // If the decision is still open, both ways give the same result for every cell.
         let way = self.way().unwrap_or_default();
         // If the user has chosen decimal commas, `1.5` is not converted, and the decoder would then silently read it
         // with a decimal point.
         let is_misread =
             |cell: &str| read(cell, way).is_none() && is_number(cell.trim()) && read(cell, 1 - way).is_some();
-        if matches!(self, Self::ByUser(1))
+        if matches!(self, Self::ByUser(COMMA_WAY))
             && let Some(row) = cells.iter().position(|cell| cell.is_some_and(is_misread))
         {
             bail!(

@@ -27,7 +27,7 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         let options = ArrowReaderOptions::new().with_skip_arrow_metadata(types == ParquetTypes::Plain);
         let mut footer =
             ArrowReaderMetadata::load(&content, options).context("the Parquet file is damaged or incomplete")?;
-        let noted = Arc::clone(footer.schema());
+        let file_schema = Arc::clone(footer.schema());
 
         let stated = footer.metadata().file_metadata().num_rows();
         let counted =
@@ -37,18 +37,18 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
             "the footer of the Parquet file states {stated} rows, but its row groups have {counted}; export it again"
         );
 
-        // Choose the Arrow types in which the columns are read.
-        let leaves = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
+        // Choose the Arrow types in which the columns are read. INT96 is Parquet's legacy timestamp type.
+        let mut leaves = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
         let has_int96 = leaves.clone().any(|is_int96| is_int96);
-        let mut leaves = leaves;
         let fields: Vec<FieldRef> =
-            noted.fields().iter().map(|field| readable(&in_micros(field, &mut leaves), types)).collect();
-        let schema = Arc::new(Schema::new_with_metadata(fields, noted.metadata().clone()));
-        if schema != noted {
+            file_schema.fields().iter().map(|field| readable(&in_micros(field, &mut leaves), types)).collect();
+        let schema = Arc::new(Schema::new_with_metadata(fields, file_schema.metadata().clone()));
+        if schema != file_schema {
             let options = ArrowReaderOptions::new().with_schema(schema);
             match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
                 Ok(retyped) => footer = retyped,
-                // String views are only an optimization, so a file that cannot use them is read without.
+                // In this case only strings were retyped, as views. Views are an optimization, so the file is read
+                // without them.
                 Err(_) if types == ParquetTypes::Plain && !has_int96 => {}
                 Err(error) => return Err(error.into()),
             }
@@ -68,11 +68,12 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
         selected: Vec<usize>,
     ) -> anyhow::Result<impl Iterator<Item = anyhow::Result<TableBatch>>> {
         let name = || path.display().to_string();
+        // Size the batches for the row group with the widest rows.
         let groups = self.0.metadata().row_groups().iter();
         let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).fold(1, i64::max);
-        let rows = (BATCH_BYTES / row_bytes as usize).clamp(1, BATCH_ROWS);
+        let batch_rows = (BATCH_BYTES / row_bytes as usize).clamp(1, BATCH_ROWS);
         let mask = ProjectionMask::roots(self.0.parquet_schema(), selected);
-        let reader = self.0.with_projection(mask).with_batch_size(rows).build().with_context(name)?;
+        let reader = self.0.with_projection(mask).with_batch_size(batch_rows).build().with_context(name)?;
 
         let mut numbers = 0..;
         let mut reader = Some(reader);

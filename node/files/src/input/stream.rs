@@ -75,7 +75,8 @@ impl PeekedStream {
             bail!(*reason);
         }
         // A tar header begins with a NUL-padded name of 100 bytes, and has its magic at byte 257.
-        if self.head.get(257..263).is_some_and(|magic| matches!(magic, b"ustar\0" | b"ustar ")) && self.head[99] == 0 {
+        let has_tar_magic = self.head.get(257..263).is_some_and(|magic| matches!(magic, b"ustar\0" | b"ustar "));
+        if has_tar_magic && self.head[99] == 0 {
             bail!("it is a tar archive; unpack it, and name the file or its folder");
         }
 
@@ -93,6 +94,7 @@ impl PeekedStream {
     }
 }
 
+/// Drops a Ctrl-Z if it is the last byte of the stream.
 struct WithoutFinalCtrlZ(Box<dyn BufRead>);
 
 impl Read for WithoutFinalCtrlZ {
@@ -126,6 +128,7 @@ impl Read for Lz4Frames {
 
 struct Utf16Reader {
     input: Box<dyn BufRead>,
+    /// Reads a code unit in the file's byte order.
     unit: fn([u8; 2]) -> u16,
     output: Cursor<String>,
 }

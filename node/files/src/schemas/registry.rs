@@ -52,6 +52,7 @@ enum SchemaAddress {
 struct RegisteredSchema {
     kind: SchemaKind,
     content: Vec<u8>,
+    /// The schemas that this one refers to, each with the name under which it does so.
     references: Vec<(String, SchemaAddress)>,
 }
 
@@ -108,12 +109,13 @@ impl RegistryClient {
             SchemaId::Global(number) => SchemaAddress::Apicurio(path(["ids", "globalIds", &number.to_string()])),
         };
 
-        let found = match self.schema(&address).await? {
+        let mut found = self.schema(&address).await?;
+        let has_subject = matches!(address, SchemaAddress::Confluent(_, Some(_)));
+        if found.is_none() && has_subject {
             // Retry without the subject: producers may name subjects after the record type, and not every registry
             // falls back by itself.
-            None if matches!(address, SchemaAddress::Confluent(_, Some(_))) => self.schema(&by_number(None)).await?,
-            found => found,
-        };
+            found = self.schema(&by_number(None)).await?;
+        }
         let Some(RegisteredSchema { kind, content, references }) = found else { return Ok(None) };
 
         let mut document = SchemaDocument { kind, content, references: Vec::new() };
@@ -198,11 +200,13 @@ impl RegistryClient {
     ) -> anyhow::Result<String> {
         let has_references = schema["references"].as_array().is_some_and(|list| !list.is_empty());
         let subject = match query {
-            // Older registries do not name the subject in their answer.
+            // Older registries do not name the subject in their answer, so it is taken from the schema's first listed
+            // version.
             Some(("subject", _)) if has_references && schema["subject"].is_null() => {
                 let url = join(&self.settings.url, &[segments, &path(["versions"])].concat(), query)?;
                 let listed = self.get(&url, |_| true).await?.unwrap_or_default();
-                plain(&serde_json::from_slice::<Value>(&listed).unwrap_or_default()[0]["subject"])
+                let versions: Value = serde_json::from_slice(&listed).unwrap_or_default();
+                plain(&versions[0]["subject"])
             }
             _ => plain(&schema["subject"]),
         };
@@ -218,7 +222,8 @@ impl RegistryClient {
         };
         let Some(body) = self.get(&join(&base, segments, None)?, is_not_found).await? else { return Ok(None) };
 
-        let listed = self.get(&join(&base, &[segments, &path(["references"])].concat(), None)?, |_| false).await?;
+        let references_url = join(&base, &[segments, &path(["references"])].concat(), None)?;
+        let listed = self.get(&references_url, |_| false).await?;
         let references = references(&serde_json::from_slice(&listed.unwrap_or_default())?, |reference| {
             let group = reference["groupId"].as_str().unwrap_or("default");
             let [artifact, version] = ["artifactId", "version"].map(|key| plain(&reference[key]));
@@ -283,8 +288,8 @@ fn join(base: &Url, segments: &[String], query: Option<&(&str, String)>) -> anyh
 
 /// The `:.staging:` of the subject `:.staging:orders-value`.
 fn context_of(subject: &str) -> Option<&str> {
-    // The 3 adds the leading `:.` and the closing `:`.
-    Some(&subject[..subject.strip_prefix(":.")?.find(':')? + 3])
+    let (_context_name, unqualified) = subject.strip_prefix(":.")?.split_once(':')?;
+    subject.strip_suffix(unqualified)
 }
 
 fn path<const N: usize>(segments: [&str; N]) -> Vec<String> {

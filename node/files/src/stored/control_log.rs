@@ -108,6 +108,7 @@ async fn list_entries(store: &dyn ObjectStore) -> Result<BTreeMap<ControlIndex, 
         let before = ControlIndex(index.0.saturating_sub(1));
         let predecessor = entries.entry(before).or_default();
         predecessor.keys.insert(ObjectKey::Control(before));
+        // Entry 0 has no decision.
         if before.0 > 0 {
             predecessor.keys.insert(ObjectKey::Decision(before));
         }

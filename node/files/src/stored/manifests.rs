@@ -1,7 +1,8 @@
 //! Reads the manifests of ranges from the object store. A manifest names a range's owner, snapshot and log positions.
 //!
 //! An idle range does not rewrite its manifest. The range's owner records the newer positions in its *lease*, the
-//! object by which it keeps the right to write. So the leases are read too and merged in (PROTOCOLS C5).
+//! object by which it keeps the right to write. So the leases are read too and merged in (rule R5 of protocol C in
+//! `docs/internals/protocols.md`).
 
 use std::collections::BTreeSet;
 
@@ -24,6 +25,7 @@ pub async fn read_manifests(store: &dyn ObjectStore, ranges: &[RangeId]) -> Resu
     let leases: Vec<Lease> = read(store, owners.iter().copied().map(ObjectKey::Lease).collect(), &mut stored).await?;
 
     stored.without_lease = owners;
+    // A lease's `record` has the positions of its holder's idle ranges, and `raise` advances a manifest to them.
     for Lease { holder, record, .. } in leases {
         stored.without_lease.remove(&holder);
         // If the lease refers to a later version of a manifest than the one that was read, read that manifest again.
@@ -47,12 +49,15 @@ pub async fn read_latest_manifests(
     let mut stored = read_manifests(store, ranges).await?;
 
     let keys = stored.readable.keys().copied().map(ObjectKey::Manifest).collect();
-    let mut again: Vec<Manifest> = read(store, keys, &mut stored).await?;
-    // `epoch` and `nonce` identify a version. An unchanged manifest keeps the positions merged from the lease.
-    again.retain(|now| {
-        stored.readable.get(&now.range).is_some_and(|was| (was.epoch, was.nonce) != (now.epoch, now.nonce))
-    });
-    stored.readable.extend(again.into_iter().map(|manifest| (manifest.range, manifest)));
+    let reread: Vec<Manifest> = read(store, keys, &mut stored).await?;
+    for latest in reread {
+        // `epoch` and `nonce` identify a version. An unchanged manifest keeps the positions merged from the lease.
+        if let Some(earlier) = stored.readable.get_mut(&latest.range)
+            && (earlier.epoch, earlier.nonce) != (latest.epoch, latest.nonce)
+        {
+            *earlier = latest;
+        }
+    }
     Ok(stored)
 }
 

@@ -30,8 +30,11 @@ impl CellState {
             (Self::Quoted, b'"') => (Self::Closed, true),
             (Self::Quoted, _) | (Self::Start, b'"') => (Self::Quoted, true),
             _ if byte == separator || matches!(byte, b'\r' | b'\n') => (Self::Start, true),
+            // A doubled quote, which only standard CSV has.
             (Self::Closed, b'"') => (Self::Quoted, !has_escapes),
-            _ => (Self::Unquoted, self != Self::Closed && byte != b'"'),
+            // Text after a closing quote, or a quote in an unquoted cell.
+            (Self::Closed, _) | (_, b'"') => (Self::Unquoted, false),
+            _ => (Self::Unquoted, true),
         }
     }
 }
@@ -68,13 +71,19 @@ impl DialectTrial {
         (ends_row && self.is_malformed).then_some(true)
     }
 
-    /// The verdict at the end of the text or of the lookahead. Without an escaped quote, both dialects fit and the
-    /// result is `None`. With one, Spark's dialect wins if it fits and standard CSV is left with an open quote.
+    /// The verdict at the end of the text (`has_ended`) or of the lookahead; `None` if both dialects fit.
     fn finish(&mut self, has_ended: bool) -> Option<bool> {
         // The last row may lack its line end.
-        let verdict = if has_ended { self.take(b'\n') } else { None };
+        if has_ended && let Some(verdict) = self.take(b'\n') {
+            return Some(verdict);
+        }
+        if !self.has_escaped_quote {
+            return None;
+        }
+
         let fits_spark = !has_ended || self.spark == CellState::Start;
-        verdict.or(self.has_escaped_quote.then_some(fits_spark && self.standard == CellState::Quoted))
+        let standard_has_open_quote = self.standard == CellState::Quoted;
+        Some(fits_spark && standard_has_open_quote)
     }
 }
 
@@ -111,7 +120,8 @@ impl<R: BufRead> StandardQuotes<R> {
 
         // Without a quote or a backslash, the last byte alone gives the state.
         let is_plain = !available.contains(&b'"') && !available.contains(&b'\\');
-        for (at, byte) in available.iter().enumerate().skip(if is_plain { count.saturating_sub(1) } else { 0 }) {
+        let skipped = if is_plain { count.saturating_sub(1) } else { 0 };
+        for (at, byte) in available.iter().enumerate().skip(skipped) {
             if self.state == CellState::Quoted && *byte == b'\\' {
                 count = at;
                 break;
@@ -144,8 +154,9 @@ impl<R: BufRead> StandardQuotes<R> {
 
         let verdict = verdict.or_else(|| trial.finish(has_ended));
         self.is_unclear = verdict.is_none();
-        self.has_escapes = verdict.or(Some(false));
-        self.output = Cursor::new(if verdict == Some(true) { self.rewritten(&ahead) } else { ahead });
+        let has_escapes = verdict.unwrap_or(false);
+        self.has_escapes = Some(has_escapes);
+        self.output = Cursor::new(if has_escapes { self.rewritten(&ahead) } else { ahead });
         Ok(())
     }
 
@@ -161,6 +172,7 @@ impl<R: BufRead> StandardQuotes<R> {
         for byte in piece {
             let (next, _) = self.state.after(*byte, self.separator, true);
             match (self.state, byte) {
+                // Hold back a backslash until the next byte shows what it escapes.
                 _ if next == CellState::Escaped => {}
                 (CellState::Escaped, b'"') => output.extend(b"\"\""),
                 (CellState::Escaped, other) if *other != b'\\' => output.extend([b'\\', *other]),

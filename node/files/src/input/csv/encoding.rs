@@ -13,6 +13,7 @@ const ADVICE: &str = "save the file as \"CSV UTF-8\"";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CsvEncoding {
+    /// Undecided: all rows so far were ASCII.
     Ascii,
     Utf8,
     Windows1252,
@@ -43,6 +44,7 @@ impl CsvEncoding {
 pub(super) fn windows_1252(bytes: &[u8]) -> Option<String> {
     let character = |byte: &u8| match *byte {
         0x80..=0x9F => FROM_0X80.chars().nth(usize::from(byte - 0x80)).filter(|character| *character != ' '),
+        // A control character.
         ..b' ' if !byte.is_ascii_whitespace() => None,
         byte => Some(byte.into()),
     };

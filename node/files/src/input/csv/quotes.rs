@@ -50,15 +50,20 @@ pub(super) fn stray_quote(row: &[u8], separator: u8) -> Option<usize> {
         // Skip the quoted part of the cell. An escaped quote, `""`, is passed as the end of one part and the start of
         // the next.
         while row.get(at) == Some(&b'"') {
-            at += row[at + 1..].iter().position(|byte| *byte == b'"')? + 2;
+            let content_start = at + 1;
+            let closing = content_start + row[content_start..].iter().position(|byte| *byte == b'"')?;
+            at = closing + 1;
         }
 
         let rest = row[at..].split(ends_cell).next()?;
         let quoted = &row[opening..at];
-        if (quoted.iter().any(is_line_end) || quoted.ends_with(b"\\\"")) && !rest.trim_ascii().is_empty() {
+        let may_be_misread = quoted.iter().any(is_line_end) || quoted.ends_with(b"\\\"");
+        let has_text_after_quote = !rest.trim_ascii().is_empty();
+        if may_be_misread && has_text_after_quote {
             return Some(opening);
         }
 
+        // Move past the separator to the next cell.
         at += rest.len() + 1;
         if at >= row.len() {
             return None;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use featuregrid_protocol::time::civil;
 
+/// The patterns of the time of day that may follow a date.
 const CLOCKS: [&str; 5] = ["", " %H:%M", " %H:%M:%S%.f", " %I:%M %p", " %I:%M:%S%.f %p"];
 /// Patterns with English month names, in which the order of day and month is unambiguous.
 const NAMED_DATES: [&str; 5] = ["%d %b %Y", "%d-%b-%Y", "%b %d, %Y", "%d %B %Y", "%B %d, %Y"];
@@ -12,38 +13,46 @@ const NAMED_DATES: [&str; 5] = ["%d %b %Y", "%d-%b-%Y", "%b %d, %Y", "%d %B %Y",
 /// is already in ISO 8601.
 pub(super) fn read(cell: &str, is_day_first: bool) -> Option<Cow<'_, str>> {
     let text = cell.trim();
-    // Skip ISO 8601, unless its hour has only one digit, as in `2026-03-05 9:00`, where byte 12 is the colon.
-    if text.as_bytes().get(4) == Some(&b'-') && text.as_bytes().get(12) != Some(&b':') {
+    // Skip ISO 8601, unless its hour has only one digit, as in `2026-03-05 9:00`.
+    let starts_like_iso = text.as_bytes().get(4) == Some(&b'-');
+    let has_one_digit_hour = text.as_bytes().get(12) == Some(&b':');
+    if starts_like_iso && !has_one_digit_hour {
         return None;
     }
 
-    // The parser would take `19` for a year of the first century.
-    let has_year = || text.split(|c: char| !c.is_ascii_digit()).any(|number| number.len() == 4);
-    if text.bytes().take(6).any(|byte| byte.is_ascii_alphabetic()) && has_year() {
-        return NAMED_DATES.iter().find_map(|date| with_any_clock(text, date));
+    let has_month_name = text.bytes().take(6).any(|byte| byte.is_ascii_alphabetic());
+    // The year needs four digits, because the parser would take `19` for a year of the first century.
+    let has_full_year = || text.split(|c: char| !c.is_ascii_digit()).any(|number| number.len() == 4);
+    if has_month_name && has_full_year() {
+        return NAMED_DATES.iter().find_map(|date_pattern| with_any_clock(text, date_pattern));
     }
 
     let (date, clock) = text.split_at(text.find(' ').unwrap_or(text.len()));
     let separator = date.chars().find(|character| matches!(character, '/' | '.' | '-'))?;
     let [first, second, third] = date.split(separator).collect::<Vec<_>>()[..] else { return None };
-    // A year of two digits may be a birthday of another century, unless it has a time of day. With hyphens, the year
-    // could also come first.
+    // A two-digit year is accepted only with a time of day, because a bare date may be a birthday in another century.
+    // With hyphens it is never accepted, because the year could also come first.
     let ends_with_short_year = third.len() == 2 && !clock.is_empty() && separator != '-';
-    let (year, month, day) = match (first.len(), third.len()) {
-        (4, _) => (first, second, third),
-        (_, digits) if digits != 4 && !ends_with_short_year => return None,
+    let ends_with_year = third.len() == 4 || ends_with_short_year;
+    let (year, month, day) = if first.len() == 4 {
+        (first, second, third)
+    } else if !ends_with_year {
+        return None;
+    } else if is_day_first || separator == '.' {
         // Dots are always written with the day first.
-        _ if is_day_first || separator == '.' => (third, second, first),
-        _ => (third, first, second),
+        (third, second, first)
+    } else {
+        (third, first, second)
     };
 
-    let text = format!("{year}-{month}-{day}{clock}");
-    let date = if year.len() == 2 { "%y-%m-%d" } else { "%Y-%m-%d" };
-    with_any_clock(&text, date)
+    let reordered = format!("{year}-{month}-{day}{clock}");
+    let date_pattern = if year.len() == 2 { "%y-%m-%d" } else { "%Y-%m-%d" };
+    with_any_clock(&reordered, date_pattern)
 }
 
-fn with_any_clock(text: &str, date: &str) -> Option<Cow<'static, str>> {
-    let time = CLOCKS.iter().find_map(|clock| civil::parse_pattern(text, &[date, clock].concat(), Some("UTC")))?;
+fn with_any_clock(text: &str, date_pattern: &str) -> Option<Cow<'static, str>> {
+    let time =
+        CLOCKS.iter().find_map(|clock| civil::parse_pattern(text, &[date_pattern, clock].concat(), Some("UTC")))?;
     Some(time.to_string().trim_end_matches('Z').to_owned().into())
 }
 

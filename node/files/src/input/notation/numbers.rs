@@ -20,16 +20,19 @@ pub(super) fn read(cell: &str, mark: char) -> Option<Cow<'_, str>> {
     }
 
     // A number that is already in standard notation is not copied.
-    if is_digits(whole) && (mark == '.' || whole == digits) {
+    let has_no_mark = whole == digits;
+    if is_digits(whole) && (mark == '.' || has_no_mark) {
         return Some(cell.into());
     }
 
     let point = if fraction.is_empty() { "" } else { "." };
     let whole = if is_digits(whole) { whole.to_owned() } else { ungrouped(whole)? };
+    // `0>1` writes an empty whole part as `0`.
     Some(format!("{sign}{whole:0>1}{point}{fraction}{exponent}").into())
 }
 
-/// Removes valid thousands separators. Groups have three digits; in Indian notation, all but the last have two.
+/// Removes valid thousands separators. Groups have three digits (`1,234,567`); in Indian notation, all but the last
+/// have two (`12,34,567`).
 fn ungrouped(whole: &str) -> Option<String> {
     let separator = whole.chars().find(|character| GROUP_SEPARATORS.contains(character))?;
     let groups: Vec<&str> = whole.split(separator).collect();

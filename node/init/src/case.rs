@@ -41,8 +41,8 @@ pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<Str
         let mut rows: Vec<_> = complete[first..].iter().filter(|row| row.keys == *keys).take(count).collect();
         rows.sort_by_key(|row| row.time);
 
-        let after = |time: Timestamp| (time.floor(Span::seconds(1)) + Span::seconds(1)).to_string();
-        let as_of = rows.last().and_then(|row| row.time).map_or_else(|| TABLE_READ_TIME.to_owned(), after);
+        let next_whole_second = |time: Timestamp| (time.floor(Span::seconds(1)) + Span::seconds(1)).to_string();
+        let as_of = rows.last().and_then(|row| row.time).map_or_else(|| TABLE_READ_TIME.to_owned(), next_whole_second);
         let records: Vec<_> = rows.iter().map(|row| format!("        - {}", record(source, row.number))).collect();
         format!(
             "# The records are from the sample. `featuregrid test --update` rewrites the expected values.
@@ -74,9 +74,12 @@ fn complete_row(source: &InferredSource, number: usize) -> Option<CompleteRow> {
         Some(time) => Some(time.notation.read(time.column.sampled.values.get(number)?)?),
         None => None,
     };
-    let keys = key_fields(source)
-        .map(|key| Some(NestedValue { path: vec![&key.name], ..value(source, &key.column, number)? }));
-    Some(CompleteRow { number, time, keys: nest(&keys.collect::<Option<Vec<_>>>()?, 0) })
+    let mut keys = Vec::new();
+    for key in key_fields(source) {
+        let cell = value(source, &key.column, number)?;
+        keys.push(NestedValue { path: vec![&key.name], text: cell.text });
+    }
+    Some(CompleteRow { number, time, keys: nest(&keys, 0) })
 }
 
 /// One row of the sample as a YAML map.
@@ -103,12 +106,14 @@ fn record(source: &InferredSource, row: usize) -> String {
 fn value<'c>(source: &InferredSource, column: &'c TypedColumn, row: usize) -> Option<NestedValue<'c>> {
     let value = column.sampled.values.get(row)?;
     let written = text(value).filter(|text| !text.is_empty() && !source.nulls.contains(&&**text))?;
+    // Booleans and numbers are written without quotes.
     let is_plain = match value {
         DecodedField::Bool(_) => true,
         DecodedField::Text(_) if column.of == ColumnType::Text => false,
         _ => is_number(&written),
     };
 
+    // In a case file, `$key` and `$timestamp` set the record's key and log timestamp.
     let steps = column.sampled.path.iter().map(String::as_str);
     let path = match column.sampled.from {
         RecordPart::Key => ["$key"].into_iter().chain(steps).collect(),

@@ -76,8 +76,8 @@ impl CommentedLines {
 
 pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> InferredDefinitions {
     let keys: Vec<&InferredField> = source.fields.iter().filter(|field| field.is_key).collect();
-    let entity = keys.iter().map(|key| entity_name(key, name)).collect::<Vec<_>>().join("_");
-    let entity = identifier(&entity).unwrap_or_else(|| "entity".to_owned());
+    let entity_words = keys.iter().map(|key| entity_name(key, name)).collect::<Vec<_>>().join("_");
+    let entity = identifier(&entity_words).unwrap_or_else(|| "entity".to_owned());
     // Only a table has no event time. A table is read directly, and so gets no feature view.
     let time = source.kind.time();
     let view =
@@ -95,28 +95,7 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
     let join_keys: Vec<String> = keys.iter().map(|key| scalar(&key.name)).collect();
     lines.add(format!("  {}: {{ join_keys: [{}] }}", scalar(&entity), join_keys.join(", ")));
 
-    lines.add(if time.is_some() { "sources:" } else { "tables:" });
-    lines.add(format!("  {}:", scalar(name)));
-    if time.is_none() {
-        lines.add(format!("    entity: {}", scalar(&entity)));
-    }
-    lines.add_commented(
-        format!("    kafka: {{ topic: {} }}", scalar(topic)),
-        "without --brokers, a local log replaces the topic",
-    );
-    lines
-        .add_commented(format!("    format: {}", source.format), "of the topic; files are recognized by their content");
-    if time.is_some() {
-        // The newer version of the rules for reading values, which the inference has assumed.
-        lines.add("    reading: 2");
-    }
-    if source.kind.has_row_key() {
-        let row_key: Vec<String> =
-            source.fields.iter().filter(|field| field.is_row_key).map(|field| scalar(&field.name)).collect();
-        lines
-            .add_commented(format!("    row_key: [{}]", row_key.join(", ")), "a record replaces the row with this key");
-    }
-
+    write_source_settings(source, name, topic, &entity, &mut lines);
     write_fields(source, &mut lines, &mut warnings);
     if let Some(op) = source.kind.op() {
         lines.add_commented(format!("      op: {}", names::path(op)), "Debezium's operation");
@@ -146,19 +125,6 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
         (key.name.clone(), value.unwrap_or_default().into_owned())
     };
 
-    // A spine needs the keys and the time in top-level columns that can be read without further settings.
-    let is_column = |column: &SampledColumn| column.from == RecordPart::Payload && column.path.len() == 1;
-    let has_keys =
-        keys.iter().all(|key| is_column(&key.column.sampled) && are_alike(&key.name, &key.column.sampled.path[0]));
-    let as_of_column = time.filter(|time| {
-        let rules = &time.notation.rules;
-        let is_plain = rules.pattern.is_none() && !matches!(rules.unit, Some(TimeUnit::Days | TimeUnit::Excel));
-        let is_in_every_row = time.present == source.rows;
-        let has_usable_time = is_plain && is_in_every_row && is_column(&time.column.sampled);
-        // In a file of log records, the values are inside the payloads.
-        has_keys && has_usable_time && !source.has_records
-    });
-
     InferredDefinitions {
         text: lines.finish(),
         records: source.rows,
@@ -172,10 +138,56 @@ pub(crate) fn write(source: &InferredSource, name: &str, topic: &str) -> Inferre
                 KindRoles::ChangingRows { .. } => InferredKind::ChangingRows,
             },
             keys: keys.iter().map(example).collect(),
-            as_of_column: as_of_column.map(|time| time.column.sampled.label()),
+            as_of_column: as_of_column(source, &keys),
         },
         warnings,
     }
+}
+
+/// Begins the definition of the source or the table, up to its fields.
+fn write_source_settings(source: &InferredSource, name: &str, topic: &str, entity: &str, lines: &mut CommentedLines) {
+    let is_table = source.kind.time().is_none();
+    lines.add(if is_table { "tables:" } else { "sources:" });
+    lines.add(format!("  {}:", scalar(name)));
+    if is_table {
+        lines.add(format!("    entity: {}", scalar(entity)));
+    }
+    lines.add_commented(
+        format!("    kafka: {{ topic: {} }}", scalar(topic)),
+        "without --brokers, a local log replaces the topic",
+    );
+    lines
+        .add_commented(format!("    format: {}", source.format), "of the topic; files are recognized by their content");
+    if !is_table {
+        // The newer version of the rules for reading values, which the inference has assumed.
+        lines.add("    reading: 2");
+    }
+    if source.kind.has_row_key() {
+        let row_key: Vec<String> =
+            source.fields.iter().filter(|field| field.is_row_key).map(|field| scalar(&field.name)).collect();
+        lines
+            .add_commented(format!("    row_key: [{}]", row_key.join(", ")), "a record replaces the row with this key");
+    }
+}
+
+/// The column of the event times, if the sampled file can serve as a spine. A spine needs the keys and the time in
+/// top-level columns that can be read without further settings.
+fn as_of_column(source: &InferredSource, keys: &[&InferredField]) -> Option<String> {
+    let time = source.kind.time()?;
+    // In a file of log records, the values are inside the payloads.
+    if source.has_records {
+        return None;
+    }
+
+    let is_top_level = |column: &SampledColumn| column.from == RecordPart::Payload && column.path.len() == 1;
+    let has_keys =
+        keys.iter().all(|key| is_top_level(&key.column.sampled) && are_alike(&key.name, &key.column.sampled.path[0]));
+
+    let rules = &time.notation.rules;
+    let needs_settings = rules.pattern.is_some() || matches!(rules.unit, Some(TimeUnit::Days | TimeUnit::Excel));
+    let is_in_every_row = time.present == source.rows;
+    let has_usable_time = !needs_settings && is_in_every_row && is_top_level(&time.column.sampled);
+    (has_keys && has_usable_time).then(|| time.column.sampled.label())
 }
 
 /// Derives an entity name from a key: `user` from `user_id`. For a bare `id` or `key`, uses the last word of the
@@ -211,7 +223,6 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
     let comment = (!left_out.is_empty()).then(|| format!("without the lists and bytes of {}", left_out.join(", ")));
     lines.add_commented("    fields:", comment.unwrap_or_default());
     for InferredField { name, column, is_key, is_row_key } in &source.fields {
-        let is_key = *is_key || *is_row_key;
         let line = format!("      {}: {{ {}, {} }}", scalar(name), place(&column.sampled), column.settings(is_table));
         lines.add_commented(line, column.describe(source.expected_rows(), &source.nulls));
 
@@ -221,13 +232,19 @@ fn write_fields(source: &InferredSource, lines: &mut CommentedLines, warnings: &
                 column.sampled.label()
             ));
         }
-        if let Some(amount) = column.number_with_symbol().filter(|_| !is_key) {
+
+        // The remaining warnings do not apply to keys.
+        if *is_key || *is_row_key {
+            continue;
+        }
+        if let Some(amount) = column.number_with_symbol() {
             warnings.push(format!("`{}` is text, because {amount:.40?} has a symbol beside its number; to compute with it, export the column as plain numbers", column.sampled.label()));
-        } else if let Some(stray) = column.stray_text().filter(|_| !is_key) {
+        } else if let Some(stray) = column.stray_text() {
             warnings.push(format!("`{}` is text, because {stray:.40?} is no number; correct the value or add it to `nulls`, and change the type", column.sampled.label()));
         }
-        let as_null = column.sampled.null_spellings().find(|null| source.nulls.contains(null));
-        if let Some(null) = as_null.filter(|_| column.of == ColumnType::Text && !is_key) {
+        if column.of == ColumnType::Text
+            && let Some(null) = column.sampled.null_spellings().find(|null| source.nulls.contains(null))
+        {
             warnings.push(format!(
                 "the text {null} of `{}` is null, as in other columns; if it is a value, add `nulls: []` to the field",
                 column.sampled.label()
@@ -275,8 +292,13 @@ pub(crate) fn required_skew(source: &InferredSource) -> Option<(Span, String)> {
 fn limit_for(observed: Span, default: Span) -> Option<Span> {
     const DAY: i64 = 86_400;
     let seconds = 2 * whole_seconds(observed).0 / Span::seconds(1).0;
-    let round = [300, 900, 3600, 6 * 3600].into_iter().find(|limit| *limit >= seconds);
-    (Span::seconds(seconds) > default).then(|| Span::seconds(round.unwrap_or((seconds + DAY - 1) / DAY * DAY)))
+    if Span::seconds(seconds) <= default {
+        return None;
+    }
+
+    let short_limit = [300, 900, 3600, 6 * 3600].into_iter().find(|limit| *limit >= seconds);
+    let days_rounded_up = (seconds + DAY - 1) / DAY;
+    Some(Span::seconds(short_limit.unwrap_or(days_rounded_up * DAY)))
 }
 
 /// Rounds up to whole seconds.

@@ -157,7 +157,8 @@ impl FileSampler<'_> {
             Err(error) => error,
         };
 
-        // Assume each notation in turn, to find out whether the numbers, the dates or both are ambiguous.
+        // Find out whether the numbers, the dates or both are ambiguous. With an assumed date order, a remaining error
+        // is about the numbers, and vice versa.
         let mark = Some(DecimalMark::Point);
         let order = Some(DateOrder::DayFirst);
         let (columns, questions) = match (read(None, order), read(mark, None)) {
@@ -187,20 +188,10 @@ impl FileSampler<'_> {
 
     fn add_row(&mut self, file: &InputFile, cells: NamedCells<'_>) -> anyhow::Result<()> {
         // The first row decides whether all rows are log records.
-        if !self.records.is_empty() || (self.events.rows() == 0 && is_log_record(&cells)) {
-            let mut record = FileRecord::default();
-            for (name, cell) in cells {
-                // kcat prints the log timestamp as `ts`.
-                let name = if name == "ts" && record.log_timestamp.is_none() && matches!(cell, TableCell::Int(_)) {
-                    "log_timestamp"
-                } else {
-                    name
-                };
-                if let Some(column) = log_column(name).filter(|column| *column != LogColumn::Headers) {
-                    record.set(column, cell)?;
-                }
-            }
-            self.records.push(SampledRecord::of_file(record));
+        let is_first_row = self.records.is_empty() && self.events.rows() == 0;
+        let has_log_records = if is_first_row { is_log_record(&cells) } else { !self.records.is_empty() };
+        if has_log_records {
+            self.records.push(log_record(cells)?);
             return Ok(());
         }
 
@@ -218,6 +209,22 @@ impl FileSampler<'_> {
         }
         Ok(())
     }
+}
+
+/// Reads a row as a log record. Headers and unknown columns are ignored.
+fn log_record(cells: NamedCells<'_>) -> anyhow::Result<SampledRecord> {
+    let mut record = FileRecord::default();
+    for (name, cell) in cells {
+        // kcat prints the log timestamp as `ts`.
+        let is_kcat_timestamp = name == "ts" && record.log_timestamp.is_none() && matches!(cell, TableCell::Int(_));
+        let standard_name = if is_kcat_timestamp { "log_timestamp" } else { name };
+        if let Some(column) = log_column(standard_name)
+            && column != LogColumn::Headers
+        {
+            record.set(column, cell)?;
+        }
+    }
+    Ok(SampledRecord::of_file(record))
 }
 
 fn log_column(name: &str) -> Option<LogColumn> {

@@ -60,6 +60,7 @@ pub struct InferenceOptions {
 /// The input is empty or damaged, or the user must choose its key, time or notation.
 pub fn from_file(path: &Path, options: &InferenceOptions) -> anyhow::Result<InferredDefinitions> {
     let sample = files::read(path, options)?;
+    // The default name is the file name without extensions. A path such as `.` has a name only in its absolute form.
     let absolute = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let file = path.file_name().or(absolute.file_name()).unwrap_or_default().to_string_lossy();
     let name = options.name.as_deref().or(file.split('.').find(|part| !part.is_empty())).unwrap_or_default();

@@ -30,9 +30,15 @@ pub(crate) fn identifier(text: &str) -> Option<String> {
 pub(crate) fn last_word(name: &str) -> String {
     let word = name.rsplit(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default();
     // In camel case, the last word begins at the last capital that follows a lower-case character.
-    let pairs = word.char_indices().skip(1).zip(word.chars());
-    let start = pairs.filter(|((_, c), before)| c.is_uppercase() && before.is_lowercase()).last();
-    word[start.map_or(0, |((at, _), _)| at)..].to_lowercase()
+    let mut start = 0;
+    let mut follows_lowercase = false;
+    for (at, character) in word.char_indices() {
+        if follows_lowercase && character.is_uppercase() {
+            start = at;
+        }
+        follows_lowercase = character.is_lowercase();
+    }
+    word[start..].to_lowercase()
 }
 
 /// Writes a YAML string. The text is quoted unless every YAML parser would read it literally.

@@ -66,13 +66,14 @@ impl SampledRecord {
         if let Some(time) = self.timestamp {
             sample.put(RecordPart::Record, &["timestamp".to_owned()], time_value(time));
         }
-        match self.key.as_deref().map(|key| (json_object(key), str::from_utf8(key))) {
-            Some((Some(json), _)) => sample.put_cell(RecordPart::Key, &[], TableCell::Nested(json.into())),
-            // A leading zero byte marks a binary key with a schema id.
-            Some((None, Ok(text))) if !text.starts_with('\0') => {
-                sample.put_cell(RecordPart::Key, &[], TableCell::Text(text.into()))
-            }
-            _ => {}
+
+        let Some(key) = self.key.as_deref() else { return };
+        // A leading zero byte marks a binary key with a schema id.
+        let has_schema_id = key.starts_with(&[0]);
+        if let Some(json) = json_object(key) {
+            sample.put_cell(RecordPart::Key, &[], TableCell::Nested(json.into()));
+        } else if !has_schema_id && let Ok(text) = str::from_utf8(key) {
+            sample.put_cell(RecordPart::Key, &[], TableCell::Text(text.into()));
         }
     }
 }
@@ -130,21 +131,8 @@ fn decode(
     options: &InferenceOptions,
     sample: &mut EventSample,
 ) -> anyhow::Result<()> {
-    // Collect the schemas that the records refer to by id, unless the user has supplied one. The format is not known
-    // yet, but an Avro decoder finds the ids of Protobuf records too.
     let mut registry = OfflineSchemas::new(None, options.registry.clone());
-    let mut decoder = trial_decoder(topic, "avro", &[])?;
-    let mut found: Vec<(RecordPart, Arc<ParsedSchema>)> = Vec::new();
-    for record in records.iter().filter(|_| options.schema.is_none()) {
-        decoder.schemas().load(&record.probe(0), |needed| {
-            ensure!(options.registry.is_some(), "its records have schema ids; add `--schema-registry URL`");
-            let part = if needed.subject.is_key { RecordPart::Key } else { RecordPart::Payload };
-            let schema = registry.get(needed)?;
-            found.push((part, Arc::clone(&schema)));
-            anyhow::Ok(schema)
-        })?;
-    }
-
+    let found = registered_schemas(records, topic, options, &mut registry)?;
     sample.format = match (found.first().map(|(_, schema)| &**schema), &options.schema) {
         (Some(ParsedSchema::Avro(_)), _) => "avro".to_owned(),
         (Some(ParsedSchema::Protobuf(_)), _) => "protobuf".to_owned(),
@@ -188,6 +176,32 @@ fn decode(
     Ok(())
 }
 
+/// The schemas that the keys and payloads refer to by id; none if the user has supplied a schema.
+fn registered_schemas(
+    records: &[&SampledRecord],
+    topic: &str,
+    options: &InferenceOptions,
+    registry: &mut OfflineSchemas,
+) -> anyhow::Result<Vec<(RecordPart, Arc<ParsedSchema>)>> {
+    // The format is not known yet, but an Avro decoder finds the ids of Protobuf records too.
+    let mut decoder = trial_decoder(topic, "avro", &[])?;
+    if options.schema.is_some() {
+        return Ok(Vec::new());
+    }
+
+    let mut found = Vec::new();
+    for record in records {
+        decoder.schemas().load(&record.probe(0), |needed| {
+            ensure!(options.registry.is_some(), "its records have schema ids; add `--schema-registry URL`");
+            let part = if needed.subject.is_key { RecordPart::Key } else { RecordPart::Payload };
+            let schema = registry.get(needed)?;
+            found.push((part, Arc::clone(&schema)));
+            anyhow::Ok(schema)
+        })?;
+    }
+    Ok(found)
+}
+
 /// The `format` setting for text payloads: CSV if some delimiter splits most of them into several cells, and otherwise
 /// plain text.
 fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> anyhow::Result<String> {
@@ -212,8 +226,9 @@ fn textual_format(records: &[&SampledRecord], options: &InferenceOptions) -> any
         };
         let mut widths: Vec<usize> = texts.iter().map(cells).collect();
         widths.sort_unstable();
-        let usual = widths[widths.len() / 2];
-        (usual > 1).then(|| (widths.iter().filter(|width| **width == usual).count(), usual, delimiter))
+        let median = widths[widths.len() / 2];
+        let payloads_alike = widths.iter().filter(|width| **width == median).count();
+        (median > 1).then_some((payloads_alike, median, delimiter))
     };
     let Some((_, width, delimiter)) = b",;\t|".iter().copied().filter_map(score).max() else {
         return Ok("text".to_owned());

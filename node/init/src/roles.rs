@@ -21,7 +21,9 @@ use crate::column::{ColumnType, TimeNotation, TypedColumn};
 use crate::names::identifier;
 use crate::sample::{EventSample, SampledColumn};
 
+/// The default of a source's `max_skew`.
 pub(crate) const SKEW_DEFAULT: Span = Span::seconds(300);
+/// The maximum number of fields for which a mean is proposed.
 const MEANS_MAX: usize = 5;
 const AGGREGATES_OR_TABLE: &str = "cannot aggregate these changes of Debezium (for a table, omit `--key` and `--time`)";
 
@@ -120,51 +122,85 @@ impl InferredSource {
     }
 }
 
-pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> anyhow::Result<InferredSource> {
-    let all = std::mem::take(&mut sample.columns);
-    // The paths that have nested columns. A null in place of such an object must not become a field.
-    let parents: BTreeSet<_> = all
-        .iter()
-        .flat_map(|column| (0..column.path.len()).map(|end| (column.from.name(), column.path[..end].to_vec())))
-        .collect();
+/// The envelopes that the sampled records have.
+struct RecordEnvelopes {
+    /// Whether the payload is in Kafka Connect's envelope.
+    is_payload_wrapped: bool,
+    /// Whether the record key is in Kafka Connect's envelope.
+    is_key_wrapped: bool,
+    is_debezium: bool,
+    /// The path at which Debezium's operation would be.
+    op: Vec<String>,
+}
 
-    // Detect the envelopes.
-    let has = |from: RecordPart, path: &[&str]| {
-        all.iter().any(|column| column.from == from && column.path.iter().take(path.len()).eq(path))
-    };
-    let [is_payload_wrapped, is_key_wrapped] =
-        [RecordPart::Payload, RecordPart::Key].map(|from| has(from, &["schema", "type"]) && has(from, &["payload"]));
-    let root = if is_payload_wrapped { vec!["payload"] } else { Vec::new() };
-    let in_root = |name| has(RecordPart::Payload, &[&root[..], &[name]].concat());
-    let is_debezium = in_root("op") && in_root("source") && (in_root("after") || in_root("before"));
-    let op: Vec<String> = root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect();
-    let rowless = all
-        .iter()
-        .find(|column| column.from == RecordPart::Payload && column.path == op)
-        .map_or(0, changes::count_rowless);
+impl RecordEnvelopes {
+    fn detect(columns: &[SampledColumn]) -> Self {
+        let has = |from: RecordPart, path: &[&str]| {
+            columns.iter().any(|column| column.from == from && column.path.iter().take(path.len()).eq(path))
+        };
+        let [is_payload_wrapped, is_key_wrapped] = [RecordPart::Payload, RecordPart::Key]
+            .map(|from| has(from, &["schema", "type"]) && has(from, &["payload"]));
 
-    // Name and type the columns inside the envelopes.
-    let zone = options.notation.zone.as_deref();
-    let mut columns = Vec::new();
-    for sampled in all {
-        let is_wrapped = match sampled.from {
-            RecordPart::Key => is_key_wrapped,
-            RecordPart::Payload => is_payload_wrapped,
+        let root = if is_payload_wrapped { vec!["payload"] } else { Vec::new() };
+        let in_root = |name| has(RecordPart::Payload, &[&root[..], &[name]].concat());
+        let is_debezium = in_root("op") && in_root("source") && (in_root("after") || in_root("before"));
+        let op: Vec<String> = root.iter().chain(&["op"]).map(|&name| name.to_owned()).collect();
+        Self { is_payload_wrapped, is_key_wrapped, is_debezium, op }
+    }
+
+    /// A column's path below Connect's `payload` and Debezium's `after`; `None` for the other columns of an envelope.
+    fn inner_path<'c>(&self, column: &'c SampledColumn) -> Option<&'c [String]> {
+        let is_wrapped = match column.from {
+            RecordPart::Key => self.is_key_wrapped,
+            RecordPart::Payload => self.is_payload_wrapped,
             _ => false,
         };
-        // Only columns below Connect's `payload` and Debezium's `after` are used, and are named without these steps.
-        let mut inner_path = &sampled.path[usize::from(is_wrapped).min(sampled.path.len())..];
-        let mut is_used = !is_wrapped || sampled.path.first().is_some_and(|first| first == "payload");
-        if is_debezium && sampled.from == RecordPart::Payload {
-            is_used &= inner_path.len() > 1 && inner_path[0] == "after";
-            inner_path = inner_path.get(1..).unwrap_or_default();
+
+        let mut path = column.path.as_slice();
+        if is_wrapped {
+            path = match path {
+                [first, rest @ ..] if first == "payload" => rest,
+                _ => return None,
+            };
         }
-        if is_used && !parents.contains(&(sampled.from.name(), sampled.path.clone())) {
+        if self.is_debezium && column.from == RecordPart::Payload {
+            path = match path {
+                [first, rest @ ..] if first == "after" && !rest.is_empty() => rest,
+                _ => return None,
+            };
+        }
+        Some(path)
+    }
+
+    /// The columns inside the envelopes, each with its field name and its inferred type.
+    fn inner_columns(&self, all: Vec<SampledColumn>, zone: Option<&str>) -> Vec<(String, TypedColumn)> {
+        // The paths that have nested columns. A null in place of such an object must not become a field.
+        let parents: BTreeSet<_> = all
+            .iter()
+            .flat_map(|column| (0..column.path.len()).map(|end| (column.from.name(), column.path[..end].to_vec())))
+            .collect();
+
+        let mut columns = Vec::new();
+        for sampled in all {
+            let Some(inner_path) = self.inner_path(&sampled) else { continue };
+            if parents.contains(&(sampled.from.name(), sampled.path.clone())) {
+                continue;
+            }
             // Only a plain record key has an empty path.
             let name = if inner_path.is_empty() { "key".to_owned() } else { inner_path.join("_") };
             columns.push((name, TypedColumn { of: sampled.infer(zone, false), sampled }));
         }
+        columns
     }
+}
+
+pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> anyhow::Result<InferredSource> {
+    let all = std::mem::take(&mut sample.columns);
+    let envelopes = RecordEnvelopes::detect(&all);
+    let op_column = all.iter().find(|column| column.from == RecordPart::Payload && column.path == envelopes.op);
+    let rowless = op_column.map_or(0, changes::count_rowless);
+    let mut columns = envelopes.inner_columns(all, options.notation.zone.as_deref());
+    let RecordEnvelopes { is_debezium, op, .. } = envelopes;
 
     // Choose the kind of source, its time and its join keys. Debezium's record key is the row's primary key. `row_key`
     // and `keys` are indexes into `columns`.
@@ -194,7 +230,6 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
     };
     ensure!(sample.questions.is_empty(), sample.questions.join("\n"));
 
-    let row_key_names: Vec<String> = row_key.iter().map(|at| columns[*at].0.clone()).collect();
     let mut source = InferredSource {
         kind,
         format: std::mem::take(&mut sample.format),
@@ -205,28 +240,35 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         left_out: Vec::new(),
         warnings: sample.warnings,
     };
-
-    // Add the fields, beginning with the join keys in their order.
-    let mut columns: Vec<_> =
-        columns.into_iter().enumerate().map(|(at, column)| (keys.iter().position(|key| *key == at), column)).collect();
-    columns.sort_by_key(|(key, _)| key.unwrap_or(usize::MAX));
-    for (key, (name, column)) in columns {
-        let SampledColumn { from, path, .. } = &column.sampled;
-        let is_row_key = is_debezium && *from == RecordPart::Key;
-        // For events, `take_time` has already removed the time column. The payload's copies of the row key get no
-        // field.
-        let is_time = is_debezium && source.kind.time().is_some_and(|time| time.column.sampled.path == *path);
-        let is_plain_field = *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name);
-        if key.is_some() || is_row_key || is_plain_field {
-            source.add(InferredField { name, column, is_key: key.is_some(), is_row_key });
-        }
-    }
-    // Remove duplicates, and restore the usual order.
-    source.nulls = NULL_SPELLINGS.into_iter().filter(|null| source.nulls.contains(null)).collect();
+    source.add_fields(columns, &keys, &row_key);
     Ok(source)
 }
 
 impl InferredSource {
+    /// Adds the fields, beginning with the join keys in their order. `keys` and `row_key` are indexes into `columns`.
+    fn add_fields(&mut self, columns: Vec<(String, TypedColumn)>, keys: &[usize], row_key: &[usize]) {
+        let is_debezium = self.kind.op().is_some();
+        let row_key_names: Vec<String> = row_key.iter().map(|at| columns[*at].0.clone()).collect();
+        let mut numbered: Vec<_> = columns.into_iter().enumerate().collect();
+        numbered.sort_by_key(|(at, _)| keys.iter().position(|key| key == at).unwrap_or(usize::MAX));
+
+        for (at, (name, column)) in numbered {
+            let SampledColumn { from, path, .. } = &column.sampled;
+            let is_key = keys.contains(&at);
+            let is_row_key = row_key.contains(&at);
+            // For events, `take_time` has already removed the time column.
+            let is_time = is_debezium && self.kind.time().is_some_and(|time| time.column.sampled.path == *path);
+            // The payload's copies of the row key get no field.
+            let is_plain_field = *from == RecordPart::Payload && !is_time && !row_key_names.contains(&name);
+            if is_key || is_row_key || is_plain_field {
+                self.add(InferredField { name, column, is_key, is_row_key });
+            }
+        }
+
+        // Remove duplicate null spellings, and restore their usual order.
+        self.nulls = NULL_SPELLINGS.into_iter().filter(|null| self.nulls.contains(null)).collect();
+    }
+
     fn add(&mut self, InferredField { name, mut column, is_key, is_row_key }: InferredField) {
         if column.of == ColumnType::Unsupported {
             self.left_out.push(column.sampled.label());
@@ -238,23 +280,24 @@ impl InferredSource {
             self.nulls.extend(column.sampled.null_spellings());
         }
         // A key is either an integer (no decimal places, and at most `SCALE_MAX` digits) or text.
-        if (is_key || is_row_key) && !matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into()) {
+        let is_integer = matches!(column.of, ColumnType::Number(whole, 0) if whole <= SCALE_MAX.into());
+        if (is_key || is_row_key) && !is_integer {
             column.of = ColumnType::Text;
         }
 
         let base = identifier(&name).unwrap_or_else(|| format!("column_{}", self.fields.len() + 1));
-        let is_taken = |name: &String| {
-            self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name))
-                || (name == "op" && self.kind.op().is_some())
+        let is_taken = |candidate: &String| {
+            self.fields.iter().any(|field| field.name.eq_ignore_ascii_case(candidate))
+                || (candidate == "op" && self.kind.op().is_some())
         };
-        let mut name = base.clone();
+        let mut unique_name = base.clone();
         for number in 2.. {
-            if !is_taken(&name) {
+            if !is_taken(&unique_name) {
                 break;
             }
-            name = format!("{base}_{number}");
+            unique_name = format!("{base}_{number}");
         }
-        self.fields.push(InferredField { name, column, is_key, is_row_key });
+        self.fields.push(InferredField { name: unique_name, column, is_key, is_row_key });
     }
 }
 
@@ -384,15 +427,15 @@ fn read_time(
         notation,
         column: TypedColumn { sampled, of },
     };
-    let mut newest: BTreeMap<u32, Timestamp> = BTreeMap::new();
+    let mut newest_by_partition: BTreeMap<u32, Timestamp> = BTreeMap::new();
     for (row, value) in time.column.sampled.values.iter().enumerate() {
         let Some(event_time) = time.notation.read(value) else { continue };
         time.present += 1;
-        let before = newest.entry(sample.partitions[row]).or_insert(event_time);
-        *before = event_time.max(*before);
+        let newest_so_far = newest_by_partition.entry(sample.partitions[row]).or_insert(event_time);
+        *newest_so_far = event_time.max(*newest_so_far);
         // Disorder means something only if the rows are in arrival order.
         if sample.is_log {
-            time.disorder = time.disorder.max(*before - event_time);
+            time.disorder = time.disorder.max(*newest_so_far - event_time);
         }
 
         let Some(log_timestamps) = &log_timestamps else { continue };

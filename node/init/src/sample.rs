@@ -41,6 +41,7 @@ impl ConnectType {
 pub(crate) struct EventSample {
     /// The columns in order of first appearance.
     pub(crate) columns: Vec<SampledColumn>,
+    /// The index in `columns`, by the name of the record part and the path.
     by_path: BTreeMap<(&'static str, Vec<String>), usize>,
     /// The partition of each row. Pushing an entry starts a new row.
     pub(crate) partitions: Vec<u32>,
@@ -108,6 +109,7 @@ impl EventSample {
                     }
                     return;
                 }
+                // A list, or an object that is nested too deeply.
                 None => DecodedField::COMPOSITE,
             },
             TableCell::Null => DecodedField::Null,

@@ -71,13 +71,22 @@ fn add_protobuf(schema: &ProtobufSchema, message: usize, path: &[String], paths:
 /// columns.
 pub(crate) fn add_connect_settings(sample: &mut EventSample, part: RecordPart, json: Option<&[u8]>) {
     let envelope: Value = json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default();
-    let columns = sample.columns.iter_mut().filter(|column| column.from == part);
-    for column in columns.filter(|column| column.path.first().is_some_and(|first| first == "payload")) {
-        let schema = column.path[1..].iter().try_fold(&envelope["schema"], |schema, name| {
-            schema["fields"].as_array()?.iter().find(|field| field["field"] == name.as_str())
-        });
-        column.connect_type = schema.and_then(connect_type);
+    for column in &mut sample.columns {
+        if column.from == part
+            && let [first, inner_path @ ..] = column.path.as_slice()
+            && first == "payload"
+        {
+            column.connect_type = schema_at(&envelope["schema"], inner_path).and_then(connect_type);
+        }
     }
+}
+
+/// The part of a Connect schema that describes the field at `path`.
+fn schema_at<'s>(mut schema: &'s Value, path: &[String]) -> Option<&'s Value> {
+    for name in path {
+        schema = schema["fields"].as_array()?.iter().find(|field| field["field"] == name.as_str())?;
+    }
+    Some(schema)
 }
 
 fn connect_type(schema: &Value) -> Option<ConnectType> {

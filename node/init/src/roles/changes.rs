@@ -39,7 +39,8 @@ pub(super) fn choose(
 ) -> anyhow::Result<Option<RowRoles>> {
     let roles = choose_time(columns, sample, options)
         .and_then(|time| Ok(RowRoles { time, keys: choose_entity(columns, row_key, options)? }));
-    if !options.keys.is_empty() || options.time.is_some() {
+    let is_chosen_by_flag = !options.keys.is_empty() || options.time.is_some();
+    if is_chosen_by_flag {
         return roles.map(Some);
     }
 
@@ -78,10 +79,10 @@ fn choose_entity(
     options: &InferenceOptions,
 ) -> anyhow::Result<Vec<usize>> {
     let keys = if options.keys.is_empty() {
-        let row_key: Vec<_> = row_key.iter().map(|at| &columns[*at].1.sampled).collect();
+        let row_key_columns: Vec<_> = row_key.iter().map(|at| &columns[*at].1.sampled).collect();
         let role = ["key", "--key", "is named like `user_id` and has a value that several rows share"];
         vec![only(columns, role, |name, column| {
-            is_named_like_key(name, column) && is_shared(&column.sampled, &row_key)
+            is_named_like_key(name, column) && is_shared(&column.sampled, &row_key_columns)
         })?]
     } else {
         choose_keys(columns, options)?
@@ -99,5 +100,6 @@ fn is_shared(column: &SampledColumn, row_key: &[&SampledColumn]) -> bool {
         let value = text(value).filter(|written| !written.is_empty() && !NULL_SPELLINGS.contains(&&**written))?;
         Some((value, Vec::from_iter(row_key.iter().map(|part| part.values.get(record).and_then(text)))))
     });
+    // There are more distinct pairs of a value and a row key than distinct values only if a value occurs in two rows.
     BTreeSet::from_iter(pairs).len() > column.distinct(&NULL_SPELLINGS)
 }

@@ -12,6 +12,7 @@ const RETENTION_MIN: Span = Span::seconds(86_400);
 
 /// Logs a warning for each such setting; `described` is in the order of the plan's event sources.
 pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
+    // The topics whose settings cannot be read, by the error.
     let mut unknown: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (source, described) in plan.sources.event_sources().zip(described) {
         let topic = source.topic.as_str();
@@ -45,11 +46,12 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
     let millis = |name: &str| settings.get(name).and_then(|value| value.parse::<i64>().ok());
     let mut all = Vec::new();
 
-    // Kafka 3.6 to 3.9 report both settings.
+    // How far in the future a timestamp may be. Kafka 3.6 to 3.9 report both settings.
     let bound =
         ["message.timestamp.after.max.ms", "message.timestamp.difference.max.ms"].into_iter().filter_map(millis).min();
     let by_producers = settings.get(TIMESTAMP_TYPE).is_none_or(|kind| kind == "CreateTime");
-    if by_producers && bound.is_none_or(|bound| bound == i64::MAX) {
+    let accepts_any_future_time = bound.is_none_or(|bound| bound == i64::MAX);
+    if by_producers && accepts_any_future_time {
         let advice = format!(
             "producers set the timestamps of records (CreateTime), and the topic accepts any future time: a producer with a \
              wrong clock passes the check of max_skew ({}) and makes the records of others late; set \
@@ -60,9 +62,11 @@ fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'
     }
 
     let policy = settings.get("cleanup.policy").map_or("delete", String::as_str);
-    // A negative retention is unlimited.
-    let retention = millis("retention.ms").filter(|retention| *retention >= 0 && policy.contains("delete"));
-    let retention = retention.map(|retention| Span(retention.saturating_mul(1000)));
+    let retention = match millis("retention.ms") {
+        Some(limit @ 0..) if policy.contains("delete") => Some(Span(limit.saturating_mul(1000))),
+        // A negative retention is unlimited, and only the policy `delete` enforces a limit.
+        _ => None,
+    };
     if let Some(retention) = retention.filter(|retention| *retention < RETENTION_MIN) {
         let advice = format!(
             "records are kept for {retention}: a node that restarts needs those since its last snapshot, so partitions halt if the \

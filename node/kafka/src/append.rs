@@ -24,6 +24,7 @@ impl KafkaLog {
         // duplicate records.
         let mut may_be_written = false;
         for (source, name) in self.topics.iter() {
+            // The records of this source, and for each the element of `positions` that receives its result.
             let (of_source, slots): (Vec<_>, Vec<_>) =
                 records.iter().zip(&mut positions).filter(|(record, _)| record.source == source).unzip();
             if of_source.is_empty() {
@@ -48,6 +49,7 @@ impl KafkaLog {
             deliveries.iter().any(|delivery| matches!(delivery, Ok(_) | Err(LogError::Unconfirmed(_))));
 
         let mut positions = Vec::with_capacity(records.len());
+        // A cache, by partition number, for reports without an offset.
         let mut last_offsets = vec![None; partitions.len()];
         for (record, delivery) in outgoing.iter().zip(deliveries) {
             let number = record.partition as usize;

@@ -163,6 +163,8 @@ impl Drop for MessageBatch<'_> {
     }
 }
 
+/// Returns a message's topic, its partition and its content. `following` is the next message of the batch.
+///
 /// # Safety
 /// The pointer leads to a message that lives as long as the result is used.
 unsafe fn read<'a>(
@@ -243,8 +245,13 @@ impl RawHeaders<'_> {
 
 impl LazyHeaders for RawHeaders<'_> {
     fn for_each<'h>(&'h self, visit: &mut dyn FnMut(&'h [u8], Option<&'h [u8]>)) {
+        if self.list.is_null() {
+            return;
+        }
+
+        // librdkafka returns an error for the index after the last header.
         let mut index = 0;
-        while !self.list.is_null() {
+        loop {
             let mut name = ptr::null();
             let mut value = ptr::null();
             let mut size = 0;

@@ -147,8 +147,9 @@ impl LogConsumer for KafkaConsumer {
     fn assign_after(&mut self, from: &[(PartitionId, Offset)], last: &LastRecords) -> Result<(), LogError> {
         let wanted: BTreeMap<PartitionId, Offset> = from.iter().copied().collect();
         // A fetch continues only if its partition is still wanted, and at the position that the fetch has reached.
-        let is_interrupted = |partition: &PartitionId, fetch: &mut PartitionFetch| {
-            wanted.get(partition).is_none_or(|next| !fetch.cursor.is_at(*next, last.get(partition).copied()))
+        let is_interrupted = |partition: &PartitionId, fetch: &mut PartitionFetch| match wanted.get(partition) {
+            Some(next) => !fetch.cursor.is_at(*next, last.get(partition).copied()),
+            None => true,
         };
         for (partition, fetch) in self.fetches.extract_if(.., is_interrupted) {
             self.idle_cursors.insert(partition, fetch.cursor);
@@ -158,13 +159,12 @@ impl LogConsumer for KafkaConsumer {
 
         for (partition, next) in wanted {
             self.fetches.entry(partition).or_insert_with(|| {
-                let last = last.get(&partition).copied();
-                let known = self.idle_cursors.remove(&partition).filter(|cursor| cursor.is_at(next, last));
-                PartitionFetch::new(
-                    self.topics.name(partition),
-                    partition,
-                    known.unwrap_or(PartitionCursor::at(next, last)),
-                )
+                let last_record = last.get(&partition).copied();
+                let cursor = match self.idle_cursors.remove(&partition) {
+                    Some(idle) if idle.is_at(next, last_record) => idle,
+                    _ => PartitionCursor::at(next, last_record),
+                };
+                PartitionFetch::new(self.topics.name(partition), partition, cursor)
             });
         }
         self.update_client()
@@ -201,7 +201,8 @@ impl LogConsumer for KafkaConsumer {
 }
 
 impl PollState<'_, '_> {
-    /// Checks the last records of topics without an id, after a time in which they may have been re-created.
+    /// Restarts the fetches of topics without an id, which checks their last records. Called when such a topic may have
+    /// been re-created unnoticed.
     fn verify_unidentified(&mut self) {
         for (partition, fetch) in self.fetches.iter_mut() {
             if !self.identities.contains_key(&partition.source()) {
@@ -245,8 +246,8 @@ impl PollHandler for PollState<'_, '_> {
             // A record that was delivered before is only compared with its earlier fingerprint.
             Ok(message) if (message.offset as Offset) < fetch.cursor.next() => {
                 // Without a topic id, only the timestamp reveals a topic that was re-created and refilled with the same
-                // records. Fingerprints of format level 3 always cover the timestamp, whereas newer ones also have a
-                // checksum without it.
+                // records. Such a topic therefore uses the older fingerprint of format level 3, which always covers the
+                // timestamp.
                 let level = if self.identities.contains_key(&partition.source()) {
                     FormatLevel::NEWEST
                 } else {

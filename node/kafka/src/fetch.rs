@@ -19,7 +19,8 @@ enum Phase {
     Fetching,
     /// A new fetch starts at this time.
     Delayed(Instant),
-    /// The broker has rejected the offset. The partition's bounds are requested to find out why.
+    /// The broker has rejected the offset. The partition's bounds are requested to find out why; `None` until that
+    /// request has started.
     OutOfRange(Option<BoundsRequest>),
     Halted,
 }

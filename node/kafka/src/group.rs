@@ -63,10 +63,10 @@ impl ConsumerGroup {
         let commit = || -> Result<(), KafkaError> {
             let mut offsets = TopicPartitionList::with_capacity(next.0.len());
             let note = format!("snapshot at {}", clock::wall());
-            for (partition, next) in &next.0 {
+            for (partition, offset) in &next.0 {
                 let topic = topics.name(*partition);
                 let number = partition.number() as i32;
-                offsets.add_partition_offset(topic, number, rdkafka::Offset::Offset(*next as i64))?;
+                offsets.add_partition_offset(topic, number, rdkafka::Offset::Offset(*offset as i64))?;
                 if let Some(mut element) = offsets.find_partition(topic, number) {
                     element.set_metadata(&note);
                 }

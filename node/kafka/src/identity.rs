@@ -27,12 +27,12 @@ pub(super) struct TopicIdChange<'t> {
 /// Parses `... Topic NAME changed id from ID to ID`. The first id is logged as a change from the zero id. A change to
 /// the zero id is ignored, because it only means that a broker without topic ids has answered.
 pub(super) fn parse_id_change(line: &str) -> Option<TopicIdChange<'_>> {
-    let (topic, ids) = line.split_once(" changed id from ")?;
-    let (_, topic) = topic.rsplit_once("Topic ")?;
-    let (_, is) = ids.split_once(" to ")?;
-    let bytes = BASE64_STANDARD_NO_PAD.decode(is.trim()).ok()?;
-    let is = TopicId(bytes.try_into().ok()?);
-    (is != TopicId::default()).then_some(TopicIdChange { topic, is })
+    let (head, ids) = line.split_once(" changed id from ")?;
+    let (_, topic) = head.rsplit_once("Topic ")?;
+    let (_, encoded_id) = ids.split_once(" to ")?;
+    let bytes = BASE64_STANDARD_NO_PAD.decode(encoded_id.trim()).ok()?;
+    let new_id = TopicId(bytes.try_into().ok()?);
+    (new_id != TopicId::default()).then_some(TopicIdChange { topic, is: new_id })
 }
 
 #[cfg(test)]

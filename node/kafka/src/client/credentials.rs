@@ -15,7 +15,9 @@ use crate::sign_in::{BearerToken, TokenSource};
 
 pub(super) struct CredentialFeed {
     tokens: Option<Arc<TokenSource>>,
+    /// The SASL user and its current password.
     login: Option<(String, ReloadedValue<String>)>,
+    /// The token and the password that the handle received last.
     passed_token: Option<Arc<BearerToken>>,
     passed_password: Option<Arc<String>>,
 }

@@ -295,8 +295,9 @@ impl<'a> ObjectExaminer<'a> {
             from = until;
         }
 
-        // An enriched record (one with looked-up fields) also contributed to other entities, and its replacement would
-        // contribute differently. The header `REWRITTEN` keeps a replica from building its state from the replacement.
+        // An enriched record carries looked-up values or the row that it replaced. Such a record also contributed to
+        // other entities, and its replacement would contribute differently. The header `REWRITTEN` keeps a replica from
+        // building its state from the replacement.
         let feeds_others = self.plan.source(partition.source()).is_some_and(|source| source.has_enriched_records());
         self.report(all, |mut replacements| {
             if feeds_others {

@@ -1,9 +1,13 @@
 //! The tile ladder, which evaluates windows in bounded memory. A *tile* aggregates one slice of time, and a *ladder*
 //! has levels of tiles, from fine and recent to coarse and old.
 //!
-//! Invariant: the location of each row is a function of the rows and T, the source's maximum event time. An entity's
-//! newest rows (at most 64, not older than T - slack_exact) are raw. Every other row is in a tile of the first level
-//! whose boundary it has not passed. Boundaries only move forward, so arrival order has no effect.
+//! An entity's newest rows are *raw*, which means stored individually. At most 64 rows are raw, and none is older than
+//! T - `slack_exact`, where T is the source's maximum event time and `slack_exact` is a fixed duration per source. Each
+//! level has a *boundary*, a time that trails T. Every other row is in a tile of the finest level whose boundary is not
+//! after the row's time.
+//!
+//! Invariant: the location of each row depends only on the set of rows and on T. Boundaries only move forward, so
+//! arrival order has no effect.
 //!
 //! - `shape`, `bounds`: a ladder's layout, and its boundaries at T.
 //! - `evaluation_time`: the effective time of a read.

@@ -1,11 +1,12 @@
-//! Orders the queries of some entities for a replay.
+//! Orders the queries of a training set, so that one replay of an entity's rows can answer many of them. A *query* asks
+//! for the features of one entity at one point in the past.
 //!
 //! A *chain* is a list of queries of one entity in which each sees all rows that the one before it sees. It needs one
 //! replay, with a *step* for each query. A row belongs to the first step that sees it. Most entities have one chain;
 //! tokens from different replicas may need several.
 //!
-//! A *token* is the offsets that a served reply included. An *import* supplies past events from files. A token either
-//! has the number of imported rows, or they are visible by the query's evaluation time.
+//! A *token* lists, per partition, the offsets that a served reply included. An *import* supplies past events from
+//! files. If a token has no offset for the import, the query's evaluation time determines which imported rows it sees.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -44,6 +45,7 @@ pub(super) enum VisibleRows {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplayStep {
+    /// An index into `TrainingQueries::list`.
     pub(super) query: u32,
     pub(super) visible: VisibleRows,
     pub(super) begins_chain: bool,
@@ -106,20 +108,21 @@ impl<'a> ReplaySchedule<'a> {
         let query = &self.queries.list[number as usize];
         let is_table = self.queries.view_of(query).table.is_some();
         let source = self.queries.source_of(query);
+
+        // A cutoff says how much of the source the cluster had applied. For a table, a cutoff that does not include the
+        // initial load is ignored.
+        let cutoff_applies = || !is_table || self.queries.sees_first_load(query);
         match query.cutoff {
-            // Without a known first load, the changes come from files, which do not tell when they became visible.
+            // The source's rows change, and it is unknown when the initial load of its rows ended. The changes then
+            // come from files, which do not tell when they became visible.
             _ if source.has_row_key() && source.past.first_load_end.is_none() => {
                 VisibleRows::HappenedBefore(query.as_of)
             }
-            InternedCutoff::At(time) if !is_table || self.queries.sees_first_load(query) => {
-                VisibleRows::AppliedBy(time)
-            }
-            InternedCutoff::Token(token) if !is_table || self.queries.sees_first_load(query) => {
-                VisibleRows::Token(token, query.as_of)
-            }
-            // The query has no cutoff, or does not see the first load of its table. A table's row is already in force
-            // at its own time, hence the extra tick.
-            _ => VisibleRows::HappenedBefore(if is_table { query.as_of + Span::TICK } else { query.as_of }),
+            InternedCutoff::At(time) if cutoff_applies() => VisibleRows::AppliedBy(time),
+            InternedCutoff::Token(token) if cutoff_applies() => VisibleRows::Token(token, query.as_of),
+            // No cutoff applies. A table's row is already in force at its own time, hence the extra tick.
+            _ if is_table => VisibleRows::HappenedBefore(query.as_of + Span::TICK),
+            _ => VisibleRows::HappenedBefore(query.as_of),
         }
     }
 
@@ -129,28 +132,31 @@ impl<'a> ReplaySchedule<'a> {
         let has_import = self.queries.plan.source_of(view).past.import.is_some();
         let import = PartitionId::import(view.source);
         // A query's token, and the time that limits its imported rows if the token does not.
-        let parts = |(visible, _): &(VisibleRows, u32)| match *visible {
+        let limits_of = |(visible, _): &(VisibleRows, u32)| match *visible {
             VisibleRows::Token(token, as_of) => {
                 let token = &self.queries.tokens[token as usize];
-                (token, (has_import && !token.0.contains_key(&import)).then_some(as_of))
+                let is_import_limited_by_time = has_import && !token.0.contains_key(&import);
+                (token, is_import_limited_by_time.then_some(as_of))
             }
             _ => unreachable!("all are tokens"),
         };
 
-        // Sorting by the sum of offsets orders all comparable vectors correctly.
+        // If one token covers another, its sum of offsets is at least as large, so it is not sorted before the other.
         queries.sort_by_cached_key(|query| {
-            let (token, as_of) = parts(query);
+            let (token, as_of) = limits_of(query);
             (token.0.values().map(|next| u128::from(*next)).sum::<u128>(), as_of)
         });
 
         let mut chains: Vec<Vec<(VisibleRows, u32)>> = Vec::new();
         for query in queries.iter() {
-            let (token, as_of) = parts(query);
-            // A limit on the imported rows by time cannot be compared with one by number.
-            let precedes = |(last, last_as_of): (_, Option<Timestamp>)| {
-                last_as_of.is_some() == as_of.is_some() && last_as_of <= as_of && token.covers(last)
+            let (token, as_of) = limits_of(query);
+            let can_follow = |previous: &(VisibleRows, u32)| {
+                let (previous_token, previous_as_of) = limits_of(previous);
+                // A limit on the imported rows by time cannot be compared with one by offset.
+                let is_comparable = previous_as_of.is_some() == as_of.is_some();
+                is_comparable && previous_as_of <= as_of && token.covers(previous_token)
             };
-            match chains.iter_mut().find(|chain| chain.last().map(parts).is_some_and(precedes)) {
+            match chains.iter_mut().find(|chain| chain.last().is_some_and(can_follow)) {
                 Some(chain) => chain.push(*query),
                 None => chains.push(vec![*query]),
             }

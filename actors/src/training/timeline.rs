@@ -1,7 +1,8 @@
 //! A bounded summary of the event times of a partition, independent of the order of its events.
 //!
 //! Duplicate detection forgets an event id when the partition's maximum event time has advanced far enough, through
-//! events of any key. If the input is treated as sorted by time, the timeline supplies that maximum for each event.
+//! events of any key. For each event, the timeline tells what that maximum would have been if the partition's events
+//! had arrived sorted by time.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +26,7 @@ pub(super) struct EventTimeline {
 struct TimeBucket {
     /// The earliest event in the bucket. The offset breaks ties between equal times.
     first: (Timestamp, Offset),
+    /// The time of the latest event in the bucket.
     last: Timestamp,
 }
 
@@ -46,8 +48,11 @@ impl EventTimeline {
     /// The maximum event time before an event, if all are sorted by time and then by offset. `Timestamp::MIN` for the
     /// first event. Inside a bucket, the event's own time serves as an upper bound.
     pub(super) fn max_before(&self, time: Timestamp, offset: Offset) -> Timestamp {
-        let mut earlier = self.buckets.range(..=time.0 >> self.shift).rev().map(|(_, bucket)| bucket);
-        earlier.find(|bucket| bucket.first < (time, offset)).map_or(Timestamp::MIN, |bucket| bucket.last.min(time))
+        let mut newest_first = self.buckets.range(..=time.0 >> self.shift).rev().map(|(_, bucket)| bucket);
+        match newest_first.find(|bucket| bucket.first < (time, offset)) {
+            Some(bucket) => bucket.last.min(time),
+            None => Timestamp::MIN,
+        }
     }
 
     fn insert(&mut self, added: TimeBucket) {

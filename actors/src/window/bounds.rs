@@ -1,13 +1,16 @@
-//! The boundaries between the levels of a tile ladder at T, the source's maximum event time. As T advances, a *fold*
-//! moves raw rows into tiles, and fine tiles into the coarser tiles of the next level.
+//! The boundaries between the levels of a tile ladder at T, the source's maximum event time.
+//!
+//! A *tile* aggregates one slice of time. A *ladder* has levels of tiles, from fine and recent (level 0) to coarse and
+//! old, and a level's `hop` is the length of its tiles. As T advances, a *fold* moves individually stored (*raw*) rows
+//! into tiles, and fine tiles into the coarser tiles of the next level.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 use smallvec::SmallVec;
 
 use super::LadderShape;
 
-/// Overdue level-0 tiles that trigger a fold on update. A fold moves the whole page, so it is batched. Reads and
-/// snapshots always fold first.
+/// An update folds only when level 0 is this many tiles behind its boundary, because a fold moves all of the entity's
+/// state in the ladder. Reads and snapshots always fold first.
 const OVERDUE_TILES: i64 = 8;
 
 /// The boundaries of one ladder at one T.
@@ -25,10 +28,11 @@ impl LadderBounds {
     pub(crate) fn at(shape: &LadderShape, t_max: Timestamp) -> Self {
         let mut levels: SmallVec<[Timestamp; 4]> =
             shape.levels.iter().map(|level| level.boundary(t_max, shape.slack)).collect();
+        // Only whole tiles leave the last level.
         let last = levels.len() - 1;
         levels[last] = shape.tile_start(last, levels[last]);
-        let overdue = Span(shape.levels[0].hop.0.saturating_mul(OVERDUE_TILES));
-        Self { raw: t_max - shape.slack_exact, overdue: levels[0] - overdue, levels }
+        let tolerated_delay = Span(shape.levels[0].hop.0.saturating_mul(OVERDUE_TILES));
+        Self { raw: t_max - shape.slack_exact, overdue: levels[0] - tolerated_delay, levels }
     }
 
     /// Data before this time affects no valid read, except through the lifetime aggregate.

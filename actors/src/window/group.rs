@@ -59,9 +59,9 @@ impl WindowGroup {
 /// Where a window begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum WindowTail {
-    /// At `floor_hop(from - span)`, where `from` is the group's reference time.
+    /// At `from - span`, rounded down to a multiple of `hop`.
     Level(LadderLevel),
-    /// At `from - span`, rounded down if that hop has too many rows.
+    /// Exactly at `from - span`. If the hop containing that time has too many rows, at the start of that hop.
     Exact(LadderLevel),
     /// At the start of the current calendar unit, or with `is_complete`, of the previous one.
     Calendar { units: CalendarUnits, is_complete: bool },
@@ -132,23 +132,25 @@ impl WindowAnchor {
 
     /// The anchor and tail of a window. Without a tail its start is unbounded.
     pub(super) fn of(window: Window, shift: WindowShift) -> (Self, Option<WindowTail>) {
-        let (is_before, back) = match shift {
+        let (is_before, shift_back) = match shift {
             WindowShift::Nothing => (false, None),
             // Excludes the current event, by evaluating one tick earlier.
             WindowShift::Current => (true, None),
             WindowShift::Back(back) => (false, Some(back)),
         };
 
-        let (head, tail) = match (window, back) {
+        let (head, tail) = match (window, shift_back) {
             // A finished tumbling or hopping window, whose end is `ago` before the last multiple of `every`.
             (Window::Complete { span, every, ago }, _) => {
-                let back = back.unwrap_or_default() + ago;
+                let back = shift_back.unwrap_or_default() + ago;
                 if span == every {
                     // A tumbling window is a pane. Move the whole hops of its shift into the tail, and leave only the
-                    // remainder in the anchor. Panes with the same remainder never overlap, and so share a group.
-                    let rest = Span(back.0 % every.0);
-                    let tail = LadderLevel { hop: every, span: Span(back.0 - rest.0) + span };
-                    (WindowHead::Panes { hop: every, back: rest }, Some(WindowTail::Level(tail)))
+                    // remainder in the anchor. Panes with the same remainder never overlap, and so share a group. For
+                    // example, a 1-day window shifted by 50 hours has a remainder of 2 hours and a tail span of 3 days.
+                    let remainder = Span(back.0 % every.0);
+                    let whole_hops = Span(back.0 - remainder.0);
+                    let tail = LadderLevel { hop: every, span: whole_hops + span };
+                    (WindowHead::Panes { hop: every, back: remainder }, Some(WindowTail::Level(tail)))
                 } else {
                     (WindowHead::Hop { hop: every, back }, Some(WindowTail::Level(LadderLevel { hop: every, span })))
                 }
@@ -167,6 +169,7 @@ impl WindowAnchor {
                 (WindowHead::Session { session, is_last }, window.tail().map(WindowTail::Level))
             }
             (Window::Decay(ExponentialDecay { half_life }), _) => {
+                // The window covers `DECAY_PERIODS_MAX` periods of one half-life, including the current period.
                 let retained =
                     LadderLevel { hop: half_life, span: Span(half_life.0.saturating_mul(DECAY_PERIODS_MAX - 1)) };
                 (WindowHead::HalfLives(half_life), Some(WindowTail::Level(retained)))

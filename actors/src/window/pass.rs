@@ -32,6 +32,7 @@ pub(crate) struct WindowResults {
     words: Vec<u64>,
     /// Words of the cells of one window.
     stride: usize,
+    /// The width of the cells.
     form: CellForm,
     /// The time from which the group's window edges are computed.
     from: Timestamp,
@@ -73,6 +74,7 @@ impl WindowResults {
     /// The row count of a window; `None` selects the lifetime.
     pub(crate) fn rows(&self, shape: &LadderShape, window: Option<usize>) -> u64 {
         let at = window.unwrap_or(self.edges.len()) * self.stride;
+        // Column 0 counts the rows.
         shape.cells.n(&self.words[at..at + self.stride], self.form, 0)
     }
 
@@ -90,8 +92,11 @@ impl WindowResults {
 
     /// The times of a window's rows; `None` selects the lifetime.
     pub(crate) fn bounds(&self, group: &WindowGroup, window: Option<usize>) -> Range<Timestamp> {
-        let tail = self.edges.iter().find(|(_, index)| Some(*index) == window);
-        tail.map_or(Timestamp::MIN, |(edge, _)| *edge)..self.head(group, window)
+        let tail = match self.edges.iter().find(|(_, index)| Some(*index) == window) {
+            Some((edge, _)) => *edge,
+            None => Timestamp::MIN,
+        };
+        tail..self.head(group, window)
     }
 
     /// Whether a window's start was rounded down. Never true for the lifetime.
@@ -133,6 +138,7 @@ pub(crate) struct PassInterval {
     pub(crate) down_to: Timestamp,
 }
 
+/// A pass in progress. For each row or tile, the caller calls `advance_to` and then adds to the running state.
 #[derive(Debug)]
 pub(crate) struct WindowPass<'a> {
     out: &'a mut WindowResults,
@@ -157,6 +163,7 @@ impl<'a> WindowPass<'a> {
         session: SessionExtent,
     ) -> Self {
         let mut pass = Self::start(out, shape, group, form, session.end, |_| false);
+        // The session is the only window, and its extent replaces the edges that `start` computed.
         pass.out.edges.clear();
         pass.out.edges.push((session.tail, 0));
         pass.out.end = session.end;
@@ -186,9 +193,12 @@ impl<'a> WindowPass<'a> {
 
         out.edges.reserve(group.windows.len());
         for (index, window) in group.windows.iter().enumerate() {
-            let crowded = window.edge_hop(from).filter(&is_crowded);
-            out.rounded.push(crowded.is_some());
-            let edge = crowded.map_or_else(|| window.edge(from), |piece| piece.start);
+            let crowded_hop = window.edge_hop(from).filter(&is_crowded);
+            out.rounded.push(crowded_hop.is_some());
+            let edge = match crowded_hop {
+                Some(hop) => hop.start,
+                None => window.edge(from),
+            };
             let edge = if mutations::enabled(Mutation::TailOffByOne) { edge + window.hop() } else { edge };
             out.edges.push((edge, index));
         }
@@ -234,16 +244,18 @@ impl<'a> WindowPass<'a> {
         let Some((_, window)) = self.out.edges.get(self.next).copied() else { return };
         self.next += 1;
         if let Some(length) = self.panes {
-            self.close_pane(window);
-            let next = self.out.edges.get(self.next);
-            self.head = next.map_or(Timestamp::MIN, |(edge, _)| exclusive_end(*edge + length));
+            self.store_and_reset(window);
+            self.head = match self.out.edges.get(self.next) {
+                Some((next_edge, _)) => exclusive_end(*next_edge + length),
+                None => Timestamp::MIN,
+            };
         } else if self.is_past_all() && !self.has_lifetime {
-            // Nothing needs the running state any more, so its collections are moved, as for a pane, and not copied.
-            self.close_pane(window);
+            // Nothing needs the running state any more, so its collections are moved and not copied.
+            self.store_and_reset(window);
         } else if self.gathers[window] {
-            self.close(window);
+            self.store_copy(window);
         } else {
-            self.close_words(window);
+            self.store_cells(window);
         }
     }
 
@@ -253,8 +265,11 @@ impl<'a> WindowPass<'a> {
 
     /// The tail edge of the next result that needs collections, if there is one.
     pub(crate) fn gathering_edge(&self) -> Option<Timestamp> {
-        let window = self.out.edges[self.next..].iter().find(|(_, window)| self.gathers[*window]);
-        window.map(|(edge, _)| *edge).or(self.has_lifetime.then_some(Timestamp::MIN))
+        match self.out.edges[self.next..].iter().find(|(_, window)| self.gathers[*window]) {
+            Some((edge, _)) => Some(*edge),
+            None if self.has_lifetime => Some(Timestamp::MIN),
+            None => None,
+        }
     }
 
     pub(crate) fn count_merged(&mut self, tiles: usize) {
@@ -285,12 +300,12 @@ impl<'a> WindowPass<'a> {
         lifetime_cells: &[u64],
         collections: &[ValueCollection],
     ) {
-        let lifetime = self.out.edges.len();
-        self.close(lifetime);
-        let at = lifetime * self.out.stride;
+        let lifetime_slot = self.out.edges.len();
+        self.store_copy(lifetime_slot);
+        let at = lifetime_slot * self.out.stride;
         shape.cells.merge(&mut self.out.words[at..at + self.out.stride], self.out.form, lifetime_cells);
-        if let Some(lifetime) = self.out.collections.get_mut(lifetime) {
-            merge(lifetime, collections);
+        if let Some(result) = self.out.collections.get_mut(lifetime_slot) {
+            merge(result, collections);
         }
     }
 
@@ -302,16 +317,16 @@ impl<'a> WindowPass<'a> {
     }
 
     /// Stores the running state as a result.
-    fn close(&mut self, slot: usize) {
-        self.close_words(slot);
+    fn store_copy(&mut self, slot: usize) {
+        self.store_cells(slot);
         if let Some((running, answers)) = self.out.collections.split_last_mut() {
             answers[slot].clone_from(running);
         }
     }
 
     /// Stores the running state as a result and resets it.
-    fn close_pane(&mut self, slot: usize) {
-        self.close_words(slot);
+    fn store_and_reset(&mut self, slot: usize) {
+        self.store_cells(slot);
         self.running().fill(0);
         if let Some((running, answers)) = self.out.collections.split_last_mut() {
             // The result slot held empty collections.
@@ -320,7 +335,7 @@ impl<'a> WindowPass<'a> {
     }
 
     /// Stores the running cells as a result, without the collections.
-    fn close_words(&mut self, slot: usize) {
+    fn store_cells(&mut self, slot: usize) {
         let stride = self.out.stride;
         let running = (self.out.edges.len() + 1) * self.out.stride;
         self.out.words.copy_within(running..running + stride, slot * stride);

@@ -53,26 +53,31 @@ impl SessionExtent {
         piece: impl Fn(usize) -> SessionPiece,
         unbroken: &mut Range<usize>,
     ) -> Self {
-        let known = std::mem::take(unbroken);
-        let furthest = session.lookback_start(at);
-        // The pieces `..cursor` are still to be searched.
+        let cached_run = std::mem::take(unbroken);
+        let lookback_limit = session.lookback_start(at);
+        // The piece before `index`, unless there is none within the lookback limit.
+        let piece_before = |index: usize| {
+            let previous = piece(index.checked_sub(1)?);
+            (previous.place >= lookback_limit).then_some(previous)
+        };
+        let is_truncated = |oldest: &SessionPiece| oldest.first - session.gap < lookback_limit;
+
+        // The pieces `..cursor` are still to be searched. Initially, these are all pieces before `at`.
         let mut cursor = (0..count).rfind(|index| piece(*index).place < at).map_or(0, |newest| newest + 1);
-        let within = |index: Option<usize>| index.map(&piece).filter(|piece| piece.place >= furthest);
-        let is_truncated = |oldest: &SessionPiece| oldest.first - session.gap < furthest;
 
         // Each iteration finds one session, the pieces `cursor..session_end`, going back in time.
         let mut head = at;
-        while let Some(newest) = within(cursor.checked_sub(1)) {
+        while let Some(newest) = piece_before(cursor) {
             let mut oldest = newest;
             let session_end = cursor;
             cursor -= 1;
-            while let Some(older) =
-                within(cursor.checked_sub(1)).filter(|older| oldest.first - older.last <= session.gap)
+            while let Some(older) = piece_before(cursor)
+                && oldest.first - older.last <= session.gap
             {
                 cursor -= 1;
                 oldest = older;
-                if known.contains(&cursor) {
-                    cursor = known.start;
+                if cached_run.contains(&cursor) {
+                    cursor = cached_run.start;
                     oldest = piece(cursor);
                 }
             }
@@ -90,6 +95,7 @@ impl SessionExtent {
                     let end = newest.last + session.gap;
                     return Self { tail: oldest.place, head, end, is_truncated: is_truncated(&oldest) };
                 }
+                // No session is open.
                 (false, true) => break,
                 // Skip the open session.
                 (true, false) => head = oldest.place,

@@ -134,7 +134,6 @@ impl LadderShape {
         let mut value_columns = 0;
         let mut text_columns = 0;
         let has_text = |measure: usize| view.measures[measure].has_text();
-        let is_identity_mapping = plan.columns.iter().enumerate().all(|(column, planned)| planned.measure == column);
         let mut inputs = Vec::with_capacity(plan.columns.len());
         for column in &plan.columns {
             let value = has_value(column.measure).then_some(value_columns);
@@ -145,48 +144,25 @@ impl LadderShape {
             inputs.push(ColumnInput { measure: column.measure as u32, value, text, is_ranked });
         }
 
-        let gather = |(column, spec): (usize, &CellSpec)| {
-            CollectionKind::of(spec.keeps, exact_limits(view, plan.columns[column].measure))
-                .map(move |collects| CollectionSpec { column, collects })
-        };
-        let collection_specs = cell_specs.iter().enumerate().flat_map(gather).collect();
-        let sums = |column: &&ColumnPlan| {
-            column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
-        };
-        let summed = plan.columns.iter().filter(sums).fold(0, |bits, column| bits | 1 << column.measure);
-        let texts = (0..view.measures.len()).filter(|measure| has_text(*measure));
+        let mut collection_specs = Vec::new();
+        for (column, cell) in cell_specs.iter().enumerate() {
+            let kinds = CollectionKind::of(cell.keeps, exact_limits(view, plan.columns[column].measure));
+            collection_specs.extend(kinds.map(|collects| CollectionSpec { column, collects }));
+        }
 
-        // Group the windows of the ladder's features, and its longest window, by their anchors. Each window is paired
-        // with a flag, `gathers`, for whether its result needs collections.
-        let mut groups = vec![WindowGroup::new(WindowAnchor::EVALUATION_TIME)];
-        let features = view.features.iter().filter(|feature| feature.ladder == ladder);
-        let feature_windows = features.flat_map(|feature| {
-            let baseline = feature.operator.baseline().map(|baseline| (baseline.window, false));
-            let gathers = feature.window.last_n().is_some() || AnswerSpec::of(view, feature).collection().is_some();
-            let windows = [(feature.window, gathers)].into_iter().chain(baseline);
-            windows.map(|(window, gathers)| (WindowAnchor::of(window, feature.shift), gathers))
-        });
         let quarters = plan.quarters.map(CalendarUnits::new);
-        let longest = plan.longest().map(|level| match quarters.clone() {
+        let longest_tail = plan.longest().map(|level| match quarters.clone() {
             Some(units) => WindowTail::UnitAgo { units, span: level.span },
             None if plan.exact => WindowTail::Exact(level),
             None => WindowTail::Level(level),
         });
-        let longest_window = ((WindowAnchor::EVALUATION_TIME, longest.clone()), false);
-        for ((anchor, window), gathers) in feature_windows.chain([longest_window]) {
-            let at = groups.iter().position(|group| group.anchor == anchor).unwrap_or(groups.len());
-            if at == groups.len() {
-                groups.push(WindowGroup::new(anchor));
-            }
-            if let Some(window) = window {
-                // A pass merges collections across the edge of a window that needs none. That is not possible if the
-                // edge cuts a tile (exact windows) or resets the running state (panes).
-                groups[at].add(window, gathers || plan.exact || anchor.panes().is_some());
-            }
-        }
-        let longest = longest.and_then(|longest| groups[0].windows.iter().position(|window| *window == longest));
+        let groups = group_windows(view, ladder, longest_tail.clone());
+        let longest = longest_tail.and_then(|tail| groups[0].windows.iter().position(|window| *window == tail));
 
-        let value_bits = view.measures.iter().enumerate().filter(|(_, measure)| measure.value.is_some());
+        let is_summed = |column: &&ColumnPlan| {
+            column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
+        };
+
         let dated = source.table().and_then(|table| table.dated);
         let table = view.table.clone().map(|row| TableShape {
             row,
@@ -208,10 +184,10 @@ impl LadderShape {
             inputs,
             collection_specs,
             text_columns,
-            text_measures: texts.fold(0, |bits, measure| bits | 1 << measure),
-            summed_measures: summed,
-            is_identity_mapping,
-            value_measures: value_bits.fold(0, |bits, (measure, _)| bits | 1 << measure),
+            text_measures: bit_mask((0..view.measures.len()).filter(|measure| has_text(*measure))),
+            summed_measures: bit_mask(plan.columns.iter().filter(is_summed).map(|column| column.measure)),
+            is_identity_mapping: plan.columns.iter().enumerate().all(|(index, column)| column.measure == index),
+            value_measures: bit_mask((0..view.measures.len()).filter(|measure| has_value(*measure))),
             groups,
             longest,
             table,
@@ -222,10 +198,10 @@ impl LadderShape {
 
     /// Locates a window, which must belong to a feature of this ladder.
     pub(crate) fn target(&self, window: Window, shift: WindowShift) -> WindowIndex {
-        let (anchor, window) = WindowAnchor::of(window, shift);
+        let (anchor, tail) = WindowAnchor::of(window, shift);
         let group = self.groups.iter().position(|group| group.anchor == anchor).unwrap_or_default();
-        let window = window.and_then(|window| self.groups[group].windows.iter().position(|known| *known == window));
-        WindowIndex { group, window }
+        let index = tail.and_then(|tail| self.groups[group].windows.iter().position(|known| *known == tail));
+        WindowIndex { group, window: index }
     }
 
     /// The index of the column's collection of the given kind.
@@ -254,9 +230,12 @@ impl LadderShape {
 
     /// The end of the tile of a level that has this start.
     pub(crate) fn tile_end(&self, level: usize, start: Timestamp) -> Timestamp {
-        let quarters = self.quarters.as_ref().filter(|_| level + 1 == self.levels.len());
         // Quarters differ in length, so step into the next tile and round down to its start.
-        self.tile_start(level, start + quarters.map_or(self.levels[level].hop, |units| units.longest() + units.hop()))
+        let step = match &self.quarters {
+            Some(quarters) if level + 1 == self.levels.len() => quarters.longest() + quarters.hop(),
+            _ => self.levels[level].hop,
+        };
+        self.tile_start(level, start + step)
     }
 
     /// A T by which a page with this newest event has fully expired; never with a lifetime aggregate.
@@ -291,6 +270,42 @@ impl LadderShape {
     pub(crate) fn level_words(&self) -> usize {
         self.levels.len().div_ceil(4)
     }
+}
+
+/// Groups the windows of a ladder's features, and the ladder's longest window, by their anchors.
+fn group_windows(view: &ViewPlan, ladder: usize, longest: Option<WindowTail>) -> Vec<WindowGroup> {
+    let mut groups = vec![WindowGroup::new(WindowAnchor::EVALUATION_TIME)];
+    let mut add = |anchor: WindowAnchor, tail: Option<WindowTail>, needs_collections: bool| {
+        let at = groups.iter().position(|group| group.anchor == anchor).unwrap_or(groups.len());
+        if at == groups.len() {
+            groups.push(WindowGroup::new(anchor));
+        }
+        if let Some(tail) = tail {
+            // A pass merges collections across the edge of a window that needs none. That is not possible if the
+            // edge cuts a tile (exact windows) or resets the running state (disjoint windows, called panes).
+            let must_stop_at_edge = view.ladders[ladder].exact || anchor.panes().is_some();
+            groups[at].add(tail, needs_collections || must_stop_at_edge);
+        }
+    };
+
+    for feature in view.features.iter().filter(|feature| feature.ladder == ladder) {
+        let needs_collections =
+            feature.window.last_n().is_some() || AnswerSpec::of(view, feature).collection().is_some();
+        let (anchor, tail) = WindowAnchor::of(feature.window, feature.shift);
+        add(anchor, tail, needs_collections);
+
+        // Some operators compare their window with a second one, the baseline.
+        if let Some(baseline) = feature.operator.baseline() {
+            let (anchor, tail) = WindowAnchor::of(baseline.window, feature.shift);
+            add(anchor, tail, false);
+        }
+    }
+    add(WindowAnchor::EVALUATION_TIME, longest, false);
+    groups
+}
+
+fn bit_mask(indexes: impl Iterator<Item = usize>) -> u64 {
+    indexes.fold(0, |mask, index| mask | (1 << index))
 }
 
 /// The sizes up to which the collections of a measure are exact.

@@ -1,4 +1,7 @@
 //! Computes the start of calendar units (hour to year) in the built-in time zones.
+//!
+//! Events are aggregated in time slices of a fixed length, the *hop*, so unit starts are rounded down to a multiple of
+//! the hop.
 
 use featuregrid_protocol::plan::{CalendarUnit, CalendarWindow};
 use featuregrid_protocol::time::{Span, Timestamp, zone};
@@ -36,7 +39,8 @@ impl CalendarUnits {
     /// The last rounded unit start that is not after `t`. If a unit starts at 00:20, which is rounded down to 00:00,
     /// then for 00:10 this returns 00:00, whereas [`Self::start`] returns the start of the previous unit.
     pub(super) fn floor(&self, t: Timestamp) -> Timestamp {
-        self.start(t.floor(self.hop()) + self.hop() - Span::TICK)
+        let last_tick_of_hop = t.floor(self.hop()) + self.hop() - Span::TICK;
+        self.start(last_tick_of_hop)
     }
 
     /// The maximum length of a unit.
@@ -53,7 +57,7 @@ impl CalendarUnits {
     fn first(&self, t: Timestamp) -> Option<Timestamp> {
         let timestamp = Instant::from_microsecond(t.0).ok()?;
         let date = self.zone.to_datetime(timestamp).date();
-        let first = match self.calendar.unit {
+        let first_day = match self.calendar.unit {
             CalendarUnit::Hour => {
                 let utc_offset = Span::seconds(self.zone.to_offset(timestamp).seconds().into());
                 return Some((t + utc_offset).floor(HOUR) - utc_offset);
@@ -67,7 +71,7 @@ impl CalendarUnits {
             CalendarUnit::Quarter => Date::new(date.year(), (date.month() - 1) / 3 * 3 + 1, 1).ok()?,
             CalendarUnit::Year => date.first_of_year(),
         };
-        let midnight = self.zone.to_timestamp(first.to_datetime(Time::midnight())).ok()?;
+        let midnight = self.zone.to_timestamp(first_day.to_datetime(Time::midnight())).ok()?;
         Some(Timestamp(midnight.as_microsecond()))
     }
 }

@@ -24,6 +24,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuditTarget {
+    /// The node's ordinary log.
     Log,
     File(PathBuf),
     Off,
@@ -111,9 +112,11 @@ impl AuditLog {
         let mut refusals = self.refusals.lock();
         let address = line.address.map(|address| address.ip());
         let has_room = refusals.len() < ADDRESSES_MAX || refusals.contains_key(&address);
-        let entry = refusals.entry(address.filter(|_| has_room)).or_default();
+        let key = if has_room { address } else { None };
+        let entry = refusals.entry(key).or_default();
         if entry.written >= REFUSALS_MAX {
-            line.suppressed = entry.withheld.take().map(|last| last.suppressed.unwrap_or(0) + 1);
+            // This line replaces the previously withheld one, which is then only counted.
+            line.suppressed = entry.withheld.take().map(|previous| previous.suppressed.unwrap_or(0) + 1);
             entry.withheld = Some(line);
             return;
         }
@@ -161,7 +164,11 @@ fn log(line: &AuditLine) {
 
 fn write_lines(path: &Path, lines: &mut mpsc::Receiver<QueuedLine>) {
     while let Some((line, waiter)) = lines.blocking_recv() {
-        let written = line.as_ref().map_or(Ok(()), |line| append(path, line, waiter.is_some()));
+        let must_sync = waiter.is_some();
+        let written = match &line {
+            Some(line) => append(path, line, must_sync),
+            None => Ok(()),
+        };
         if let Err(error) = &written {
             tracing::error!(path = %path.display(), %error, "cannot write the audit file");
         }
@@ -170,6 +177,7 @@ fn write_lines(path: &Path, lines: &mut mpsc::Receiver<QueuedLine>) {
         } else if written.is_err()
             && let Some(line) = &line
         {
+            // No caller receives the error, so the line goes to the node's log instead.
             log(line);
         }
     }
@@ -189,6 +197,7 @@ fn append(path: &Path, line: &AuditLine, must_sync: bool) -> io::Result<()> {
         let _ = file.set_len(before.len());
         return Err(error);
     }
+    // The path may be a pipe or a device, which cannot be synced.
     if must_sync && before.is_file() { file.sync_data() } else { Ok(()) }
 }
 

@@ -59,10 +59,11 @@ struct CachedIdentity {
 impl CachedIdentity {
     /// Whether the credential is unexpired, and neither the rules nor the issuer's keys have been replaced since.
     fn holds(&self, rules: &Arc<AccessRules>, now: Timestamp) -> bool {
-        let is_current = |(issuer, used): &(Arc<IssuerKeys>, _)| {
-            issuer.usable(now).is_some_and(|current| Arc::ptr_eq(&current, used))
-        };
-        now < self.end && Arc::ptr_eq(&self.rules, rules) && self.keys.as_ref().is_none_or(is_current)
+        if now >= self.end || !Arc::ptr_eq(&self.rules, rules) {
+            return false;
+        }
+        let Some((issuer, used_keys)) = &self.keys else { return true };
+        issuer.usable(now).is_some_and(|current_keys| Arc::ptr_eq(&current_keys, used_keys))
     }
 }
 
@@ -148,9 +149,10 @@ impl CallerAuthenticator {
         header: &HeaderValue,
         now: Timestamp,
     ) -> Result<CachedIdentity, BadCredential> {
-        let parts = header.to_str().ok().and_then(|text| text.split_once(' '));
-        let token = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let token = token.ok_or("the header Authorization is not a bearer token")?.1.trim();
+        let token = match header.to_str().ok().and_then(|text| text.split_once(' ')) {
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
+            _ => return Err("the header Authorization is not a bearer token".into()),
+        };
         if !token.starts_with(api_token::PREFIX) {
             return self.of_jwt(rules, &PresentedJwt::parse(token)?, now);
         }
@@ -159,7 +161,8 @@ impl CallerAuthenticator {
         let end = match &known.end {
             // `until` is the expiry as written in the access file.
             Some((end, until)) if now >= *end => return Err(format!("token `{}` ended on {until}", known.name).into()),
-            end => end.as_ref().map_or(NEVER, |(end, _)| *end),
+            Some((end, _)) => *end,
+            None => NEVER,
         };
         let is_subject = |subject: &_| matches!(subject, GrantSubject::Token(name) if *name == known.name);
         let identity = CallerIdentity::new(&format!("token:{}", known.name), rules, is_subject);
@@ -174,6 +177,7 @@ impl CallerAuthenticator {
         jwt: &PresentedJwt<'_>,
         now: Timestamp,
     ) -> Result<CachedIdentity, BadCredential> {
+        // The error to return if no entry accepts the JWT. A failed verification takes precedence over missing keys.
         let mut rejection = None;
         for trusted in &rules.issuers {
             let keys = self.keys.of(&trusted.source);

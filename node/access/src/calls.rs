@@ -41,8 +41,11 @@ impl CallAudience {
 
     /// Whether an admitted call is audited. Calls that need no role, or that readers or pushers may make, are not.
     pub(crate) fn is_audited(self) -> bool {
-        matches!(self, Self::Roles(roles) | Self::Unlimited(roles) if !roles.contains(&Read) && !roles.contains(&Push))
-            && self != ERASURE_STATUS
+        match self {
+            Self::Everybody | Self::AnyIdentity => false,
+            _ if self == ERASURE_STATUS => false,
+            Self::Roles(roles) | Self::Unlimited(roles) => !roles.contains(&Read) && !roles.contains(&Push),
+        }
     }
 }
 
@@ -60,6 +63,7 @@ pub(crate) type RequestInspector = fn(&[u8]) -> Result<CallDetails, DecodeError>
 
 pub(crate) struct CallEntry {
     pub(crate) audience: CallAudience,
+    /// Set if the required roles or the audit line depend on the request's content.
     pub(crate) inspect: Option<RequestInspector>,
     /// Whether the reply is a stream, for which access is checked again before each message.
     pub(crate) is_stream: bool,
@@ -216,7 +220,7 @@ fn about(object: String) -> Result<CallDetails, DecodeError> {
     Ok(CallDetails { audience: None, object })
 }
 
-/// `name (mark, mark)`, with the marks that are set.
+/// Appends the marks that are set to a name, as in `payments (compare, prune)`.
 fn marked(name: &str, marks: &[(&str, bool)]) -> String {
     let set: Vec<&str> = marks.iter().filter(|(_, is_set)| *is_set).map(|(mark, _)| *mark).collect();
     match (name, set.join(", ")) {

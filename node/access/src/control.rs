@@ -58,10 +58,16 @@ impl AccessSettings {
     /// Starts to watch the access file. Also returns the ports that use TLS, which the initial rules determine, because
     /// a port cannot change that later.
     fn watch(&self) -> anyhow::Result<(ReloadedValue<AccessRules>, Vec<ClientApi>)> {
-        let first = AccessRules::read(&self.file)?;
-        // An open port needs no credential. An open metrics port is plaintext even if the node has TLS.
-        let is_plain = |api: &ClientApi| !self.has_tls || (*api == ClientApi::Metrics && first.open.contains(api));
-        // The ports on which others could read credentials. Every version of the rules must leave these open.
+        let initial_rules = AccessRules::read(&self.file)?;
+        // A port that the rules list as *open* needs no credential. An open metrics port is plaintext even if the node
+        // has TLS.
+        let is_plain = |api: &ClientApi| {
+            let is_open_metrics_port = *api == ClientApi::Metrics && initial_rules.open.contains(api);
+            !self.has_tls || is_open_metrics_port
+        };
+
+        // A plaintext port that other machines can reach is *exposed*: credentials sent to it could be intercepted.
+        // Rules that require credentials on such a port are refused, unless `is_insecure` is set.
         let mut exposed = self.ports.clone();
         exposed.retain(|(api, address)| !self.is_insecure && is_plain(api) && !is_loopback(address));
 
@@ -78,7 +84,8 @@ impl AccessSettings {
                 api.name()
             )
         })?;
-        Ok((rules, ClientApi::ALL.into_iter().filter(|api| !is_plain(api)).collect()))
+        let tls_ports = ClientApi::ALL.into_iter().filter(|api| !is_plain(api)).collect();
+        Ok((rules, tls_ports))
     }
 }
 
@@ -156,8 +163,8 @@ impl AccessControl {
     #[must_use]
     pub fn awaits_keys(&self) -> bool {
         let rules = self.rules.get();
-        let mut keys = rules.issuers.iter().map(|issuer| self.authenticator.keys.of(&issuer.source));
-        self.started.elapsed() < KEYS_WAIT && keys.any(|keys| keys.usable(clock::wall()).is_none())
+        let mut issuer_keys = rules.issuers.iter().map(|issuer| self.authenticator.keys.of(&issuer.source));
+        self.started.elapsed() < KEYS_WAIT && issuer_keys.any(|keys| keys.usable(clock::wall()).is_none())
     }
 
     #[must_use]

@@ -21,6 +21,7 @@ pub(crate) enum AccessOutcome {
     Undecided,
 }
 
+/// The metric labels, in the order of the variants of `AccessOutcome`.
 const OUTCOMES: [&str; 6] = ["allowed", "unauthenticated", "denied", "limited", "unaudited", "undecided"];
 /// The number of role slots, the last of which is for calls that need no role.
 const ROLES: usize = AccessRole::ALL.len() + 1;
@@ -44,7 +45,9 @@ pub struct AccessSample {
 
 #[derive(Default)]
 pub(crate) struct AccessCounts {
+    /// Indexed by port, role and outcome.
     calls: [[[AtomicU64; OUTCOMES.len()]; ROLES]; ClientApi::ALL.len()],
+    /// The number of rate-limited calls, by the subject of the grant that set the limit.
     pub(crate) limited: Mutex<BTreeMap<String, u64>>,
 }
 
@@ -57,11 +60,14 @@ impl AccessCounts {
     pub(crate) fn calls(&self) -> Vec<([&'static str; 3], u64)> {
         let mut calls = Vec::new();
         for (api, by_role) in ClientApi::ALL.into_iter().zip(&self.calls) {
-            for (role, counts) in AccessRole::ALL.map(AccessRole::name).into_iter().chain(["none"]).zip(by_role) {
+            let role_names = AccessRole::ALL.map(AccessRole::name).into_iter().chain(["none"]);
+            for (role, by_outcome) in role_names.zip(by_role) {
                 // The routes of the HTTP ports need either the role `read` or none.
-                if api == ClientApi::Grpc || ["read", "none"].contains(&role) {
-                    let counts = OUTCOMES.into_iter().zip(counts);
-                    calls.extend(counts.map(|(name, count)| ([api.name(), role, name], count.load(Ordering::Relaxed))));
+                if api != ClientApi::Grpc && !["read", "none"].contains(&role) {
+                    continue;
+                }
+                for (outcome, count) in OUTCOMES.into_iter().zip(by_outcome) {
+                    calls.push(([api.name(), role, outcome], count.load(Ordering::Relaxed)));
                 }
             }
         }

@@ -39,6 +39,7 @@ impl CallerIdentity {
         &ANONYMOUS
     }
 
+    /// Combines the grants whose subject is this caller, as determined by `is_subject`.
     pub(crate) fn new(name: &str, rules: &AccessRules, is_subject: impl Fn(&GrantSubject) -> bool) -> Arc<Self> {
         let grants = || rules.grants.iter().filter(|grant| is_subject(&grant.subject));
         let scope = |role| union(grants().filter(|grant| grant.roles.contains(role)).map(|grant| &grant.scope));
@@ -46,7 +47,7 @@ impl CallerIdentity {
         Arc::new(Self {
             name: name.into(),
             roles: grants().flat_map(|grant| grant.roles.iter()).collect(),
-            scopes: AccessRole::ALL.map(|role| scope(role).filter(|_| has_restricted_grants)),
+            scopes: AccessRole::ALL.map(|role| if has_restricted_grants { scope(role) } else { None }),
             limits: grants().find_map(|grant| Some((grant.to.clone(), grant.limits?))),
         })
     }
@@ -67,8 +68,14 @@ impl CallerIdentity {
 
 /// The union of scopes, where `None` means all objects. The union of no scopes is empty.
 fn union<'s>(mut scopes: impl Iterator<Item = &'s Option<Arc<ObjectScope>>>) -> Option<Arc<ObjectScope>> {
-    let first = scopes.next().map_or_else(|| Some(Arc::default()), Clone::clone)?;
-    scopes.try_fold(first, |all, next| Some(Arc::new(all.union(next.as_ref()?))))
+    let Some(first) = scopes.next() else { return Some(Arc::default()) };
+
+    // One unrestricted scope makes the union unrestricted, hence each `?`.
+    let mut all = Arc::clone(first.as_ref()?);
+    for scope in scopes {
+        all = Arc::new(all.union(scope.as_ref()?));
+    }
+    Some(all)
 }
 
 #[cfg(test)]

@@ -37,10 +37,11 @@ impl<'t> PresentedJwt<'t> {
             return Err(format!("the JWT is larger than {BYTES_MAX} bytes"));
         }
 
-        let mut parts = text.split('.').map(|part| {
-            serde_json::from_slice::<Value>(&BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok().filter(Value::is_object)
-        });
-        let (Some(Some(header)), Some(Some(claims))) = (parts.next(), parts.next()) else {
+        // A JWT has the form `header.claims.signature`.
+        let mut parts = text.split('.');
+        let header = parts.next().and_then(decode_object);
+        let claims = parts.next().and_then(decode_object);
+        let (Some(header), Some(claims)) = (header, claims) else {
             return Err("the credential is not a bearer token of a known form, an API token or a JWT".to_owned());
         };
 
@@ -80,6 +81,7 @@ impl<'t> PresentedJwt<'t> {
         validation.leeway = LEEWAY_SECONDS;
 
         let id = self.key_id.as_deref();
+        // The reason to report if no key verifies the signature.
         let mut reason =
             format!("the JWT has the unknown key `{:.100}` for {:?}", id.unwrap_or_default(), self.algorithm);
         for key in keys.matching(id, self.algorithm) {
@@ -88,8 +90,10 @@ impl<'t> PresentedJwt<'t> {
                     if let Some(claim) = audience_claim
                         && !has_claim(&verified.claims, claim, audience)
                     {
-                        let reason = format!("the claim `{claim}` of the JWT is not the audience `{audience}`");
-                        return Err(JwtRejection { reason, blames_keys: false });
+                        return Err(JwtRejection {
+                            reason: format!("the claim `{claim}` of the JWT is not the audience `{audience}`"),
+                            blames_keys: false,
+                        });
                     }
                     let end = time_of(&verified.claims["exp"]).unwrap_or(Timestamp(0));
                     return Ok((verified.claims, end + Span::seconds(LEEWAY_SECONDS as i64)));
@@ -101,6 +105,12 @@ impl<'t> PresentedJwt<'t> {
         }
         Err(JwtRejection { reason, blames_keys: true })
     }
+}
+
+/// Decodes a part of a JWT, which is a JSON object in Base64.
+fn decode_object(part: &str) -> Option<Value> {
+    let json = BASE64_URL_SAFE_NO_PAD.decode(part).ok()?;
+    serde_json::from_slice::<Value>(&json).ok().filter(Value::is_object)
 }
 
 /// Converts a claim in Unix seconds. The clamp prevents an overflow of the microseconds.

@@ -72,12 +72,14 @@ impl GuardedCall {
         let tls = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
         let tcp = tls.map(TlsConnectInfo::get_ref).or_else(|| request.extensions().get());
         // A bad header is refused even beside a good certificate.
-        let credential = match request.headers().get(AUTHORIZATION) {
-            _ if control.rules.get().open.contains(&api) => CallerCredential::Needless,
-            Some(header) => CallerCredential::Header(header.clone()),
-            None => tls
-                .and_then(TlsConnectInfo::peer_certs)
-                .map_or(CallerCredential::Missing, CallerCredential::Certificates),
+        let credential = if control.rules.get().open.contains(&api) {
+            CallerCredential::Needless
+        } else if let Some(header) = request.headers().get(AUTHORIZATION) {
+            CallerCredential::Header(header.clone())
+        } else if let Some(chain) = tls.and_then(TlsConnectInfo::peer_certs) {
+            CallerCredential::Certificates(chain)
+        } else {
+            CallerCredential::Missing
         };
         Self {
             control,
@@ -175,9 +177,10 @@ impl GuardedCall {
     /// clients make them every second for routing.
     fn apply_limits(&mut self, request: Request) -> Result<Request, CallRefusal> {
         // `inspect` calls this function a second time, which must not take a second permit.
-        let identity = self.identity.as_ref().filter(|_| self.permit.is_none() && !self.audience.roles().is_empty());
-        let Some(CallerIdentity { name, limits: Some((grant, limits)), .. }) = identity.map(|identity| &**identity)
-        else {
+        if self.permit.is_some() || self.audience.roles().is_empty() {
+            return Ok(request);
+        }
+        let Some(CallerIdentity { name, limits: Some((grant, limits)), .. }) = self.identity.as_deref() else {
             return Ok(request);
         };
 
@@ -187,7 +190,8 @@ impl GuardedCall {
             CallRefusal::limited(name, &limit)
         })?;
 
-        let meter = self.permit.insert(permit).0.clone();
+        let meter = permit.0.clone();
+        self.permit = Some(permit);
         Ok(request.map(|body| {
             Body::new(body.inspect_frame(move |frame| {
                 meter.charge(frame.data_ref().map_or(0, |data| data.len()), Instant::now())
@@ -214,12 +218,13 @@ impl GuardedCall {
         self.object = format!("{:.400}", details.object);
         let request = Request::from_parts(head, Body::from(bytes));
 
-        let Some(audience) = details.audience else { return Ok(request) };
-        let original_audience = std::mem::replace(&mut self.audience, audience);
+        let Some(further_audience) = details.audience else { return Ok(request) };
+        let original_audience = std::mem::replace(&mut self.audience, further_audience);
         self.check_role()?;
-        // The further audience stays only if it makes the call audited. So a push that reads is still counted as a
-        // push.
-        if !audience.is_audited() {
+        // `self.audience` also decides whether the call is audited, and under which role the metrics count it. Restore
+        // the original unless the further audience requires an audit. For example, a push that also reads features is
+        // still counted as a push.
+        if !further_audience.is_audited() {
             self.audience = original_audience;
         }
         self.apply_limits(request)

@@ -37,7 +37,8 @@ pub(crate) struct ExceededLimit {
     pub(crate) retry_after: Duration,
 }
 
-/// A bucket is represented by the time at which it is full again.
+/// What one identity has used. A token bucket is represented by the time at which it is full again: taking tokens moves
+/// that time forward. At 10 calls per second, each call adds 100 ms.
 #[derive(Debug)]
 struct IdentityUsage {
     calls_full_at: Instant,
@@ -64,11 +65,13 @@ impl UsageTable {
 
         let mut usage = meter.usage.lock();
         let calls_full_at = usage.calls_full_at.max(now) + limits.calls.map_or(Duration::ZERO, |rate| rate.time_for(1));
-        // The size of a call is not known yet, so it needs one byte, and may leave a debt.
+        // The size of a call is not known yet, so admission only checks that one byte is available.
+        // `UsageMeter::charge` takes the actual bytes later, and may overdraw the bucket.
         let bytes_full_at = usage.bytes_full_at.max(now) + limits.bytes.map_or(Duration::ZERO, |rate| rate.time_for(1));
         for (name, rate, full_at) in [("calls", limits.calls, calls_full_at), ("bytes", limits.bytes, bytes_full_at)] {
+            let Some(rate) = rate else { continue };
             // An empty bucket fills in one period. A later `full_at` means that the call would overdraw it.
-            let retry_after = rate.map_or(Duration::ZERO, |rate| (full_at - now).saturating_sub(rate.period));
+            let retry_after = (full_at - now).saturating_sub(rate.period);
             if !retry_after.is_zero() {
                 return Err(ExceededLimit { name, retry_after });
             }

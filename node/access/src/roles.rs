@@ -1,4 +1,4 @@
-//! The roles. None of them includes another.
+//! The roles that the access file can grant to callers. No role includes another.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessRole {
@@ -18,6 +18,7 @@ impl AccessRole {
     }
 }
 
+/// A set of roles, with one bit for each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RoleSet(u8);
 
@@ -36,6 +37,6 @@ impl RoleSet {
 
 impl FromIterator<AccessRole> for RoleSet {
     fn from_iter<I: IntoIterator<Item = AccessRole>>(roles: I) -> Self {
-        Self(roles.into_iter().fold(0, |set, role| set | 1 << role as u8))
+        Self(roles.into_iter().fold(0, |set, role| set | (1 << role as u8)))
     }
 }

@@ -121,19 +121,25 @@ impl AccessRules {
     /// A warning for each name under `only` that the definitions lack.
     #[must_use]
     pub fn unmatched_names(&self, plan: &Plan) -> Vec<String> {
-        let warning = |GrantedName { kind, name: LocatedText { at, value } }: &GrantedName| {
-            let known = kind.map_or_else(|| Vec::from_iter(plan.metadata.owners()), |kind| plan.object_names(kind));
-            (!known.contains(&&**value)).then(|| {
-                let near = suggest::closest(value, known).map(|near| format!("; did you mean `{near}`?"));
-                let place = format!("{}:{}:{}", self.path.display(), at.line, at.column);
-                let noun = kind.map_or("owner", ObjectKind::name);
-                format!(
-                    "{place}: the definitions have no {noun} `{value}`, so this name grants nothing yet{}",
-                    near.unwrap_or_default()
-                )
-            })
-        };
-        self.names.iter().filter_map(warning).collect()
+        let mut warnings = Vec::new();
+        for GrantedName { kind, name: LocatedText { at, value } } in &self.names {
+            let known = match *kind {
+                Some(kind) => plan.object_names(kind),
+                None => Vec::from_iter(plan.metadata.owners()),
+            };
+            if known.contains(&value.as_str()) {
+                continue;
+            }
+
+            let hint = suggest::closest(value, known).map(|near| format!("; did you mean `{near}`?"));
+            let place = format!("{}:{}:{}", self.path.display(), at.line, at.column);
+            let noun = kind.map_or("owner", ObjectKind::name);
+            warnings.push(format!(
+                "{place}: the definitions have no {noun} `{value}`, so this name grants nothing yet{}",
+                hint.unwrap_or_default()
+            ));
+        }
+        warnings
     }
 
     /// One line for each grant and each open port.
@@ -150,8 +156,9 @@ impl AccessRules {
     }
 }
 
-/// Whether the claim at a dotted path is `wanted`, or has it as an item or a key. The names of claims may have dots
-/// themselves, so the path is first tried as one name, and then split at each dot.
+/// Whether the claim at a dotted path is `wanted`, or has it as an item or a key. For example, `{"realm": {"roles":
+/// ["admin"]}}` has `admin` at the path `realm.roles`. The names of claims may have dots themselves, so the path is
+/// first tried as one name, and then split at each dot.
 pub(crate) fn has_claim(claims: &Value, path: &str, wanted: &str) -> bool {
     let is_wanted = |value: &Value| match value {
         // RFC 8693 separates scopes by spaces.

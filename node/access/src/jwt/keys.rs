@@ -64,15 +64,22 @@ impl KeySet {
 
     /// Whether the set was fetched before a JWT was issued or, if that time is unknown, before the current call.
     pub(super) fn precedes(&self, issued: Option<Timestamp>, now: Timestamp) -> bool {
-        self.fetched < issued.unwrap_or(now - Span::seconds(CALLER_WAIT.as_secs() as i64))
+        let call_start = now - Span::seconds(CALLER_WAIT.as_secs() as i64);
+        self.fetched < issued.unwrap_or(call_start)
     }
 
     /// The keys that may have signed a JWT. A key id or an algorithm is compared only if both sides state it.
     pub(super) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &DecodingKey> {
         let fits = move |(jwk, key): &&(Value, DecodingKey)| {
-            key.family() == algorithm.family()
-                && id.zip(jwk["kid"].as_str()).is_none_or(|(wanted, id)| wanted == id)
-                && jwk["alg"].as_str().is_none_or(|name| name.parse().ok() == Some(algorithm))
+            if key.family() != algorithm.family() {
+                return false;
+            }
+            if let (Some(wanted_id), Some(key_id)) = (id, jwk["kid"].as_str())
+                && wanted_id != key_id
+            {
+                return false;
+            }
+            jwk["alg"].as_str().is_none_or(|name| name.parse().ok() == Some(algorithm))
         };
         self.keys.iter().filter(fits).map(|(_, key)| key)
     }
@@ -98,14 +105,7 @@ impl KeyStore {
             return Arc::clone(known);
         }
 
-        // The copy is named after a hash of the keys' origin. Keys from a local file need no copy.
-        let origin = match source {
-            KeySource::Web { issuer, keys, .. } => Some(format!("{issuer} {}", keys.clone().unwrap_or_default())),
-            KeySource::Kubernetes => Some("kubernetes".to_owned()),
-            KeySource::File { .. } => None,
-        };
-        let name = origin.map(|origin| format!("{}.json", hex::encode(&sha256(origin.as_bytes())[..8])));
-        let file = self.folder.as_ref().zip(name).map(|(folder, name)| folder.join(name));
+        let file = self.copy_path(source);
         let stored = file.as_ref().and_then(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok());
 
         let keys = Arc::new(IssuerKeys {
@@ -119,14 +119,26 @@ impl KeyStore {
         keys
     }
 
+    /// The path of the copy on disk, which is named after a hash of the keys' origin. Keys from a local file need no
+    /// copy.
+    fn copy_path(&self, source: &KeySource) -> Option<PathBuf> {
+        let origin = match source {
+            KeySource::Web { issuer, keys, .. } => format!("{issuer} {}", keys.clone().unwrap_or_default()),
+            KeySource::Kubernetes => "kubernetes".to_owned(),
+            KeySource::File { .. } => return None,
+        };
+        let name = format!("{}.json", hex::encode(&sha256(origin.as_bytes())[..8]));
+        Some(self.folder.as_ref()?.join(name))
+    }
+
     /// Drops the issuers that are no longer trusted, and starts the fetches that are due.
     pub(crate) fn maintain(&self, trusted: &[TrustedIssuer]) {
         self.issuers.lock().retain(|keys| trusted.iter().any(|issuer| issuer.source == keys.source));
         for issuer in trusted {
             let keys = self.of(&issuer.source);
             let is_old = keys.age().is_none_or(|age| age >= REFRESH_AFTER);
-            let is_first = keys.last_fetch.try_lock().is_ok_and(|last| last.is_none());
-            if is_old || is_first || matches!(issuer.source, KeySource::File { .. }) {
+            let was_never_fetched = keys.last_fetch.try_lock().is_ok_and(|last| last.is_none());
+            if is_old || was_never_fetched || matches!(issuer.source, KeySource::File { .. }) {
                 keys.start_fetch();
             }
         }
@@ -136,6 +148,7 @@ impl KeyStore {
 pub(crate) struct IssuerKeys {
     source: KeySource,
     service_account: PathBuf,
+    /// The copy of the keys on disk.
     file: Option<PathBuf>,
     current: RwLock<Option<Arc<KeySet>>>,
     /// When the last fetch began. The lock is held while a fetch runs.
@@ -167,11 +180,11 @@ impl IssuerKeys {
     }
 
     fn start_fetch(self: &Arc<Self>) {
-        let Ok(mut last) = Arc::clone(&self.last_fetch).try_lock_owned() else { return };
-        if last.is_some_and(|last| last.elapsed() < FETCH_INTERVAL_MIN) {
+        let Ok(mut last_fetch) = Arc::clone(&self.last_fetch).try_lock_owned() else { return };
+        if last_fetch.is_some_and(|began| began.elapsed() < FETCH_INTERVAL_MIN) {
             return;
         }
-        *last = Some(Instant::now());
+        *last_fetch = Some(Instant::now());
 
         let keys = Arc::clone(self);
         #[expect(clippy::disallowed_methods, reason = "one request, which outlives the call that needs it")]
@@ -181,7 +194,7 @@ impl IssuerKeys {
                 Err(error) => tracing::warn!(error = format!("{error:#}"), "cannot fetch the keys of an issuer"),
             }
             // Releasing the lock wakes the callers that wait in `refresh`.
-            drop(last);
+            drop(last_fetch);
         });
     }
 

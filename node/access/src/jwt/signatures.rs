@@ -9,7 +9,7 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, Verificat
 
 static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
-    verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier(*algorithm, key.clone()))),
+    verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
     key_utils: KeyUtils::new_unimplemented(),
 };
 
@@ -17,31 +17,35 @@ pub(super) fn install() {
     let _ = PROVIDER.install_default(); // fails if it is installed
 }
 
-struct RingVerifier(Algorithm, DecodingKey);
+struct RingVerifier {
+    algorithm: Algorithm,
+    key: DecodingKey,
+}
 
 impl JwtVerifier for RingVerifier {
     fn algorithm(&self) -> Algorithm {
-        self.0
+        self.algorithm
     }
 }
 
 impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), Error> {
-        let rsa = |parameters| match self.1.kind() {
+        let rsa = |parameters| match self.key.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => {
-                // Some issuers write the sign byte of Java's integers.
+                // Some issuers prefix the modulus with a zero, the sign byte of Java's `BigInteger`. `ring` rejects
+                // that.
                 let n = n.strip_prefix(&[0]).unwrap_or(n);
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signed).is_ok()
             }
             DecodingKeyKind::SecretOrDer(_) => false,
         };
         let curve = |algorithm: &'static dyn VerificationAlgorithm| {
-            self.1
+            self.key
                 .try_get_as_bytes()
                 .is_ok_and(|key| UnparsedPublicKey::new(algorithm, key).verify(message, signed).is_ok())
         };
 
-        let is_valid = match self.0 {
+        let is_valid = match self.algorithm {
             Algorithm::RS256 => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
             Algorithm::RS384 => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
             Algorithm::RS512 => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),

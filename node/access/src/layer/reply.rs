@@ -19,6 +19,7 @@ use super::GuardedCall;
 use crate::audit::AuditLine;
 use crate::authenticator::CallerCredential;
 use crate::counts::AccessOutcome;
+use crate::limits::CallPermit;
 use crate::refusal::CallRefusal;
 
 pub(super) async fn follow(mut call: GuardedCall, handler: impl Future<Output = Response>) -> Response {
@@ -31,7 +32,7 @@ pub(super) async fn follow(mut call: GuardedCall, handler: impl Future<Output = 
         call.finish(code);
     }
 
-    // Streams are audited calls, so this shortcut never skips their repeated checks.
+    // Without limits or an audit, nothing is left to do. A stream never returns here, because all streams are audited.
     if call.permit.is_none() && call.audited.is_none() {
         return response;
     }
@@ -40,6 +41,18 @@ pub(super) async fn follow(mut call: GuardedCall, handler: impl Future<Output = 
 
 fn grpc_code(headers: &HeaderMap) -> Option<Code> {
     Some(Code::from_bytes(headers.get(Status::GRPC_STATUS)?.as_bytes()))
+}
+
+/// The name of a code, such as `not_found`.
+fn snake_case_name(code: Code) -> String {
+    let mut name = String::new();
+    for character in format!("{code:?}").chars() {
+        if character.is_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
+        name.extend(character.to_lowercase());
+    }
+    name
 }
 
 impl GuardedCall {
@@ -60,16 +73,7 @@ impl GuardedCall {
     fn finish(&mut self, code: Code) {
         self.permit = None;
         let Some(line) = self.audited.take() else { return };
-
-        // The name of the code in snake case, such as `not_found`.
-        let mut outcome = String::new();
-        for character in format!("{code:?}").chars() {
-            if character.is_uppercase() && !outcome.is_empty() {
-                outcome.push('_');
-            }
-            outcome.extend(character.to_lowercase());
-        }
-        self.control.audit.write(AuditLine { outcome, ..line });
+        self.control.audit.write(AuditLine { outcome: snake_case_name(code), ..line });
     }
 
     /// Authorizes a running stream again, under the current rules.
@@ -128,11 +132,15 @@ impl HttpBody for FollowedBody {
             *body = Body::empty();
         }
 
-        if let Some((permit, bytes)) = call.permit.as_ref().zip(frame.data_ref()) {
-            permit.0.charge(bytes.len(), Instant::now());
+        if let Some(CallPermit(meter)) = &call.permit
+            && let Some(bytes) = frame.data_ref()
+        {
+            meter.charge(bytes.len(), Instant::now());
         }
-        if let Some(code) = frame.trailers_ref().and_then(grpc_code).or(body.is_end_stream().then_some(Code::Ok)) {
+        if let Some(code) = frame.trailers_ref().and_then(grpc_code) {
             call.finish(code);
+        } else if body.is_end_stream() {
+            call.finish(Code::Ok);
         }
         Poll::Ready(Some(Ok(frame)))
     }

@@ -37,7 +37,7 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
     let [issuers, tokens, grants, open] = keys(root, ["issuers", "tokens", "grants", "open"])?;
     let mut rules = AccessRules::default();
     for (name, node) in named(issuers)? {
-        rules.issuers.push(issuer(name, node, folder)?);
+        rules.issuers.push(parse_issuer(name, node, folder)?);
     }
 
     for (name, node) in named(tokens)? {
@@ -51,15 +51,8 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
     }
 
     for node in items(grants) {
-        let [to, may, limits, _] = keys(node, ["to", "may", "limits", "only"])?;
-        let (to, subject) = scalar(required(to, node, "to")?, |to| Ok((to.to_owned(), subject(to, &rules)?)))?;
-        let roles = items(Some(required(may, node, "may")?)).iter();
-        let roles =
-            roles.map(|role| one_of(role, "role", &AccessRole::ALL, AccessRole::name)).collect::<Parsed<_>>()?;
-        let limits = limits.map(grant_limits).transpose()?.filter(|limits| *limits != GrantLimits::default());
-        // `keys` treats null as missing, so read `only` directly: an empty `only` must not grant everything.
-        let scope = node.member("only").map(|only| scope(only, &mut rules.names)).transpose()?.map(Arc::new);
-        rules.grants.push(AccessGrant { to, subject, roles, scope, limits });
+        let grant = parse_grant(node, &mut rules)?;
+        rules.grants.push(grant);
     }
 
     for port in items(open) {
@@ -68,14 +61,36 @@ pub(super) fn rules(text: &str, folder: &Path) -> Parsed<AccessRules> {
     Ok(rules)
 }
 
-fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedIssuer> {
+/// Parses one grant, and appends the names under its `only` to `rules.names`.
+fn parse_grant(node: &YamlNode, rules: &mut AccessRules) -> Parsed<AccessGrant> {
+    let [to_node, roles_node, limits_node, _] = keys(node, ["to", "may", "limits", "only"])?;
+    let to_node = required(to_node, node, "to")?;
+    let to = scalar(to_node, |text| Ok(text.to_owned()))?;
+    let subject = scalar(to_node, |text| parse_subject(text, rules))?;
+
+    let role_nodes = items(Some(required(roles_node, node, "may")?));
+    let roles = role_nodes
+        .iter()
+        .map(|role| one_of(role, "role", &AccessRole::ALL, AccessRole::name))
+        .collect::<Parsed<_>>()?;
+    let limits = limits_node.map(grant_limits).transpose()?.filter(|limits| *limits != GrantLimits::default());
+
+    // `keys` treats null as missing, so read `only` directly: an empty `only` must not grant everything.
+    let scope = match node.member("only") {
+        Some(only) => Some(Arc::new(parse_scope(only, &mut rules.names)?)),
+        None => None,
+    };
+    Ok(AccessGrant { to, subject, roles, scope, limits })
+}
+
+fn parse_issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedIssuer> {
     if KINDS.contains(&&*name.value) {
         return Err(mistake(name.at, format!("`{}` has another meaning in grants; rename the issuer", name.value)));
     }
 
-    let [issuer, audience, audience_claim, location, ca, proxy, kubernetes] =
+    let [issuer_node, audience, audience_claim, location, ca, proxy, kubernetes] =
         keys(node, ["issuer", "audience", "audience_claim", "keys", "ca", "proxy", "kubernetes"])?;
-    let text = |text: &str| Ok(text.to_owned());
+    let as_text = |text: &str| Ok(text.to_owned());
     let file = |path: &str| -> Result<PathBuf, String> {
         let path = folder.join(path);
         std::fs::metadata(&path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -84,21 +99,25 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
     let switch = |text: &str| text.to_lowercase().parse().map_err(|_| "write true or false".to_owned());
 
     let source = if optional(kubernetes, switch)? == Some(true) {
-        if let Some(other) = issuer.or(location).or(ca).or(proxy) {
+        if let Some(other) = issuer_node.or(location).or(ca).or(proxy) {
             return Err(mistake(other.at, "with `kubernetes: true`, the API server supplies this; remove it"));
         }
         KeySource::Kubernetes
     } else {
-        let issuer = required(issuer, node, "issuer")?;
-        // `keys` is either a file path or a URL. The inner option is `None` for a URL.
-        let path = optional(location, |keys| (!keys.contains("://")).then(|| file(keys)).transpose())?;
+        let issuer_node = required(issuer_node, node, "issuer")?;
+        // The setting `keys` is either a URL or a file path.
+        let key_file = match location {
+            Some(location) if !scalar(location, as_text)?.contains("://") => Some(scalar(location, file)?),
+            _ => None,
+        };
+
+        let issuer = scalar(issuer_node, as_text)?;
         // Without `keys`, the issuer is the URL for discovering them, so it must be HTTPS or loopback. With `keys`, any
         // name is accepted except a remote `http://` URL.
-        if location.is_none() || scalar(issuer, text)?.starts_with("http://") {
-            scalar(issuer, trusted_url)?;
+        if location.is_none() || issuer.starts_with("http://") {
+            scalar(issuer_node, trusted_url)?;
         }
-        let issuer = scalar(issuer, text)?;
-        match path.flatten() {
+        match key_file {
             Some(path) => KeySource::File { issuer, path },
             None => KeySource::Web {
                 issuer,
@@ -111,8 +130,8 @@ fn issuer(name: &LocatedText, node: &YamlNode, folder: &Path) -> Parsed<TrustedI
 
     Ok(TrustedIssuer {
         name: name.value.clone(),
-        audience: scalar(required(audience, node, "audience")?, text)?,
-        audience_claim: optional(audience_claim, text)?.filter(|claim| claim != "aud"),
+        audience: scalar(required(audience, node, "audience")?, as_text)?,
+        audience_claim: optional(audience_claim, as_text)?.filter(|claim| claim != "aud"),
         source,
         nameless_warning: Once::new(),
     })
@@ -135,7 +154,7 @@ fn end(text: &str) -> Result<(Timestamp, String), String> {
     Ok((end, text.to_owned()))
 }
 
-fn subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> {
+fn parse_subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> {
     let usage = || "write token:NAME, certificate:DNS_NAME or ISSUER:CLAIM=VALUE".to_owned();
     let (kind, name) = to.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())).ok_or_else(usage)?;
     match kind {
@@ -154,7 +173,7 @@ fn subject(to: &str, rules: &AccessRules) -> Result<GrantSubject, String> {
 }
 
 /// Parses a grant's `only`, which restricts the grant to some objects, and appends the listed names to `all`.
-fn scope(node: &YamlNode, all: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
+fn parse_scope(node: &YamlNode, all: &mut Vec<GrantedName>) -> Parsed<ObjectScope> {
     let empty = || mistake(node.at, "`only` names nothing; write, for example, { owner: ads } or { views: [clicks] }");
     if node.entries().is_empty() {
         return Err(empty());
@@ -190,6 +209,7 @@ fn grant_limits(node: &YamlNode) -> Parsed<GrantLimits> {
     })
 }
 
+/// Parses a rate such as `100/s`.
 fn rate(text: &str, amount: impl Fn(&str) -> Result<u64, String>) -> Result<LimitRate, String> {
     let (first, unit) = text.split_once('/').unwrap_or_default();
     let seconds = match unit.trim() {

@@ -36,6 +36,7 @@ pub struct ReplyBody {
 
 #[derive(Debug)]
 enum ReplyContent {
+    /// Sent in one chunk; `None` after that.
     Small(Option<Bytes>),
     Large(Arc<LargeReply>),
 }

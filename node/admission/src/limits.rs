@@ -26,6 +26,7 @@ pub enum ReadClass {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdmissionLimits {
+    /// The slots that clients may use, `serve.max_reads`.
     pub(crate) reads: usize,
     pub(crate) turns: usize,
     request_bytes_per_slot: usize,
@@ -50,8 +51,9 @@ impl AdmissionLimits {
         2 * self.reads
     }
 
-    /// The total memory for replies: room for the largest reply, plus one reserve each for small replies in flight, for
-    /// further small replies, and for peers.
+    /// The total memory for replies: room for the largest reply, plus three reserves. The first reserve lets the
+    /// largest reply fit while small replies are in flight. `Bulk` reads cannot use the second, and only `Peer` reads
+    /// can use the third.
     pub(crate) fn all_bytes(&self) -> usize {
         self.reply_bytes + 3 * self.reserve()
     }

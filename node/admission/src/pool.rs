@@ -40,6 +40,7 @@ impl PermitPool {
         Arc::new(Self(Mutex::new(PermitQueue::new(size))))
     }
 
+    /// An empty set of permits, which can be raised later.
     pub(crate) fn none(self: &Arc<Self>) -> HeldPermits {
         self.held(0)
     }
@@ -58,7 +59,8 @@ impl PermitPool {
                 return Some(self.held(request.amount));
             }
             let (sender, granted) = oneshot::channel();
-            (QueueEntry { pool: self, rank, number: queue.wait(rank, request, sender) }, granted)
+            let number = queue.wait(rank, request, sender);
+            (QueueEntry { pool: self, rank, number }, granted)
         };
         tokio::time::timeout_at(until.into(), granted).await.ok()?.ok()
     }
@@ -96,10 +98,14 @@ impl PermitPool {
 impl HeldPermits {
     /// Tries to raise the held permits to `total` without waiting. Returns whether at least that many are now held.
     pub(crate) fn try_raise(&mut self, rank: WaiterRank, total: PermitRequest) -> bool {
-        let amount = total.amount.saturating_sub(self.amount);
-        let is_raised = amount == 0 || self.pool.0.lock().try_take(&rank, PermitRequest { amount, ..total });
+        let missing = total.amount.saturating_sub(self.amount);
+        if missing == 0 {
+            return true;
+        }
+
+        let is_raised = self.pool.0.lock().try_take(&rank, PermitRequest { amount: missing, ..total });
         if is_raised {
-            self.amount += amount;
+            self.amount += missing;
         }
         is_raised
     }

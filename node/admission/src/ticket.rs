@@ -14,7 +14,8 @@ use crate::limits::{ReadClass, SMALL_REPLY_BYTES};
 use crate::pool::{HeldPermits, WaiterRank};
 use crate::{ReadAdmission, ReadRefusal};
 
-/// The earliest deadline goes first. A read that has waited this long is not overtaken any more.
+/// Waiting reads are served in the order of their `due` times, which are at most this long after their arrival. So a
+/// read with a long timeout cannot be overtaken forever by reads with short ones.
 const OVERTAKEN_MAX: Duration = Duration::from_secs(1);
 
 /// The bytes that one entity adds to a read.
@@ -128,10 +129,10 @@ impl ReadTicket {
         if let Some(bytes) = wanted {
             if bytes > limits.reply_bytes {
                 let TicketState { rows, size, .. } = *self.state.lock();
-                let fitting = limits.reply_bytes / (size.fixed + size.variable_max).max(1);
-                // The size bound ignores numbers wider than 64 bits, so it may wrongly suggest that all rows fit. The
-                // error then advises a quarter of them.
-                let fitting = if fitting < rows { fitting } else { rows / 4 };
+                let estimate = limits.reply_bytes / (size.fixed + size.variable_max).max(1);
+                // The error tells the client how many entities fit. The estimate ignores numbers wider than 64 bits, so
+                // it may wrongly suggest that all rows fit. The error then advises a quarter of them.
+                let fitting = if estimate < rows { estimate } else { rows / 4 };
                 return Err(ReadRefusal::TooLarge { bytes_max: limits.reply_bytes, fitting });
             }
 
@@ -175,7 +176,7 @@ impl ReadTicket {
         self.hold(&mut state, rows * size.fixed, 1)
     }
 
-    /// Reserves memory for a reply whose texts and lists take `bytes`. A reply may repeat the values of the answers.
+    /// Reserves memory for the whole reply: the fixed-size part, plus `bytes` for its texts and lists.
     ///
     /// # Errors
     /// As [`Self::reserve`].
@@ -196,6 +197,8 @@ impl ReadTicket {
             }
         }
 
+        // The limit caps only the surplus. If `bytes` itself exceeds the limit, `begin` must see that to refuse the
+        // read.
         let next_attempt_bytes = (factor * bytes).min(limits.reply_bytes).max(bytes);
         state.wanted = state.wanted.max(Some(next_attempt_bytes));
         Err(ReadRefusal::Memory)

@@ -79,14 +79,14 @@ impl SourceHistory {
 
         // An end is raised after its files are written, and a start before its files are deleted. So the ends are read
         // before the days are listed, and the starts afterwards.
-        let coverage: HistoryCoverage = history.or_default(record(&**store, ObjectKey::HistoryCoverage).await?);
-        let coverage = coverage.sources.get(name);
+        let all_coverage: HistoryCoverage = history.or_default(record(&**store, ObjectKey::HistoryCoverage).await?);
+        let coverage = all_coverage.sources.get(name);
         let marked = match id {
             Some(id) => history.follow_bookmarks(id).await?,
             None => BTreeMap::new(),
         };
         let listings = Arc::new(DayListings::open(store, name).await?);
-        // Without these records, only the file names tell which partitions exist.
+        // Without the coverage and the bookmarks, only the file names tell which partitions exist.
         let has_records = coverage.is_some() && id.is_some();
         let mut numbers = if has_records { BTreeSet::new() } else { listings.all_partitions().await? };
         let starts: HistoryStarts = history.or_default(record(&**store, ObjectKey::HistoryStarts).await?);
@@ -97,8 +97,9 @@ impl SourceHistory {
         for number in numbers {
             let MarkedEnd { bookmark, end } = marked.get(&number).copied().unwrap_or_default();
             let start = starts.get(name, number);
-            // An import stands in for deleted files, except for events that were replayed after the import. The starts
-            // record the bounds of such events. Without a recorded start, the widest bounds are assumed.
+            // An import (past events uploaded from files) can stand in for deleted history, but lacks the dead letters
+            // that were replayed after the import. `replayed` bounds the offsets and times of such events, and is
+            // stored with the start. If a partition has a bookmark but no start, the widest bounds are assumed.
             let replayed = match (start, bookmark, served) {
                 (None, Some(bookmark), Some(plan)) => {
                     let HistoryFileStart { from, day } = bookmark.start();
@@ -107,22 +108,26 @@ impl SourceHistory {
                 }
                 _ => starts.replayed(name, number),
             };
-            let extent = HistoryExtent {
+            let recorded = HistoryExtent {
                 start,
                 bookmark,
                 end: coverage.map_or(0, |coverage| coverage.end(number)),
                 is_table: served.zip(id).is_some_and(|(plan, id)| plan.sources.has_table_log(id)),
                 replayed,
             };
-            // A partition without events must not cause a search through all days. Such a partition has neither a
-            // bookmark nor a start. Both could also be lost, so another record has to agree: either the coverage has no
-            // events, or the starts of this source are intact.
-            let has_begun = marked.contains_key(&number) || extent.start.is_some();
-            let is_confirmed_empty = extent.end == 0 || starts.sources.contains_key(name);
-            let is_unused = has_records && !has_begun && is_confirmed_empty;
-            let run = (!is_unused).then(|| FileRun::new(Arc::clone(&listings), number, &extent, end));
-            let extent = PartitionExtent::new(name, number, extent);
-            history.partitions.insert(number, PartitionHistory::new(Arc::clone(store), extent, run));
+
+            // Searching for the files of a partition without events would list all days. A partition with neither a
+            // bookmark nor a start has no events, unless both records were lost. To rule that out, the coverage must
+            // show no events, or the starts of this source must exist.
+            let has_begun = marked.contains_key(&number) || recorded.start.is_some();
+            let is_confirmed_empty = recorded.end == 0 || starts.sources.contains_key(name);
+            let files = if has_records && !has_begun && is_confirmed_empty {
+                None
+            } else {
+                Some(FileRun::new(Arc::clone(&listings), number, &recorded, end))
+            };
+            let extent = PartitionExtent::new(name, number, recorded);
+            history.partitions.insert(number, PartitionHistory::new(Arc::clone(store), extent, files));
         }
         Ok(history)
     }
@@ -138,16 +143,16 @@ impl SourceHistory {
         let mut history = Self::open(store, name, served).await?;
         let derived = plan.sources.id_of(name).filter(|id| plan.derivations().derived_sources().contains(id));
         let Some(source) = derived.and_then(|id| plan.source(id)) else { return Ok(history) };
-        let mut starts = source.past.derived.start.clone();
+        let mut derivation_starts = source.past.derived.start.clone();
         // A partition that was derived from offset 0 on needs no files of the parent.
-        starts.retain(|_, start| start.next > 0);
-        if starts.is_empty() {
+        derivation_starts.retain(|_, start| start.next > 0);
+        if derivation_starts.is_empty() {
             return Ok(history);
         }
 
         // For a derived source, `import_name` is the name of the parent.
         let parent = Self::open(store, source.import_name(), served).await?;
-        for (number, start) in starts {
+        for (number, start) in derivation_starts {
             let mut partition = history.partition(number);
             partition.inherit(parent.partition(number), start);
             history.partitions.insert(number, partition);

@@ -48,11 +48,13 @@ struct StoredChecksums<'f> {
 
 impl<'f> StoredChecksums<'f> {
     fn find(tail: &'f [u8]) -> Option<Self> {
-        let (before, of_row_groups) = tail[..footer_start(tail)?].split_last_chunk()?;
-        let end = &tail[before.len()..];
-        let (before, of_end) = before.split_last_chunk()?;
+        // Take the layout apart from the footer backward.
+        let before_footer = &tail[..footer_start(tail)?];
+        let (before_end, of_row_groups) = before_footer.split_last_chunk()?;
+        let end = &tail[before_end.len()..];
+        let (row_groups_and_mark, of_end) = before_end.split_last_chunk()?;
         Some(Self {
-            row_groups: before.strip_suffix(&MARK)?,
+            row_groups: row_groups_and_mark.strip_suffix(&MARK)?,
             of_row_groups: u64::from_le_bytes(*of_row_groups),
             end,
             of_end: u64::from_le_bytes(*of_end),

@@ -1,4 +1,4 @@
-//! Reads and writes the lookups that fills have computed (PROTOCOLS L R12).
+//! Reads and writes the lookups that fills have computed (docs/internals/protocols.md, protocol L, rule R12).
 //!
 //! A derived source adds looked-up values to the events of its parent. A *fill* computes these values for past events.
 //! The results are stored in content-addressed blocks, each for an interval of records. An index lists the blocks. The
@@ -68,12 +68,14 @@ impl StoredFills {
 
     /// Opens the lookups that are valid after the fill of `entry`, or an empty set without an entry. Blocks the thread.
     pub fn open(self, entry: Option<ControlIndex>) -> Result<FilledLookups, PastError> {
-        let index = entry.map(|entry| self.runtime.block_on(Self::index(&*self.store, &self.source, entry)));
-        Ok(FilledLookups::new(index.transpose()?.unwrap_or_default(), Arc::new(self)))
+        let index = match entry {
+            Some(entry) => self.runtime.block_on(Self::index(&*self.store, &self.source, entry))?,
+            None => FillIndex::default(),
+        };
+        Ok(FilledLookups::new(index, Arc::new(self)))
     }
 
-    /// Completes a fill by storing its index. If another node was first, that node's index wins (trace L14). Blocks the
-    /// thread.
+    /// Completes a fill by storing its index. If another node was first, that node's index wins. Blocks the thread.
     pub fn publish(&self, entry: ControlIndex, index: &FillIndex) -> Result<(), PastError> {
         let encoded = codec::encode(index).map_err(ClassifiedError::internal)?;
         Ok(self.runtime.block_on(put_file(&*self.store, ObjectKey::FillIndex(self.source.clone(), entry), encoded))?)
@@ -111,8 +113,8 @@ pub struct FilledLookups {
     pub index: FillIndex,
     blocks: Arc<dyn BlockStore>,
     open: BTreeMap<RecordSequence, OpenBlock>,
-    /// The sequences that were opened before. Only a new sequence may close the blocks of the others, because a file
-    /// may interleave its partitions.
+    /// The sequences that were opened before. The memory limit is checked only when a sequence first appears.
+    /// Otherwise, input that alternates between sequences could close and reload their blocks over and over.
     seen: BTreeSet<RecordSequence>,
 }
 
@@ -132,8 +134,8 @@ impl FilledLookups {
     /// Passes the filled lookups of the record at `offset` to the decoder. If there are none, the decoder uses the
     /// lookups stored in the record itself.
     pub fn prepare(&mut self, decoder: &mut RecordDecoder, offset: Offset) -> Result<(), PastError> {
-        let (place, offset) = BlockPlace::of(decoder.source_plan(), decoder.partition(), offset);
-        decoder.set_filled_lookups(self.open(place)?.block.0.get(&offset).map(Vec::as_slice));
+        let (place, offset_in_block) = BlockPlace::of(decoder.source_plan(), decoder.partition(), offset);
+        decoder.set_filled_lookups(self.open(place)?.block.0.get(&offset_in_block).map(Vec::as_slice));
         Ok(())
     }
 
@@ -144,9 +146,9 @@ impl FilledLookups {
         offset: Offset,
         lookups: Vec<u8>,
     ) -> Result<(), PastError> {
-        let (place, offset) = BlockPlace::of(source, partition, offset);
+        let (place, offset_in_block) = BlockPlace::of(source, partition, offset);
         let open = self.open(place)?;
-        open.block.0.insert(offset, lookups);
+        open.block.0.insert(offset_in_block, lookups);
         open.has_changed = true;
         Ok(())
     }
@@ -176,8 +178,10 @@ impl FilledLookups {
         Ok(match self.open.entry(place.sequence) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(closed) => {
-                let block =
-                    self.index.blocks.get(&place).map(|id| self.blocks.get(*id)).transpose()?.unwrap_or_default();
+                let block = match self.index.blocks.get(&place) {
+                    Some(id) => self.blocks.get(*id)?,
+                    None => LookupBlock::default(),
+                };
                 closed.insert(OpenBlock { place, block, has_changed: false })
             }
         })

@@ -9,7 +9,8 @@ use parquet::schema::types::ColumnPath;
 
 use crate::checksums;
 
-/// Limits of a row group: the minimum that a Parquet reader loads, and the maximum buffered here uncompressed.
+/// The limits of a row group. A Parquet reader loads at least one whole group, and the writer buffers one uncompressed.
+/// The byte limit is lowered to 1/64 of the memory limit if that is less.
 const GROUP_ROWS: usize = 1 << 17;
 const GROUP_BYTES_MAX: usize = 32 << 20;
 /// Nearly monotonic columns, which delta encoding reduces to a few bits per row.

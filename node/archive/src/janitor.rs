@@ -120,8 +120,10 @@ impl JanitorSweep<'_> {
             self.delete(&due).await?;
 
             token = page.next;
-            // A single remaining object proves nothing, because `count_due` may need its successor to decide.
-            if token.is_none() || (due.is_empty() && remaining.len() > 1) {
+            // To judge the last listed object, `count_due` may need its successor from the next page. So the sweep ends
+            // early only if an object stays although its successor is known.
+            let has_reached_retained = due.is_empty() && remaining.len() > 1;
+            if token.is_none() || has_reached_retained {
                 return Ok(());
             }
         }

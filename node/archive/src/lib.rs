@@ -1,5 +1,8 @@
 //! The owner of the logs in the object store: the event history, imports, fills, and the segments of tables and derived
-//! sources. The cost of an operation depends on the days that it touches, and not on the age of the cluster (law 9).
+//! sources. The cost of an operation depends on the days that it touches, and not on the age of the cluster.
+//!
+//! An *import* is past events uploaded from files. A *derived source* adds looked-up fields to the events of a parent
+//! source, and a *fill* computes these fields for past events.
 //!
 //! | module | content |
 //! |---|---|

@@ -166,11 +166,12 @@ impl SegmentLog {
         }
 
         // Not every server lists in order.
-        if let Some(last) = names.iter().max() {
-            self.add(self.head(*last).await?.ok_or_else(|| self.outage())?);
+        if let Some(newest) = names.iter().max() {
+            self.add(self.head(*newest).await?.ok_or_else(|| self.outage())?);
             let mut known = self.known.lock();
-            // Forget deleted segments, but keep those that were added during the listing.
-            known.names = known.names.split_off(last);
+            // Replace the known names by the listed ones, except for those from `newest` on, which may have been added
+            // during the listing.
+            known.names = known.names.split_off(newest);
             known.names.extend(&names);
         }
 
@@ -203,12 +204,13 @@ impl SegmentLog {
         self.known.lock().last.end
     }
 
-    /// The last load, if it was made under the not yet served definitions of the control log entry `index`.
+    /// The last load, if it was *staged* for the control log entry `index`: made in advance, for definitions that are
+    /// not served yet.
     pub fn stage(&self, index: ControlIndex) -> Option<StagedLoad> {
         self.known.lock().last.cursor.ledger.stage.filter(|stage| stage.index == index)
     }
 
-    /// The bounds as they were last seen, also while the store does not answer (trace T14).
+    /// The bounds as they were last seen, also while the store does not answer.
     pub fn known_bounds(&self) -> Option<PartitionBounds> {
         self.known.lock().bounds()
     }
@@ -245,17 +247,18 @@ impl SegmentLog {
             return Ok(None);
         };
 
-        let segment = TableSegment::decode(&bytes).map_err(|error| self.damaged(&key, &error));
-        self.known.lock().damage = segment.as_ref().err().map(ClassifiedError::damaged);
-        Ok(Some(segment?).filter(|segment| offset < segment.head.end))
+        let decoded = TableSegment::decode(&bytes).map_err(|error| self.damaged(&key, &error));
+        self.known.lock().damage = decoded.as_ref().err().map(ClassifiedError::damaged);
+        let segment = decoded?;
+        Ok((offset < segment.head.end).then_some(segment))
     }
 
     /// Like [`Self::segment_with`], followed by the next segments as far as they are small. A reader that fetched one
     /// segment at a time would fall behind a loader that writes five a second for each partition.
     pub async fn segments_from(&self, offset: Offset) -> Result<Vec<TableSegment>, LogError> {
-        let following = self.known.lock().prefetchable_after(offset);
-        let following = join_all(following.into_iter().map(|first| self.small_segment(first)));
-        let (needed, following) = join(self.segment_with(offset), following).await;
+        let starts = self.known.lock().prefetchable_after(offset);
+        let prefetch = join_all(starts.into_iter().map(|first| self.small_segment(first)));
+        let (needed, following) = join(self.segment_with(offset), prefetch).await;
 
         let mut segments = Vec::from_iter(needed?);
         for segment in following.into_iter().flatten() {
@@ -342,6 +345,7 @@ pub fn segment_start(key: &ObjectKey) -> Option<(PartitionId, Offset)> {
 }
 
 impl KnownSegments {
+    /// The first offsets of the segments to prefetch for a reader at `offset`. Each segment ends where the next starts.
     fn prefetchable_after(&self, offset: Offset) -> Vec<Offset> {
         let starts = self.names.range(offset + 1..).copied();
         let ends = starts.clone().skip(1).chain([self.last.end]);

@@ -74,6 +74,16 @@ pub async fn verify_past(
     Ok(check.found)
 }
 
+/// What precedes the history file that is checked next.
+#[derive(Clone, Copy)]
+enum PreviousFile {
+    /// The check is at the beginning of the files.
+    Absent,
+    EndsAt(HistoryLink),
+    /// The previous file was skipped or is damaged, so a gap after it cannot be detected.
+    Unread,
+}
+
 struct PastCheck<'a> {
     store: &'a Arc<dyn ObjectStore>,
     found: Vec<DamagedObject>,
@@ -82,43 +92,47 @@ struct PastCheck<'a> {
 }
 
 impl PastCheck<'_> {
-    /// Checks the files from the offset `from` on, and that they continue the earlier ones.
+    /// Checks the files of a partition, and the gaps between them. The files before the offset `from` have passed an
+    /// earlier verification.
     async fn history(&mut self, history: &PartitionHistory, from: Offset) -> Result<(), StoreTimeoutError> {
         let store = &**self.store;
-        let recorded = history.extent.recorded;
-        let mut listed = history.files(from.saturating_sub(1)..Offset::MAX).await?.peekable();
-
-        // The last verified file is read again only to describe a gap after it.
-        let last_verified = listed.next_if(|file| file.name.from < from);
-        // There is no gap at `from` if a file begins there, or if neither record of the history's end is beyond it.
-        let is_continued = match listed.peek() {
-            Some(next) => next.name.from == from,
-            None => recorded.end <= from && recorded.bookmark.is_none_or(|bookmark| bookmark.next <= from),
+        // Start one offset early, to include the last verified file.
+        let mut listing = history.files(from.saturating_sub(1)..Offset::MAX).await?.peekable();
+        let mut last_verified = listing.next_if(|file| file.name.from < from);
+        let has_gap_at_from = match listing.peek() {
+            Some(first_unverified) => first_unverified.name.from != from,
+            None => must_reach_beyond(history, from),
         };
 
-        // Whether `previous_end` is reliable, so that a gap can be detected. False after a skipped or damaged file.
-        let skips_last_verified = last_verified.is_some() && is_continued;
-        let mut is_end_known = !skips_last_verified;
-        let listed = last_verified.filter(|_| !is_continued).into_iter().chain(listed);
+        // The last verified file is read again only if a gap follows it, because its footer names the lost file.
+        let mut previous = PreviousFile::Absent;
+        if last_verified.is_some() && !has_gap_at_from {
+            last_verified = None;
+            previous = PreviousFile::Unread;
+        }
 
-        let mut files = ReadAhead::new(self.store, &Handle::current(), listed);
-        let mut previous_end: Option<HistoryLink> = None;
-        while let Some((listed, found)) = files.fetch_next().await {
-            let footer = self.note("history", listed.check_found(store, found?))?.map(|file| file.footer);
-            if is_end_known && let Some(footer) = &footer {
-                self.check_gap(history, previous_end.as_ref(), Some(&footer.from));
+        let mut files = ReadAhead::new(self.store, &Handle::current(), last_verified.into_iter().chain(listing));
+        while let Some((listed, fetched)) = files.fetch_next().await {
+            match self.note("history", listed.check_found(store, fetched?))? {
+                Some(file) => {
+                    self.check_gap(history, previous, Some(&file.footer.from));
+                    previous = PreviousFile::EndsAt(file.footer.to);
+                }
+                None => previous = PreviousFile::Unread,
             }
-            previous_end = footer.map(|footer| footer.to);
-            is_end_known = footer.is_some();
         }
-        if is_end_known {
-            self.check_gap(history, previous_end.as_ref(), None);
-        }
+        self.check_gap(history, previous, None);
         Ok(())
     }
 
-    fn check_gap(&mut self, history: &PartitionHistory, before: Option<&HistoryLink>, after: Option<&HistoryLink>) {
-        let missing = history.extent.missing_between(&**self.store, before, after);
+    /// Reports a file that is lost between `previous` and `next_start`, which is `None` after the last file.
+    fn check_gap(&mut self, history: &PartitionHistory, previous: PreviousFile, next_start: Option<&HistoryLink>) {
+        let previous_end = match previous {
+            PreviousFile::Absent => None,
+            PreviousFile::EndsAt(end) => Some(end),
+            PreviousFile::Unread => return,
+        };
+        let missing = history.extent.missing_between(&**self.store, previous_end.as_ref(), next_start);
         self.found.extend(missing.and_then(|missing| missing.lost));
     }
 
@@ -128,7 +142,7 @@ impl PastCheck<'_> {
         let Some(import) = &self.note(&folder, open_import(store, source).await)?.flatten() else { return Ok(()) };
         let intervals = source.past.import.iter().flat_map(ImportedPast::intervals);
         let ids = intervals.filter(|interval| interval.rows() > 0).map(|interval| interval.id);
-        // `open_import` has read the indexes, whose keys name no file.
+        // `open_import` has checked the indexes. In the key of an index, the file name is `None`.
         self.checked.extend(ids.map(|id| ObjectKey::Import(source.name.clone(), id, None)));
 
         let mut unchecked = Vec::new();
@@ -148,7 +162,10 @@ impl PastCheck<'_> {
     async fn fill(&mut self, SourcePlan { name, past, .. }: &SourcePlan) -> Result<(), StoreTimeoutError> {
         let store = &**self.store;
         // A pending source is not part of the served definitions.
-        let Some(entry) = past.derived.fill.filter(|_| !past.is_pending) else { return Ok(()) };
+        if past.is_pending {
+            return Ok(());
+        }
+        let Some(entry) = past.derived.fill else { return Ok(()) };
         let index = self.note("lookups", StoredFills::index(store, name, entry).await)?;
 
         let mut blocks: Vec<_> = index.unwrap_or_default().blocks.into_values().collect();
@@ -182,4 +199,10 @@ impl PastCheck<'_> {
             self.found.push(damaged);
         }
     }
+}
+
+/// Whether the history must have events at or after `offset`, according to either of the two records of its end.
+fn must_reach_beyond(history: &PartitionHistory, offset: Offset) -> bool {
+    let recorded = &history.extent.recorded;
+    recorded.end > offset || recorded.bookmark.is_some_and(|bookmark| bookmark.next > offset)
 }

@@ -46,11 +46,13 @@ impl<'a> FileCursor<'a> {
     /// Walks forward from the last file that begins at or before `offset`, or else from the oldest file. The search
     /// goes backward, so all days from there on are listed.
     pub(super) async fn at_offset(mut days: Vec<RunDay<'a>>, offset: Offset) -> Result<Self, StoreTimeoutError> {
+        // Go back to the newest day whose first file begins at or before `offset`.
         let mut first = days.len();
         while first > 0 {
             if !days[first - 1].is_listed() {
-                let width = listing_width(days.len() - first);
-                RunDay::list_all(days[first.saturating_sub(width)..first].to_vec()).await?;
+                let passed_days = days.len() - first;
+                let batch_start = first.saturating_sub(listing_width(passed_days));
+                RunDay::list_all(days[batch_start..first].to_vec()).await?;
             }
             first -= 1;
             if days[first].files().next().is_some_and(|file| file.name.from <= offset) {
@@ -72,8 +74,8 @@ impl<'a> FileCursor<'a> {
             if file.is_some() || self.days.is_empty() {
                 return Ok(file);
             }
-            let due = self.days.iter().copied().take(listing_width(self.passed_days)).collect();
-            RunDay::list_all(due).await?;
+            let batch = self.days.iter().copied().take(listing_width(self.passed_days)).collect();
+            RunDay::list_all(batch).await?;
         }
     }
 
@@ -81,8 +83,9 @@ impl<'a> FileCursor<'a> {
     pub async fn take_through(&mut self, last: UtcDay) -> Result<Vec<ListedHistoryFile>, StoreTimeoutError> {
         while let Some(next) = self.days.front().copied().filter(|next| next.day <= last) {
             if !next.is_listed() {
-                let due = self.days.iter().copied().take_while(|due| due.day <= last).take(LISTINGS_MAX).collect();
-                RunDay::list_all(due).await?;
+                let batch =
+                    self.days.iter().copied().take_while(|later| later.day <= last).take(LISTINGS_MAX).collect();
+                RunDay::list_all(batch).await?;
             }
             self.enter_next_day();
         }

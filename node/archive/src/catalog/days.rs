@@ -112,17 +112,16 @@ impl FileRun {
         extent: &HistoryExtent,
         chain_end: Option<HistoryFileStart>,
     ) -> Self {
-        Self {
-            listings,
-            partition,
-            offsets: 0..Offset::MAX,
-            // Only a start at offset 0 bounds the days. Files before a later start may still exist, or may have been
-            // restored.
-            first_day: extent.start.filter(|start| start.from == 0).map(|start| start.day),
-            // If the chain ends before the recorded end, a file is lost. More files may follow the gap, so the run is
-            // left unbounded.
-            end: chain_end.filter(|missing_file| missing_file.from >= extent.end),
-        }
+        // Only a start at offset 0 bounds the days. Files before a later start may still exist, or may have been
+        // restored.
+        let first_day = match extent.start {
+            Some(start) if start.from == 0 => Some(start.day),
+            _ => None,
+        };
+        // If the chain ends before the recorded end, a file is lost. More files may follow the gap, so the run is left
+        // unbounded.
+        let end = chain_end.filter(|missing_file| missing_file.from >= extent.end);
+        Self { listings, partition, offsets: 0..Offset::MAX, first_day, end }
     }
 
     pub(super) fn includes(&self, file: HistoryFileStart) -> bool {

@@ -1,7 +1,10 @@
 //! Detects the gaps between the history files of one partition, and names the files that are lost.
 //!
-//! The files form a *chain*: each begins at the `HistoryLink` (an offset with its times) at which the previous one
-//! ends. A *derived source* adds looked-up fields to the events of a parent source, and uses the parent's files for the
+//! The files form a *chain*: each begins where the previous one ends. A `HistoryLink` is such a boundary, and
+//! determines the name of the file after it. Separate records state where the chain begins and ends, so that a missing
+//! first or last file is noticed too.
+//!
+//! A *derived source* adds looked-up fields to the events of a parent source, and uses the parent's files for the
 //! events before its own start.
 
 use featuregrid_actors::history::{HistoryExtent, LostHistoryFile};
@@ -21,6 +24,7 @@ use crate::history_file::gone;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PartitionExtent {
     source: String,
+    /// The partition number.
     pub number: u32,
     /// The start and the end of the history, as recorded outside its files.
     pub(crate) recorded: HistoryExtent,
@@ -43,6 +47,8 @@ impl PartitionExtent {
         Self { source: source.to_owned(), number, recorded, inherited: None }
     }
 
+    /// Extends the history of a derived source's partition backward: the events before the offset `start.next` come
+    /// from the files of `parent`.
     pub(super) fn inherit(&mut self, parent: Self, start: LogCursor) {
         self.recorded = self.recorded.after_parent(&parent.recorded, start);
         self.inherited = Some((parent.source, start.next));
@@ -54,8 +60,11 @@ impl PartitionExtent {
         self.recorded.bookmark
     }
 
-    /// The bounds of the events that `history.keep` has deleted and that no import replaces, because they were replayed
-    /// after the import.
+    /// The offset and time bounds of replayed dead letters whose history files were deleted by retention
+    /// (`history.keep`).
+    ///
+    /// An *import* (past events uploaded from files) normally stands in for deleted history. But an import lacks the
+    /// dead letters that were replayed after it, so these events are missing from both.
     pub fn trimmed_replays(&self) -> Option<ReplayedEvents> {
         self.recorded.replayed
     }
@@ -79,10 +88,15 @@ impl PartitionExtent {
     /// The error for an offset that was in the history, but is in no file now. `before` is the end of the preceding
     /// file.
     pub fn lost_at(&self, store: &dyn ObjectStore, before: Option<&HistoryLink>, offset: Offset) -> DamagedObject {
-        let known = self.recorded.file_after(before).filter(|file| file.from <= offset);
-        self.lost(store, known.unwrap_or(LostHistoryFile { from: offset, day: None }))
+        let file = match self.recorded.file_after(before) {
+            Some(expected) if expected.from <= offset => expected,
+            // The name of the file is unknown, so the error shows the offset itself.
+            _ => LostHistoryFile { from: offset, day: None },
+        };
+        self.lost(store, file)
     }
 
+    /// The error for a lost file. In the file's path, an unknown day is shown as `*`.
     fn lost(&self, store: &dyn ObjectStore, file: LostHistoryFile) -> DamagedObject {
         let day = file.day.map_or("*".to_owned(), |day| day.to_string());
         let source = match &self.inherited {

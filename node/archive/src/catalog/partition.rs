@@ -47,7 +47,8 @@ impl PartitionHistory {
         Self { store, extent, inherited: None, own }
     }
 
-    /// Replaces the files before the `start` of a derived partition by those of the parent, one of which ends there.
+    /// Makes a derived partition use the parent's files for the offsets before `start`. One of the parent's files ends
+    /// exactly at `start`.
     pub(super) fn inherit(&mut self, parent: Self, start: LogCursor) {
         // The partition's own files begin after `start`, so the parent's files would not connect to them.
         if self.extent.recorded.start.is_some_and(|recorded| recorded.from > start.next) {
@@ -94,13 +95,17 @@ impl PartitionHistory {
     /// a forward cursor over the rest.
     pub async fn split_at(&self, day: UtcDay) -> Result<(FileCursor<'_>, FileCursor<'_>), StoreTimeoutError> {
         let mut days = self.days();
-        let (inherited, own_days) = days.split_at(self.inherited.as_ref().map_or(0, |run| run.days().len()));
+        let inherited_count = self.inherited.as_ref().map_or(0, |run| run.days().len());
+        let (inherited_days, own_days) = days.split_at(inherited_count);
 
         // Days ascend only within a run, so the inherited run is searched first, and then the source's own.
-        let mut first = inherited.partition_point(|run_day| run_day.day < day);
-        if FileCursor::new(inherited[first..].to_vec(), WalkOrder::OldestFirst).next().await?.is_none() {
-            first = inherited.len() + own_days.partition_point(|run_day| run_day.day < day);
-        }
+        let inherited_split = inherited_days.partition_point(|run_day| run_day.day < day);
+        let later_inherited_file =
+            FileCursor::new(inherited_days[inherited_split..].to_vec(), WalkOrder::OldestFirst).next().await?;
+        let first = match later_inherited_file {
+            Some(_) => inherited_split,
+            None => inherited_count + own_days.partition_point(|run_day| run_day.day < day),
+        };
 
         let newer = days.split_off(first);
         Ok((FileCursor::new(days, WalkOrder::NewestFirst), FileCursor::new(newer, WalkOrder::OldestFirst)))
@@ -118,8 +123,8 @@ impl PartitionHistory {
         let mut newest = NewestFiles::default();
         let mut older = self.footers_before(Offset::MAX);
         // The start of the oldest file collected so far.
-        let mut later: Option<HistoryLink> = None;
-        while later.is_none_or(|later| later.max >= skip_before) {
+        let mut collected_from: Option<HistoryLink> = None;
+        while collected_from.is_none_or(|boundary| boundary.max >= skip_before) {
             let previous = match older.next().await? {
                 Some((_, Ok(footer))) => Some(footer),
                 Some((_, Err(PastError::Damaged(damaged)))) => {
@@ -130,14 +135,18 @@ impl PartitionHistory {
                 None => None,
             };
 
-            let missing =
-                self.extent.missing_between(&*self.store, previous.as_ref().map(|footer| &footer.to), later.as_ref());
-            // A gap between two files ends the search. A gap after the newest file does not.
-            let is_interrupted = missing.is_some() && later.is_some();
-            newest.damaged = newest.damaged.or(missing.and_then(|missing| missing.lost));
-            let Some(footer) = previous.filter(|_| !is_interrupted) else { break };
+            let previous_end = previous.as_ref().map(|footer| &footer.to);
+            if let Some(missing) = self.extent.missing_between(&*self.store, previous_end, collected_from.as_ref()) {
+                newest.damaged = newest.damaged.or(missing.lost);
+                // A gap before the collected files ends the search. A gap after the newest file does not.
+                if collected_from.is_some() {
+                    break;
+                }
+            }
+
+            let Some(footer) = previous else { break };
             newest.footers.push(footer);
-            later = Some(footer.from);
+            collected_from = Some(footer.from);
         }
 
         newest.footers.reverse();

@@ -1,4 +1,7 @@
 //! Reads the small objects that say where the history of a partition begins and ends.
+//!
+//! History files form a *chain*. A file's footer has its two boundaries, the *links* `from` and `to`. A link determines
+//! the name of the file that begins there.
 
 use bytes::Bytes;
 use featuregrid_actors::ports::ObjectKey;
@@ -27,8 +30,8 @@ pub(crate) async fn record<T: StoredRecord>(store: &dyn ObjectStore, key: Object
 
 /// Reads a partition's bookmark, which points to a recent end of its chain of history files.
 pub(crate) async fn bookmark(store: &dyn ObjectStore, partition: PartitionId) -> RecordRead<HistoryLink> {
-    let found = record::<HistoryBookmark>(store, ObjectKey::Bookmark(partition)).await?;
-    Ok(found.map(|found| found.map(|bookmark| bookmark.link)))
+    let read = record::<HistoryBookmark>(store, ObjectKey::Bookmark(partition)).await?;
+    Ok(read.map(|found| found.map(|bookmark| bookmark.link)))
 }
 
 /// Follows the files that were appended after a bookmark, and returns the place of the first one that does not exist.
@@ -40,10 +43,12 @@ pub(super) async fn chain_end(
     mut link: HistoryLink,
 ) -> Result<Option<HistoryFileStart>, StoreTimeoutError> {
     while let Some(file) = get(store, &ObjectKey::History(link.file(source, partition)), None).await? {
-        match check_footer(&Bytes::from_owner(file.bytes)) {
-            Ok(footer) if footer.from.start() == link.start() && footer.to.start() > link.start() => link = footer.to,
-            _ => return Ok(None),
+        let Ok(footer) = check_footer(&Bytes::from_owner(file.bytes)) else { return Ok(None) };
+        let continues_chain = footer.from.start() == link.start() && footer.to.start() > link.start();
+        if !continues_chain {
+            return Ok(None);
         }
+        link = footer.to;
     }
     Ok(Some(link.start()))
 }

@@ -34,8 +34,8 @@ pub async fn record(
     next: &HistoryFileName,
     imported_until: Timestamp,
 ) -> Result<(), ClassifiedError> {
-    let stored = try_get(store, &ObjectKey::HistoryStarts, None).await?;
-    let stored: Option<HistoryStarts> = stored.and_then(|object| codec::decode(&object.bytes).ok());
+    let object = try_get(store, &ObjectKey::HistoryStarts, None).await?;
+    let stored: Option<HistoryStarts> = object.and_then(|object| codec::decode(&object.bytes).ok());
     if stored.is_some_and(|starts| starts.get(&next.source, next.partition).is_some()) {
         return Ok(());
     }
@@ -53,8 +53,11 @@ pub async fn record(
 /// The widest bounds for replayed events before the offset `end`. Used if the true bounds are lost, so that values are
 /// flagged rather than silently incomplete.
 pub(crate) fn possible_replays(end: Offset, imported_until: Timestamp) -> Option<ReplayedEvents> {
-    let last = end.checked_sub(1)?;
-    (imported_until > Timestamp::MIN).then_some(ReplayedEvents { last, oldest: Timestamp::MIN, newest: imported_until })
+    let has_import = imported_until > Timestamp::MIN;
+    if !has_import || end == 0 {
+        return None;
+    }
+    Some(ReplayedEvents { last: end - 1, oldest: Timestamp::MIN, newest: imported_until })
 }
 
 /// The [`possible_replays`] before the oldest file of a partition whose start is not recorded.
@@ -78,7 +81,11 @@ pub(crate) async fn update(store: &dyn ObjectStore, change: impl Fn(&mut History
 
 /// The oldest stored file in the partition of `next`, or `next` itself if there is none.
 async fn oldest_file(store: &dyn ObjectStore, next: &HistoryFileName) -> Result<HistoryFileName, StoreTimeoutError> {
-    let mut days = if next.from == 0 { Vec::new() } else { days_of(store, &next.source).await? };
+    if next.from == 0 {
+        return Ok(next.clone());
+    }
+
+    let mut days = days_of(store, &next.source).await?;
     days.retain(|day| *day <= next.day);
     let folders: Vec<_> =
         days.into_iter().map(|day| ObjectPrefix::history_partition(&next.source, day, next.partition)).collect();

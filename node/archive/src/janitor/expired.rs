@@ -22,6 +22,7 @@ pub(super) async fn sweep_sink_files(sweep: &JanitorSweep<'_>) -> Result<(), Swe
     let first_day = UtcDay::of(sweep.now - retention);
     for folder in day_folders(&**sweep.store, &ObjectPrefix::SinkFiles).await? {
         if folder.day().is_some_and(|day| day < first_day) {
+            // All files of the day are due.
             sweep.delete_oldest(&folder, <[_]>::len).await?;
         }
     }
@@ -40,5 +41,6 @@ pub(super) async fn sweep_sink_dead_letters(sweep: &JanitorSweep<'_>) -> Result<
 /// The time in the name of an object with dead letters. Unlike its age, this survives an erasure and a copy.
 fn written_at(key: &ObjectKey) -> Option<Timestamp> {
     let ObjectKey::SinkDeadLetters(_, name) = key else { return None };
-    name.split_once('-')?.0.parse().ok().map(Timestamp)
+    let (micros, _) = name.split_once('-')?;
+    micros.parse().ok().map(Timestamp)
 }

@@ -26,7 +26,7 @@ pub(super) async fn sweep(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
     let Some(retention) = sweep.settings.history else { return Ok(()) };
     let plan = &sweep.activations.latest().plan;
     for (id, source) in plan.sources.with_ids() {
-        // Tables are never trimmed, because the only record of a current row may be of any age (trace T15).
+        // Tables are never trimmed, because the only record of a current row may be of any age.
         if !plan.sources.has_table_log(id) {
             trim(sweep, id, &source.name, UtcDay::of(sweep.now - retention)).await?;
         }
@@ -47,8 +47,8 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
     let history = SourceHistory::open(sweep.store, source, Some(plan)).await?;
     let new_starts = new_starts(&history, first_day).await?;
     let imported_until = plan.imports().imported_until(id);
-    for day in expired_days {
-        let mut files = list_day(store, source, day).await?;
+    for expired_day in expired_days {
+        let mut files = list_day(store, source, expired_day).await?;
         files.retain(|file| new_starts.get(&file.name.partition).is_some_and(|start| file.name.start() < *start));
 
         // Record the new starts first, or readers would report the deleted files as lost. Lower format levels have no
@@ -59,7 +59,8 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
                 for file in &files {
                     let HistoryFileStart { from, day } = new_starts[&file.name.partition];
                     starts.raise_to(&HistoryFileName { from, day, ..file.name.clone() });
-                    // If the stored starts were lost, `history` has assumed the widest replay bounds. Store these too.
+                    // If the record of the starts was lost, `SourceHistory::open` has assumed the widest bounds for the
+                    // replayed events in previously deleted files. The new record must retain these bounds.
                     if let Some(earlier) = history.partition(file.name.partition).extent.trimmed_replays() {
                         starts.add_replayed(&file.name, earlier);
                     }

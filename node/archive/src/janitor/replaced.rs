@@ -47,11 +47,12 @@ fn imports_of(plan: &Plan) -> BTreeSet<ImportId> {
 /// The objects of the imports that can be deleted. An import stays as a whole while any of its objects is recent,
 /// because a repeated upload skips the objects that are already stored.
 fn unused_imports(listed: &[ListedObject], used: &BTreeSet<ImportId>) -> Vec<ObjectKey> {
-    let id = |listed: &ListedObject| if let ObjectKey::Import(_, id, _) = listed.key { Some(id) } else { None };
-    let young: BTreeSet<ImportId> = listed.iter().filter(|listed| listed.age < UNUSED_MAX).filter_map(id).collect();
-    let unused =
-        listed.iter().filter(|listed| id(listed).is_some_and(|id| !used.contains(&id) && !young.contains(&id)));
-    unused.map(|listed| listed.key.clone()).collect()
+    let import_of = |object: &ListedObject| if let ObjectKey::Import(_, id, _) = object.key { Some(id) } else { None };
+    let recent: BTreeSet<ImportId> =
+        listed.iter().filter(|object| object.age < UNUSED_MAX).filter_map(import_of).collect();
+    let can_delete = |id: ImportId| !used.contains(&id) && !recent.contains(&id);
+    let unused = listed.iter().filter(|object| import_of(object).is_some_and(can_delete));
+    unused.map(|object| object.key.clone()).collect()
 }
 
 pub(super) async fn sweep_fills(sweep: &JanitorSweep<'_>) -> Result<(), SweepError> {
@@ -71,7 +72,8 @@ pub(super) async fn sweep_fills(sweep: &JanitorSweep<'_>) -> Result<(), SweepErr
     let in_force = fills_of(served);
     let recent: BTreeSet<_> = recent_plans(sweep).await?.into_iter().flat_map(fills_of).collect();
     for (source, entry) in recent {
-        // Without the index of the fill in force, any block might be needed.
+        // If the index of the fill in force is missing, `index` fails the sweep, because any block might be needed. The
+        // index of a replaced fill may be absent.
         let index = match in_force.contains(&(source, entry)) {
             true => StoredFills::index(store, source, entry).await?,
             false => StoredFills::find(store, source, entry).await?.unwrap_or_default(),
@@ -94,9 +96,10 @@ fn fills_of(plan: &Plan) -> Vec<(&str, ControlIndex)> {
 /// The plans that were in force at some time in the last day, including the current one.
 async fn recent_plans<'a>(sweep: &JanitorSweep<'a>) -> Result<Vec<&'a Plan>, StoreTimeoutError> {
     let old = last_old_decision(sweep).await?;
-    // The activation that was in force a day ago. `None` compares below every index, and so selects all activations.
-    let first = sweep.activations.iter().map(|activation| activation.index).take_while(|index| *index <= old).last();
-    let recent = sweep.activations.iter().filter(|activation| Some(activation.index) >= first);
+    // Begin with the activation that was in force a day ago or, if there was none, with the very first.
+    let old_indexes = sweep.activations.iter().map(|activation| activation.index).take_while(|index| *index <= old);
+    let first = old_indexes.last().unwrap_or(ControlIndex(0));
+    let recent = sweep.activations.iter().filter(|activation| activation.index >= first);
     Ok(recent.map(|activation| &*activation.plan).collect())
 }
 

@@ -6,7 +6,8 @@ use featuregrid_actors::ports::ObjectKey;
 pub enum RetentionRule {
     /// The janitor deletes the object.
     Swept(SweepKind),
-    /// The ownership engine deletes the object, because only the engine knows what manifests refer to (protocol C).
+    /// The ownership engine deletes the object, because only the engine knows what snapshot manifests refer to
+    /// (docs/internals/protocols.md, protocol C).
     ByOwnership,
     /// There is one object per cluster, range, partition, topic, sink or node name, so their number does not grow over
     /// time.

@@ -1,5 +1,5 @@
 //! Deletes the log segments of tables and derived sources whose records are already in the event history and in all
-//! snapshots (PROTOCOLS T R5).
+//! snapshots (docs/internals/protocols.md, protocol T, rule R5).
 //!
 //! A segment is an object with consecutive records. Each is named after its first offset, so it ends where its
 //! successor starts.
@@ -47,15 +47,19 @@ async fn sweep_log(sweep: &JanitorSweep<'_>, partition: PartitionId, durable: Of
     // A sink that is behind reads the log again, going back by up to its `slack`.
     let slack = plan.sinks.iter().filter(|sink| sink.source == partition.source()).map(|sink| sink.slack).max();
     let age = GARBAGE_AGE + slack.unwrap_or_default();
-    sweep.delete_oldest(&folder, |segments| count_unneeded(segments, durable.min(archived.next), age)).await
+    let needed_from = durable.min(archived.next);
+    sweep.delete_oldest(&folder, |segments| count_unneeded(segments, needed_from, age)).await
 }
 
 /// Counts the leading segments that can be deleted. The last segment always stays. A segment's successor must have
 /// reached `age`, because a node may still be looking for the successor.
 fn count_unneeded(segments: &[ListedObject], needed_from: Offset, age: Span) -> usize {
     let is_unneeded = |pair: &&[ListedObject]| {
-        let ends_in_time = segment_start(&pair[1].key).is_some_and(|(_, end)| end <= needed_from);
-        pair[0].key < pair[1].key && ends_in_time && pair[1].age >= age
+        let segment = &pair[0];
+        let successor = &pair[1];
+        let is_listed_in_order = segment.key < successor.key;
+        let ends_before_needed = segment_start(&successor.key).is_some_and(|(_, start)| start <= needed_from);
+        is_listed_in_order && ends_before_needed && successor.age >= age
     };
     segments.windows(2).take_while(is_unneeded).count()
 }

@@ -84,19 +84,24 @@ impl<'a> HistoryScan<'a> {
             }
         }
 
-        match file {
+        let gap_end = match file {
             Some(file) if file.footer.from.next <= first => {
                 self.previous_end = Some(file.footer.to);
                 self.unread.start = file.footer.to.next;
-                Ok(HistoryPiece::File(Box::new(file)))
+                return Ok(HistoryPiece::File(Box::new(file)));
             }
-            later => {
-                self.unread.start = later.as_ref().map_or(self.unread.end, |later| later.footer.from.next);
-                self.after_gap = later;
-                let lost = || self.history.extent.lost_at(store, self.previous_end.as_ref(), first);
-                Ok(HistoryPiece::Gap(first, damage.unwrap_or_else(lost)))
+            Some(later_file) => {
+                let start = later_file.footer.from.next;
+                self.after_gap = Some(later_file);
+                start
             }
-        }
+            None => self.unread.end,
+        };
+        self.unread.start = gap_end;
+
+        // Unless a damaged file explains the gap, a file is lost.
+        let lost = || self.history.extent.lost_at(store, self.previous_end.as_ref(), first);
+        Ok(HistoryPiece::Gap(first, damage.unwrap_or_else(lost)))
     }
 }
 

@@ -1,4 +1,7 @@
 //! Opens the indexes of an import, and describes its files to the reader.
+//!
+//! An *import* is past events uploaded from files. Each upload adds an *interval* of time, with an *index* that lists
+//! its files.
 
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_files::import::StoredImport;
@@ -17,8 +20,8 @@ pub async fn open_import(store: &dyn ObjectStore, source: &SourcePlan) -> Result
     StoredImport::open(store, source.import_name(), import).await.map(Some).map_err(PastError::of)
 }
 
-/// Like [`open_import`], for a caller that needs no event before `from`. Each daily append has its own index, so of the
-/// intervals before that time only the last one is opened.
+/// Like [`open_import`], for a caller that needs no event before `from`. Daily uploads add up to many indexes, so those
+/// before the last non-empty interval that precedes `from` are skipped.
 pub async fn open_import_from(
     store: &dyn ObjectStore,
     source: &SourcePlan,
@@ -26,8 +29,8 @@ pub async fn open_import_from(
 ) -> Result<Option<StoredImport>, PastError> {
     let Some(import) = &source.past.import else { return Ok(None) };
     let mut intervals: Vec<_> = import.intervals().collect();
-    let earlier = intervals.iter().take_while(|interval| interval.rows() == 0 || interval.newest < from).count();
-    let first = intervals[..earlier].iter().rposition(|interval| interval.rows() > 0).unwrap_or(0);
+    let count_before = intervals.iter().take_while(|interval| interval.rows() == 0 || interval.newest < from).count();
+    let first = intervals[..count_before].iter().rposition(|interval| interval.rows() > 0).unwrap_or(0);
 
     let opened = StoredImport::open_intervals(store, source.import_name(), intervals.split_off(first), None).await;
     opened.map(Some).map_err(PastError::of)

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_protocol::mutations;
 
-/// `POINT:N`: the abort is due from the Nth hit of the crash point on.
+/// The environment variable that requests an abort. For example, `in_upload:3` aborts at the third hit of that point.
 pub const CRASH_AT: &str = "FEATUREGRID_CRASH_AT";
 /// Like [`CRASH_AT`], but suspends the process, as `kill -STOP` does.
 const FREEZE_AT: &str = "FEATUREGRID_FREEZE_AT";
@@ -168,7 +168,7 @@ pub fn die(point: CrashPoint) {
         eprintln!("stopped at {}, as requested", point.name());
         // If the signal fails, the process continues and the test detects it.
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::STOP);
-        // The signal may reach another thread first.
+        // This thread may run on briefly before the signal takes effect, so wait until the process has been resumed.
         while !has_frozen() {
             std::thread::park_timeout(FREEZE_MIN);
         }

@@ -82,9 +82,13 @@ impl ClassifiedError {
     #[must_use]
     pub fn of(error: &anyhow::Error) -> Self {
         let code = error.chain().find_map(|cause| {
-            let classified = cause.downcast_ref::<Self>().map(Self::code);
-            let of_store = cause.is::<StoreTimeoutError>().then_some(Code::Unavailable);
-            classified.or(of_store).or_else(|| cause.downcast_ref().map(code_of_log))
+            if let Some(classified) = cause.downcast_ref::<Self>() {
+                Some(classified.code)
+            } else if cause.is::<StoreTimeoutError>() {
+                Some(Code::Unavailable)
+            } else {
+                cause.downcast_ref::<LogError>().map(code_of_log)
+            }
         });
         Self::new(code.unwrap_or(Code::Internal), error)
     }

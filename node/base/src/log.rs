@@ -64,9 +64,13 @@ impl NewRecord {
     /// Chooses the record's partition in a topic with this many `partitions`.
     #[must_use]
     pub fn partition(&self, partitions: u32) -> u32 {
+        if let Some(number) = self.partition
+            && number < partitions
+        {
+            return number;
+        }
         let hashed_bytes = self.key.as_deref().or(self.payload.as_deref());
-        let fixed = self.partition.filter(|number| *number < partitions);
-        fixed.unwrap_or_else(|| partitioner::partition(hashed_bytes.unwrap_or_default(), partitions))
+        partitioner::partition(hashed_bytes.unwrap_or_default(), partitions)
     }
 }
 

@@ -37,7 +37,8 @@ pub fn limit() -> usize {
 fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     // Each line has the form `ID:CONTROLLERS:/GROUP`. The controllers are empty in cgroup v2.
     let of_hierarchy = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (_id, rest) = line.split_once(':')?;
+        let (controllers, group) = rest.split_once(":/")?;
         let (root, file) = match controllers {
             "" => ("/sys/fs/cgroup", "memory.max"),
             _ if controllers.split(',').any(|name| name == "memory") => {
@@ -45,7 +46,7 @@ fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             }
             _ => return None,
         };
-        let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse::<u64>().ok();
+        let limit = |ancestor| read(&Path::new(root).join(ancestor).join(file))?.trim().parse::<u64>().ok();
         Path::new(group).ancestors().filter_map(limit).min()
     };
     read(Path::new("/proc/self/cgroup"))?.lines().filter_map(of_hierarchy).min()

@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::clock;
 
+/// The obstacles, by the id of their reporter.
 static ACTIVE: Mutex<BTreeMap<u64, ActiveObstacle>> = Mutex::new(BTreeMap::new());
 
 /// Locks the list, and removes its expired entries.
@@ -90,6 +91,7 @@ pub struct ActiveObstacle {
 /// Formats an obstacle as a line for `status` and `/readyz`.
 #[must_use]
 pub fn describe(obstacle: &v1::Obstacle) -> String {
+    // Show whole seconds.
     let since = Timestamp(obstacle.since_micros - obstacle.since_micros % 1_000_000);
     format!("waiting for {} (since {since}); {}", obstacle.waiting_for, obstacle.help)
 }

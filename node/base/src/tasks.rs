@@ -117,7 +117,11 @@ fn supervise(kind: TaskKind, mut next_run: NextRun) -> TaskHandle {
         let mut failures = TaskFailures::new(kind, kind.name().to_owned());
         while let Some(run) = next_run() {
             let ended = AssertUnwindSafe(plant::watch(kind, run)).catch_unwind().await;
-            let Err(why) = ended.unwrap_or_else(|panic| Err(describe_panic(&*panic))) else { return };
+            let why = match ended {
+                Ok(Ok(())) => return,
+                Ok(Err(why)) => why,
+                Err(panic) => describe_panic(&*panic),
+            };
             let Some(delay) = failures.record(&why) else { return };
             tokio::time::sleep(delay).await;
         }

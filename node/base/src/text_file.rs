@@ -13,17 +13,23 @@ pub fn read(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(DEFINITIONS_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
     if read.with_context(|| name.to_string())? > DEFINITIONS_BYTES_MAX {
-        let length = path.metadata().map_or(0, |file| file.len());
-        let length = if length > 0 { length.to_string() } else { format!("more than {DEFINITIONS_BYTES_MAX}") };
+        // A device or a pipe reports a length of 0.
+        let length = match path.metadata() {
+            Ok(metadata) if metadata.len() > 0 => metadata.len().to_string(),
+            _ => format!("more than {DEFINITIONS_BYTES_MAX}"),
+        };
         bail!("{name}: the file has {length} bytes; the limit is {DEFINITIONS_BYTES_MAX}");
     }
 
-    if let Some(unit) = utf16_unit(&bytes) {
-        let (units, odd) = bytes.as_chunks();
-        let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok();
-        let text = text.filter(|text| odd.is_empty() && !text.contains('\0'));
-        let text = text.with_context(|| format!("{name}: the text is UTF-32 or damaged UTF-16; save it as UTF-8"))?;
-        return Ok(text.trim_start_matches('\u{feff}').to_owned());
+    if let Some(decode_unit) = utf16_unit(&bytes) {
+        let (units, odd_byte) = bytes.as_chunks();
+        match char::decode_utf16(units.iter().copied().map(decode_unit)).collect::<Result<String, _>>() {
+            // UTF-32 can pass for UTF-16, but then decodes to text with NUL characters.
+            Ok(text) if odd_byte.is_empty() && !text.contains('\0') => {
+                return Ok(text.trim_start_matches('\u{feff}').to_owned());
+            }
+            _ => bail!("{name}: the text is UTF-32 or damaged UTF-16; save it as UTF-8"),
+        }
     }
 
     String::from_utf8(bytes).map_err(|error| {

@@ -5,6 +5,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::value::{CompactReading, CompactValue, EdgePrecision, ValueStatus};
 use featuregrid_protocol::wire::v1::{self, FeatureColumn};
 
+/// A token tells a client the next offset of each partition.
 #[inline]
 pub fn token(v: &OffsetVector) -> v1::Token {
     v1::Token { offsets: v.0.iter().map(|(partition, next)| (partition.0, *next)).collect() }

@@ -31,7 +31,10 @@ impl HttpProxy {
     pub fn parse(url: &str) -> Result<Self, &'static str> {
         const FORM: &str = "write http://HOST:PORT, or http://USER:PASSWORD@HOST:PORT";
         let rest = url.trim().strip_prefix("http://").ok_or(FORM)?.trim_end_matches('/');
-        let (login, host) = rest.rsplit_once('@').map_or((None, rest), |(login, host)| (Some(login), host));
+        let (login, host) = match rest.rsplit_once('@') {
+            Some((login, host)) => (Some(login), host),
+            None => (None, rest),
+        };
         let address = Uri::builder().scheme("http").authority(host).path_and_query("/").build().map_err(|_| FORM)?;
 
         let basic = |login: &str| BASE64_STANDARD.encode(percent_decode_str(login).collect::<Vec<_>>());
@@ -42,13 +45,13 @@ impl HttpProxy {
     /// A connection to the host of `target`, on which any protocol can be spoken.
     pub async fn tunnel(self, target: Uri) -> Result<TokioIo<TcpStream>, ConnectError> {
         let port = target.port_u16().unwrap_or(if is_plain(&target) { 80 } else { 443 });
-        let target = format!("{}:{port}", target.host().unwrap_or_default()).parse()?;
+        let host_and_port = format!("{}:{port}", target.host().unwrap_or_default()).parse()?;
 
         let mut tunnel = Tunnel::new(self.address.clone(), tcp_connector());
         if let Some(credentials) = &self.authorization {
             tunnel = tunnel.with_auth(credentials.clone());
         }
-        tunnel.oneshot(target).await.map_err(|error| self.failed(&error))
+        tunnel.oneshot(host_and_port).await.map_err(|error| self.failed(&error))
     }
 
     fn failed(&self, error: &(dyn Error + 'static)) -> ConnectError {
@@ -101,7 +104,7 @@ impl Service<Uri> for ProxyConnector {
     }
 }
 
-/// Tells hyper whether requests must name the whole URL.
+/// A connection that tells hyper whether a proxy forwards its requests, which must then name the whole URL.
 pub(super) struct ProxyStream {
     stream: TokioIo<TcpStream>,
     is_forwarded: bool,

@@ -1,4 +1,5 @@
-//! Makes a kind of task panic on request, to test its supervision. Builds without mutations ignore the request.
+//! Makes a kind of task panic on request, to test its supervision. Only test builds, in which `mutations::AVAILABLE` is
+//! true, honour the request.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -28,6 +29,7 @@ pub fn panic_if_requested(kind: TaskKind) {
 
 /// Runs `work`, and polls for a panic request while the work is pending.
 pub(super) async fn watch<T>(kind: TaskKind, work: impl Future<Output = T>) -> T {
+    // The condition is never true, so this future polls until it panics or is dropped.
     let requests = wait_until(|| {
         panic_if_requested(kind);
         false

@@ -30,7 +30,7 @@ impl ThreadCancellation {
     /// Parks the thread until the time has passed or it is woken, and returns whether the work continues.
     #[must_use]
     pub fn pause(&self, duration: Duration) -> bool {
-        // The wake-up of a cancellation may have been used up by other blocking code.
+        // Check before parking too: other blocking code on this thread may have consumed the cancellation's `unpark`.
         if !self.is_cancelled() {
             std::thread::park_timeout(duration);
         }
@@ -114,28 +114,32 @@ pub fn spawn_thread_once(
     })
 }
 
-fn supervise(
-    ThreadCancellation { kind, is_cancelled }: &ThreadCancellation,
-    work: &mut dyn FnMut() -> Result<(), String>,
-) {
+fn supervise(cancellation: &ThreadCancellation, work: &mut dyn FnMut() -> Result<(), String>) {
+    let kind = cancellation.kind;
     // Low-priority work lowers the priority of this thread, and makes its async requests on the background runtime.
     let runtime = (kind.priority() == TaskPriority::Low).then(background::adopt_thread);
     let _context = runtime.as_ref().map(tokio::runtime::Handle::enter);
 
-    let is_cancelled = || is_cancelled.load(Ordering::Relaxed);
-    let mut failures = TaskFailures::new(*kind, kind.name().to_owned());
+    // Reads the flag directly, because the method of that name may inject a panic, which nothing would catch.
+    let is_cancelled = || cancellation.is_cancelled.load(Ordering::Relaxed);
+    let mut failures = TaskFailures::new(kind, kind.name().to_owned());
     loop {
         let ended = catch_unwind(AssertUnwindSafe(|| {
-            panic_if_requested(*kind);
+            panic_if_requested(kind);
             work()
         }));
-        let Err(why) = ended.unwrap_or_else(|panic| Err(describe_panic(&*panic))) else { return };
+        let why = match ended {
+            Ok(Ok(())) => return,
+            Ok(Err(why)) => why,
+            Err(panic) => describe_panic(&*panic),
+        };
         if is_cancelled() {
             return tracing::warn!(task = kind.name(), error = why, "a task has failed while it stopped");
         }
 
-        let Some(restart) = failures.record(&why).map(|delay| Instant::now() + delay) else { return };
-        while let Some(left) = restart.checked_duration_since(Instant::now()) {
+        let Some(delay) = failures.record(&why) else { return };
+        let restart_at = Instant::now() + delay;
+        while let Some(left) = restart_at.checked_duration_since(Instant::now()) {
             std::thread::park_timeout(left);
             if is_cancelled() {
                 return;

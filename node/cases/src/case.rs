@@ -24,8 +24,8 @@ pub(crate) struct TestCase<'y> {
 impl<'y> TestCase<'y> {
     /// Parses all cases of a file.
     pub(crate) fn all(plan: &Plan, root: &'y YamlNode) -> Result<Vec<Self>, CaseMistake> {
-        let [cases] = by_keys(entries(root)?, "key of a file of cases", ["cases"])?;
-        let cases = entries_of(cases)?;
+        let [section] = by_keys(entries(root)?, "key of a file of cases", ["cases"])?;
+        let cases = entries_of(section)?;
         if cases.is_empty() {
             return Err(CaseMistake::new(root.at, "the file has no case; write each under `cases`, below its name"));
         }
@@ -33,17 +33,18 @@ impl<'y> TestCase<'y> {
     }
 
     fn parse(plan: &Plan, entry: CaseEntry<'y>) -> Result<Self, CaseMistake> {
-        let [events, rows, reads] = by_keys(entries(entry.value)?, "key of a case", ["events", "rows", "reads"])?;
+        let [events, rows, reads_section] =
+            by_keys(entries(entry.value)?, "key of a case", ["events", "rows", "reads"])?;
         let mut records = Vec::new();
         for section in [events, rows].into_iter().flatten() {
             records.extend(CaseRecord::all(plan, section)?);
         }
 
-        let reads = reads.map(CaseEntry::items).transpose()?.unwrap_or_default();
-        if reads.is_empty() {
+        let read_nodes = reads_section.map(CaseEntry::items).transpose()?.unwrap_or_default();
+        if read_nodes.is_empty() {
             return Err(entry.mistake("the case expects nothing; add `reads`, each with `as_of`, `keys` and `expect`"));
         }
-        let reads = reads.iter().map(|read| CaseRead::parse(plan, read)).collect::<Result<_, _>>()?;
+        let reads = read_nodes.iter().map(|node| CaseRead::parse(plan, node)).collect::<Result<_, _>>()?;
         Ok(Self { entry, records, reads })
     }
 
@@ -87,13 +88,15 @@ impl<'y> TestCase<'y> {
 
 /// The failure for a record whose outcome, such as accepted or late, is not the one written in the case.
 fn unexpected_outcome(ReplayedRecord { written, outcome, problem, .. }: &ReplayedRecord<'_>) -> Option<CaseFailure> {
-    (*outcome != written.expected_outcome).then(|| {
-        let advice = (*outcome != ACCEPTED).then(|| format!("if that is intended, write `$outcome: {outcome}` in it"));
-        CaseFailure {
-            line: written.at.line,
-            message: format!("the record has the outcome {outcome}, expected {}", written.expected_outcome),
-            details: problem.iter().cloned().chain(advice).collect(),
-        }
+    if *outcome == written.expected_outcome {
+        return None;
+    }
+
+    let advice = (*outcome != ACCEPTED).then(|| format!("if that is intended, write `$outcome: {outcome}` in it"));
+    Some(CaseFailure {
+        line: written.at.line,
+        message: format!("the record has the outcome {outcome}, expected {}", written.expected_outcome),
+        details: problem.iter().cloned().chain(advice).collect(),
     })
 }
 

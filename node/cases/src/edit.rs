@@ -49,9 +49,11 @@ impl<'t> EditedText<'t> {
 
     /// Fills an empty map with `members`: one per line, or in flow style (braces) if the text already uses that.
     pub(crate) fn fill_map(&mut self, entry: CaseEntry<'_>, members: &[String]) {
-        let is_in_braces = |at: &usize| self.text[self.next_token(*at)..].starts_with([',', '}']);
-        let Some(after_colon) = self.after_colon(entry).filter(|at| is_blank(entry.value) && !is_in_braces(at)) else {
-            return self.set(entry, &format!("{{ {} }}", members.join(", ")));
+        // In `{ view: }` or `{ view:, other: 1 }`, the blank value is followed by a brace or a comma.
+        let is_in_braces = |at: usize| self.text[self.next_token(at)..].starts_with([',', '}']);
+        let after_colon = match self.after_colon(entry) {
+            Some(at) if is_blank(entry.value) && !is_in_braces(at) => at,
+            _ => return self.set(entry, &format!("{{ {} }}", members.join(", "))),
         };
 
         let line_break = ["\r\n", "\r"].into_iter().find(|ending| self.text.contains(ending)).unwrap_or("\n");
@@ -95,7 +97,11 @@ impl<'t> EditedText<'t> {
     fn next_token(&self, from: usize) -> usize {
         let mut is_comment = false;
         self.skip_while(from, |c| {
-            is_comment = c == '#' || (is_comment && !LINE_BREAKS.contains(&c));
+            if c == '#' {
+                is_comment = true;
+            } else if LINE_BREAKS.contains(&c) {
+                is_comment = false;
+            }
             is_comment || c.is_ascii_whitespace()
         })
     }
@@ -132,9 +138,16 @@ impl<'t> EditedText<'t> {
         };
 
         // A collection ends with its last item. In flow style, an optional comma and the closing bracket follow.
-        let end = last.map_or(start + 1, |last| self.end(last, self.position(last.at)));
-        let closed = self.after(self.after(end, ',').unwrap_or(end), closing);
-        closed.filter(|_| self.text[start..].starts_with(opening)).unwrap_or(end)
+        let items_end = match last {
+            Some(item) => self.end(item, self.position(item.at)),
+            None => start + 1,
+        };
+        let is_flow_style = self.text[start..].starts_with(opening);
+        if !is_flow_style {
+            return items_end;
+        }
+        let after_comma = self.after(items_end, ',').unwrap_or(items_end);
+        self.after(after_comma, closing).unwrap_or(items_end)
     }
 
     /// The position after the closing quote. An escape sequence has two characters, and begins with `escape`.

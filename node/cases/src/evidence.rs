@@ -26,8 +26,8 @@ pub(crate) fn behind(replay: &CaseReplay<'_>, evaluated: &EvaluatedView, of: Ser
     };
 
     let mut lines = Vec::new();
-    for JoinInput { join, result } in inputs_of(joined, of.result) {
-        let join = &joined.joins[join];
+    for JoinInput { join: join_index, result } in inputs_of(joined, of.result) {
+        let join = &joined.joins[join_index];
         let name =
             format!("{}.{}", join.name, replay.plan.reads().result_name(ServiceResult { view: join.view, result }));
         let Some(entity) = evaluated.entities.get(&join.read) else {
@@ -42,13 +42,16 @@ pub(crate) fn behind(replay: &CaseReplay<'_>, evaluated: &EvaluatedView, of: Ser
 
 /// The results of joins that a result uses, directly or through the results before it.
 fn inputs_of(view: &JoinedViewPlan, result: usize) -> impl Iterator<Item = JoinInput> {
-    // Formulas number the view's inputs first, and then its derived results.
-    let mut used = BTreeSet::from([view.inputs.len() + result]);
+    // A formula refers to values by number: first come the view's inputs, and then its results. A formula uses only
+    // earlier results, so one backward pass finds all indirect uses.
+    let first_result = view.inputs.len();
+    let mut used = BTreeSet::from([first_result + result]);
     for (at, derived) in view.derived.iter().enumerate().rev() {
-        if used.contains(&(view.inputs.len() + at)) {
+        if used.contains(&(first_result + at)) {
             used.extend(derived.formula.inputs().into_iter().map(|(input, _)| input));
         }
     }
+    // Of the used values, return only the inputs.
     used.into_iter().filter_map(|input| view.inputs.get(input).copied())
 }
 
@@ -112,29 +115,28 @@ fn events(
     windows: &[Range<Timestamp>],
 ) -> Vec<String> {
     let (_, listing) = explain(replay, entity, result, |_| true);
-    let lines: BTreeMap<_, _> = replay
+    let line_numbers: BTreeMap<_, _> = replay
         .records_of(entity.view)
         .map(|record| ((record.partition, record.raw.offset), record.written.at.line))
         .collect();
 
-    let described = listing.events.into_iter().map(
-        |((time, partition, place), ListedEvent { outcome, value, lookups, row_key })| {
-            let is_outside = !windows.is_empty() && !windows.iter().any(|window| window.contains(&time));
-            let outcome = match outcome {
-                EventOutcome::Counted if time >= entity.as_of => "not before as_of",
-                EventOutcome::Counted if is_outside => "outside the window",
-                other => other.name(),
-            };
+    let mut described = Vec::with_capacity(listing.events.len());
+    for ((time, partition, place), ListedEvent { outcome, value, lookups, row_key }) in listing.events {
+        // The listing covers all times, so `Counted` does not yet mean that the event is in a window.
+        let is_outside = !windows.is_empty() && !windows.iter().any(|window| window.contains(&time));
+        let outcome = match outcome {
+            EventOutcome::Counted if time >= entity.as_of => "not before as_of",
+            EventOutcome::Counted if is_outside => "outside the window",
+            other => other.name(),
+        };
 
-            let value = value.map(|value| format!(", {value}")).unwrap_or_default();
-            let lookups: String =
-                lookups.iter().map(|lookup| format!("; {} is {}", lookup.name, lookup.value)).collect();
-            let row =
-                if row_key.is_empty() { String::new() } else { format!("row {}, ", key::parts(&row_key).join(" ")) };
-            format!("line {}: {row}{time}{value}, {outcome}{lookups}", lines[&(partition, place.offset())])
-        },
-    );
-    described.collect()
+        let value = value.map(|value| format!(", {value}")).unwrap_or_default();
+        let lookups: String = lookups.iter().map(|lookup| format!("; {} is {}", lookup.name, lookup.value)).collect();
+        let row = if row_key.is_empty() { String::new() } else { format!("row {}, ", key::parts(&row_key).join(" ")) };
+        let position = (partition, place.offset());
+        described.push(format!("line {}: {row}{time}{value}, {outcome}{lookups}", line_numbers[&position]));
+    }
+    described
 }
 
 /// Replays the included records with the engine of `featuregrid explain`.

@@ -58,12 +58,13 @@ pub fn update(plan: &Arc<Plan>, text: &str) -> Result<UpdatedCases, CaseMistake>
         case.update(plan, &mut edited)?;
     }
 
-    let text = [&text[..text.len() - body.len()], &edited.finish()].concat();
-    let cases = run(plan, &text).map_err(|mistake| CaseMistake {
+    let byte_order_mark = &text[..text.len() - body.len()];
+    let updated = [byte_order_mark, &edited.finish()].concat();
+    let cases = run(plan, &updated).map_err(|mistake| CaseMistake {
         message: "the values near this line cannot be replaced; write each as `NAME: VALUE`".to_owned(),
         ..mistake
     })?;
-    Ok(UpdatedCases { text, cases })
+    Ok(UpdatedCases { text: updated, cases })
 }
 
 #[cfg(test)]

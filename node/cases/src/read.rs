@@ -53,10 +53,11 @@ impl<'y> CaseRead<'y> {
             key.position_in("join key of the views of this read", &keys)?;
         }
 
-        let declared = views.flat_map(|view| view.request());
-        // A field that is a member of a list of records may also be sent under the name of that list, `records`.
+        let fields = views.flat_map(|view| view.request());
+        // A request may send a list of records, whose members are declared as separate fields. `field.records` is then
+        // the name of the list, which is accepted besides the field's own name.
         let declared =
-            distinct(declared.flat_map(|field| field.records.as_deref().into_iter().chain([field.name.as_str()])));
+            distinct(fields.flat_map(|field| field.records.as_deref().into_iter().chain([field.name.as_str()])));
         for value in &self.request {
             value.position_in("request value of the views of this read", &declared)?;
         }

@@ -61,6 +61,7 @@ impl<'c> ReplayedRecord<'c> {
         lookups: Option<Vec<u8>>,
     ) -> Self {
         let partition = decoder.partition();
+        // `prepare` needs the record, so the fields that decoding determines start as placeholders.
         let record = Self {
             written,
             partition,
@@ -116,9 +117,11 @@ impl<'c> CaseReplay<'c> {
         let mut decoders: BTreeMap<PartitionId, RecordDecoder> = BTreeMap::new();
         let mut records = Vec::new();
         for record in written {
-            let next = |partition| decoders.get(&partition).map_or(0, |decoder| decoder.position().next);
-            let (partition, raw) =
-                record.parts.to_raw(plan, record.source, next).map_err(|error| CaseMistake::new(record.at, error))?;
+            let next_offset = |partition| decoders.get(&partition).map_or(0, |decoder| decoder.position().next);
+            let (partition, raw) = record
+                .parts
+                .to_raw(plan, record.source, next_offset)
+                .map_err(|error| CaseMistake::new(record.at, error))?;
             let new_decoder = || RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
             let decoder = decoders.entry(partition).or_insert_with(new_decoder);
             records.push(ReplayedRecord::decode(decoder, record, raw, None));
@@ -157,7 +160,8 @@ impl<'c> CaseReplay<'c> {
         self.records.iter().chain(&self.derived).filter(move |record| record.partition.source() == source)
     }
 
-    /// Like [`Self::records_of`], without the changes of rows that were made after `as_of`.
+    /// Like [`Self::records_of`]. For a source with a `row_key`, whose records replace or delete earlier ones, omits
+    /// the changes that were made after `as_of`.
     pub(crate) fn records_until(&self, view: usize, as_of: Timestamp) -> impl Iterator<Item = &ReplayedRecord<'c>> {
         let mut current = CurrentRows::default();
         self.records_of(view).filter(move |ReplayedRecord { changed, raw, rows, .. }| {
@@ -170,9 +174,10 @@ impl<'c> CaseReplay<'c> {
 
     /// Computes all results of the readable view with index `view`.
     pub(crate) fn evaluate(&self, read: &CaseRead<'_>, view: usize) -> Result<EvaluatedView, CaseMistake> {
-        let direct = |view: usize| self.read_entity(read, view, read.key(self.plan, &self.plan.views[view])?);
+        let read_by_join_keys =
+            |view: usize| self.read_entity(read, view, read.key(self.plan, &self.plan.views[view])?);
         let Some(joined) = self.plan.reads().joined_view(view) else {
-            let entity = direct(view)?;
+            let entity = read_by_join_keys(view)?;
             return Ok(EvaluatedView { readings: entity.readings.clone(), entities: [(view, entity)].into() });
         };
 
@@ -181,7 +186,7 @@ impl<'c> CaseReplay<'c> {
         let sent = read.request_values(self.plan, view)?;
         let mut entities = BTreeMap::new();
         for join in joined.joins.iter().filter(|join| join.key.is_none()) {
-            entities.insert(join.read, direct(join.view)?);
+            entities.insert(join.read, read_by_join_keys(join.view)?);
         }
         for (at, join) in joined.keyed_joins() {
             if let Some(key) = with_row(read.as_of, &sent, &entities, |row| evaluator.key(at, row)) {

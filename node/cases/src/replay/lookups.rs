@@ -74,12 +74,13 @@ impl CaseReplay<'_> {
         mut event: EventLookups,
     ) -> Result<Vec<LookupValue>, TrainingHistoryError> {
         for lookup in evaluator.lookups() {
-            // `selection` names the view and the results to read. The evaluator has its own plan, so the view is
-            // matched by name.
-            while let Some(LookupRead { key, time, sent }) = evaluator.next_read(&mut event, lookup, LOOKUP_WAIT_MAX)
-                && let Some(selection) = evaluator.selection(lookup)
-                && let Some(view) = self.plan.view_index(&evaluator.readable().views[selection.view].name)
-            {
+            while let Some(LookupRead { key, time, sent }) = evaluator.next_read(&mut event, lookup, LOOKUP_WAIT_MAX) {
+                // `selection` names the view and the results to read.
+                let Some(selection) = evaluator.selection(lookup) else { break };
+                // The evaluator has its own plan, so the view is matched by name.
+                let view_name = &evaluator.readable().views[selection.view].name;
+                let Some(view) = self.plan.view_index(view_name) else { break };
+
                 let as_of = time.unwrap_or(event.time());
                 let mut entity =
                     EntityReadings { view, key, as_of, sent, edge: EdgePrecision::Exact, readings: Vec::new() };

@@ -77,7 +77,10 @@ impl ConsoleBackend {
 
     fn channel(&self, address: &str) -> Result<ConsoleChannel, Status> {
         let mut channels = self.channels.lock();
-        let channel = channels.get(address).cloned().map_or_else(|| (self.settings.dial)(address), Ok)?;
+        if let Some(channel) = channels.get(address) {
+            return Ok(channel.clone());
+        }
+        let channel = (self.settings.dial)(address)?;
         channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }
@@ -115,10 +118,14 @@ impl NodeCalls {
     /// Both the console and the caller must have the role. `operate` opens the pages of `read` too.
     pub(crate) fn require(&self, role: &str) -> Result<(), PageError> {
         let is_in = |roles: &[String]| roles.iter().any(|held| held == role || held == "operate");
-        let lacking = match &self.identity {
-            _ if !is_in(&self.backend.settings.roles) => "console.roles",
-            Some(caller) if !is_in(&caller.roles) => &caller.identity,
-            _ => return Ok(()),
+        let lacking: &str = if !is_in(&self.backend.settings.roles) {
+            "console.roles"
+        } else if let Some(caller) = &self.identity
+            && !is_in(&caller.roles)
+        {
+            &caller.identity
+        } else {
+            return Ok(());
         };
         Err(PageError::new(StatusCode::FORBIDDEN, format!("this needs the role `{role}`, which `{lacking}` lacks")))
     }
@@ -175,8 +182,11 @@ impl NodeCalls {
 
     async fn member_status(&self, member: v1::Member) -> MemberStatus {
         let v1::Member { name, state, address, .. } = member;
-        let channel = (state != "down" && !address.is_empty()).then(|| self.backend.channel(&address));
-        let Some(Ok(channel)) = channel else { return MemberStatus { name, status: None, traffic: None } };
+        let unanswered = |name| MemberStatus { name, status: None, traffic: None };
+        if state == "down" || address.is_empty() {
+            return unanswered(name);
+        }
+        let Ok(channel) = self.backend.channel(&address) else { return unanswered(name) };
 
         let channel = authorized(channel, self.headers.clone(), None);
         let mut admin = AdminClient::new(channel.clone());
@@ -231,9 +241,10 @@ impl NodeCalls {
 
     /// The status of all erasures; empty if the caller may not see them, or if the node's release has no erasure.
     pub(crate) async fn erasures(&self) -> Result<Vec<v1::ErasureStatus>, PageError> {
-        let Some(mut client) = self.admin("operate").ok().filter(|_| !self.is_limited("operate")) else {
+        let Ok(mut client) = self.admin("operate") else { return Ok(Vec::new()) };
+        if self.is_limited("operate") {
             return Ok(Vec::new());
-        };
+        }
         if let Some(cached) =
             self.backend.erasures.lock().as_ref().filter(|entry| entry.fetched.elapsed() < ERASURES_AGE_MAX)
         {

@@ -20,6 +20,7 @@ use crate::error::PageError;
 
 pub(crate) struct CurrentDefinitions {
     pub(crate) description: Description,
+    /// The definition of each feature as the user wrote it, for display.
     pub(crate) written: WrittenDefinitions,
     /// The compiled text. For a caller with limited rights, the plan omits objects that refer to hidden ones, and is
     /// `None` if the rest does not compile.
@@ -70,9 +71,10 @@ impl CurrentDefinitions {
     /// A view with the same join keys as `view`, whose events can supply example keys. Prefers `view` itself, but a
     /// joined view has no events of its own.
     pub(crate) fn view_with_keys<'d>(&'d self, view: DescribedView<'d>) -> Option<&'d str> {
-        let joined = self.description.joined_views.iter().filter(|candidate| candidate.name == view.name);
-        let joins = joined.flat_map(|candidate| &candidate.joins).filter_map(|join| self.view(&join.view).ok());
-        let mut candidates = [view].into_iter().chain(joins).chain(self.views());
+        // Try `view` itself, then the views that it joins (if any), and then all views.
+        let as_joined = self.description.joined_views.iter().filter(|joined| joined.name == view.name);
+        let join_targets = as_joined.flat_map(|joined| &joined.joins).filter_map(|join| self.view(&join.view).ok());
+        let mut candidates = [view].into_iter().chain(join_targets).chain(self.views());
         candidates
             .find(|candidate| candidate.kind != DefinitionKind::JoinedView && candidate.has_same_keys(view))
             .map(|candidate| candidate.name)
@@ -85,10 +87,15 @@ impl CurrentDefinitions {
 
     /// The line of the key at this path, and its value.
     fn entry(&self, path: &[&str]) -> Option<(usize, &YamlNode)> {
-        path.iter().try_fold((0, self.yaml.documents.first()?), |(_, node), name| {
+        let mut line = 0;
+        let mut node = self.yaml.documents.first()?;
+        for name in path {
             let YamlValue::Map(entries) = &node.value else { return None };
-            entries.iter().find(|(key, _)| key.value == *name).map(|(key, node)| (key.at.line, node))
-        })
+            let (key, value) = entries.iter().find(|(key, _)| key.value == *name)?;
+            line = key.at.line;
+            node = value;
+        }
+        Some((line, node))
     }
 
     /// The word, or the list of words, at this path.
@@ -108,7 +115,7 @@ impl CurrentDefinitions {
         let mut lines = self.text.lines().skip(number.saturating_sub(1));
         let first = lines.next()?;
         let rest = lines.filter(|line| !line.trim().is_empty()).take_while(|line| indent(line) > indent(first));
-        let lines: Vec<_> = [first].into_iter().chain(rest).map(|line| &line[indent(first)..]).collect();
-        Some((number, lines.join("\n")))
+        let unindented: Vec<_> = [first].into_iter().chain(rest).map(|line| &line[indent(first)..]).collect();
+        Some((number, unindented.join("\n")))
     }
 }

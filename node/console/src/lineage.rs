@@ -90,6 +90,7 @@ impl<'p> LineageGraph<'p> {
             graph.add(sink(name), words("from").map(sink).chain(words("features").filter_map(service_or_view)));
         }
 
+        // Drop the edges from objects without a box: hidden objects, and the sources behind tables.
         graph.edges.retain(|(from, _)| graph.boxes.contains(from));
         graph
     }
@@ -101,7 +102,8 @@ impl<'p> LineageGraph<'p> {
 
     /// The subgraph of everything upstream or downstream of `selected`.
     pub(crate) fn through(&self, selected: LineageBox<'p>) -> Self {
-        let upstream = reachable(selected, &self.edges.iter().map(|&(from, to)| (to, from)).collect());
+        let reversed_edges = self.edges.iter().map(|&(from, to)| (to, from)).collect();
+        let upstream = reachable(selected, &reversed_edges);
         let downstream = reachable(selected, &self.edges);
         let edges = self.edges.iter().filter(|(from, to)| upstream.contains(to) || downstream.contains(from));
         Self { edges: edges.copied().collect(), boxes: &upstream | &downstream }

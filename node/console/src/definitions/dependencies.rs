@@ -5,7 +5,7 @@
 //! those of other views. The features of either kind are its *results*, and the *derived* ones are computed by a
 //! formula.
 
-use featuregrid_protocol::plan::{FormulaInput, Plan, ReadableView};
+use featuregrid_protocol::plan::{FormulaInput, JoinedViewPlan, Plan, ReadableView, ViewPlan};
 
 use super::{CurrentDefinitions, FeatureName};
 
@@ -39,56 +39,77 @@ impl<'p> CompiledFeature<'p> {
 
     /// The fields, request values and features that this feature is directly computed from.
     pub(crate) fn inputs(self) -> Vec<FeatureInput<'p>> {
-        let Self { plan, view, result } = self;
-        let feature = |view, result| Some(FeatureInput::Feature(Self { plan, view, result }.name()));
-        let request = |index: usize| Some(FeatureInput::Request(&view.request().get(index)?.name));
-
-        match view {
-            // A formula's inputs are numbered: the values of the joins, then the view's own results, then request
-            // values.
-            ReadableView::Joined(joined) => {
-                let inputs = joined.derived.get(result).into_iter().flat_map(|computed| computed.formula.inputs());
-                let input = |(input, _)| match (joined.formula_input(input), joined.inputs.get(input)) {
-                    (FormulaInput::Request(index), _) => request(index),
-                    (_, Some(from_join)) => {
-                        feature(plan.reads().readable(joined.joins[from_join.join].view), from_join.result)
-                    }
-                    (_, None) => feature(view, input - joined.inputs.len()),
-                };
-                inputs.filter_map(input).collect()
-            }
+        match self.view {
+            ReadableView::Joined(joined) => self.inputs_in_joined_view(joined),
             // The results of a stored view are its aggregates, followed by its derived features.
-            ReadableView::Stored(stored) => match stored.features.get(result) {
-                Some(aggregate) => {
-                    // The measure has the expressions that are aggregated. A slot is the index of a field in the
-                    // source.
-                    let measure = &stored.measures[stored.ladders[aggregate.ladder].columns[aggregate.column].measure];
-                    let value = measure.value.as_ref().map(|(value, _)| value);
-                    let expressions = [value, measure.rank.as_ref(), measure.filter.as_ref(), stored.filter.as_ref()];
-                    let used: Vec<_> =
-                        expressions.into_iter().flatten().flat_map(|expression| expression.inputs()).collect();
-                    let fields = plan.source_of(stored).slots().enumerate();
-                    let fields = fields.filter(|(slot, _)| used.iter().any(|(used, _)| used == slot));
-
-                    // A field that a derived source looks up is shown as the feature that supplies its value.
-                    let looked_up = |slot| {
-                        let derived = plan.sources.derived(stored.source)?;
-                        let (view, result) =
-                            plan.derivations().result_of_input(derived, &derived.inputs[derived.input_at(slot)?])?;
-                        feature(ReadableView::Stored(view), result)
-                    };
-                    fields.map(|(slot, field)| looked_up(slot).unwrap_or(FeatureInput::Field(&field.name))).collect()
-                }
-                None => {
-                    let derived = stored.derived.get(result - stored.features.len());
-                    let input = |(input, _)| match stored.formula_input(input) {
-                        FormulaInput::Result(result) => feature(view, result),
-                        FormulaInput::Request(index) => request(index),
-                    };
-                    derived.into_iter().flat_map(|computed| computed.formula.inputs()).filter_map(input).collect()
-                }
-            },
+            ReadableView::Stored(stored) if self.result < stored.features.len() => self.inputs_of_aggregate(stored),
+            ReadableView::Stored(stored) => self.inputs_of_derived(stored),
         }
+    }
+
+    fn inputs_in_joined_view(self, joined: &'p JoinedViewPlan) -> Vec<FeatureInput<'p>> {
+        let Some(derived) = joined.derived.get(self.result) else { return Vec::new() };
+
+        // A formula's inputs are numbered: the values of the joins, then the view's own results, then request values.
+        let mut inputs = Vec::new();
+        for (number, _) in derived.formula.inputs() {
+            if let FormulaInput::Request(index) = joined.formula_input(number) {
+                inputs.extend(self.request_input(index));
+            } else if let Some(from_join) = joined.inputs.get(number) {
+                let join_view = self.plan.reads().readable(joined.joins[from_join.join].view);
+                inputs.push(self.feature_input(join_view, from_join.result));
+            } else {
+                inputs.push(self.feature_input(self.view, number - joined.inputs.len()));
+            }
+        }
+        inputs
+    }
+
+    fn inputs_of_aggregate(self, stored: &'p ViewPlan) -> Vec<FeatureInput<'p>> {
+        // The aggregate's *measure* has the expressions that are evaluated for each event.
+        let aggregate = &stored.features[self.result];
+        let measure = &stored.measures[stored.ladders[aggregate.ladder].columns[aggregate.column].measure];
+        let value = measure.value.as_ref().map(|(value, _)| value);
+        let expressions = [value, measure.rank.as_ref(), measure.filter.as_ref(), stored.filter.as_ref()];
+        let used: Vec<_> = expressions.into_iter().flatten().flat_map(|expression| expression.inputs()).collect();
+
+        // Expressions refer to a field by its *slot*, its index in the source.
+        let mut inputs = Vec::new();
+        for (slot, field) in self.plan.source_of(stored).slots().enumerate() {
+            if used.iter().any(|(used_slot, _)| *used_slot == slot) {
+                inputs.push(self.looked_up_feature(stored, slot).unwrap_or(FeatureInput::Field(&field.name)));
+            }
+        }
+        inputs
+    }
+
+    /// The feature that supplies the field at `slot`, if the view's source looks that field up in another view.
+    fn looked_up_feature(self, stored: &ViewPlan, slot: usize) -> Option<FeatureInput<'p>> {
+        let source = self.plan.sources.derived(stored.source)?;
+        let input = &source.inputs[source.input_at(slot)?];
+        let (view, result) = self.plan.derivations().result_of_input(source, input)?;
+        Some(self.feature_input(ReadableView::Stored(view), result))
+    }
+
+    fn inputs_of_derived(self, stored: &'p ViewPlan) -> Vec<FeatureInput<'p>> {
+        let Some(derived) = stored.derived.get(self.result - stored.features.len()) else { return Vec::new() };
+
+        let mut inputs = Vec::new();
+        for (number, _) in derived.formula.inputs() {
+            match stored.formula_input(number) {
+                FormulaInput::Result(result) => inputs.push(self.feature_input(self.view, result)),
+                FormulaInput::Request(index) => inputs.extend(self.request_input(index)),
+            }
+        }
+        inputs
+    }
+
+    fn feature_input(self, view: ReadableView<'p>, result: usize) -> FeatureInput<'p> {
+        FeatureInput::Feature(Self { plan: self.plan, view, result }.name())
+    }
+
+    fn request_input(self, index: usize) -> Option<FeatureInput<'p>> {
+        Some(FeatureInput::Request(&self.view.request().get(index)?.name))
     }
 
     /// The features that have this feature as an input.

@@ -70,37 +70,43 @@ impl<'p> LineageGraph<'p> {
     }
 
     fn layout(&self) -> ColumnLayout<'p> {
-        // Each rank that is in use becomes a column.
+        // Each rank that is in use becomes a column, so a box's column is the number of lower ranks in use.
         let box_ranks = self.ranks();
         let ranks: BTreeSet<usize> = box_ranks.values().copied().collect();
         let columns: BTreeMap<_, _> =
             self.boxes.iter().map(|vertex| (*vertex, ranks.range(..box_ranks[vertex]).count())).collect();
 
-        let slots = |column: usize| -> BTreeSet<LineageBox<'p>> {
+        // A column has a slot for each of its boxes, and a thin one for each earlier box whose edges pass through.
+        let slots_of = |column: usize| -> BTreeSet<LineageBox<'p>> {
             let skipping = self.edges.iter().filter(|(from, to)| columns[from] < column && column < columns[to]);
             let in_column = self.boxes.iter().filter(|vertex| columns[*vertex] == column);
             in_column.chain(skipping.map(|(from, _)| from)).copied().collect()
         };
-        let size =
+        let slot_height =
             |column: usize, vertex: &LineageBox<'p>| ROW_GAP + if columns[vertex] == column { BOX_HEIGHT } else { 0 };
-        let column_height = |column| slots(column).iter().map(|vertex| size(column, vertex)).sum::<usize>();
+        let column_height = |column| slots_of(column).iter().map(|vertex| slot_height(column, vertex)).sum::<usize>();
         let height = (0..ranks.len()).map(column_height).max().unwrap_or_default();
 
         let mut centers = BTreeMap::new();
         for column in 0..ranks.len() {
-            // Order the slots by the mean position of their inputs, so that few edges cross. Slots without inputs go
-            // last. These include all of column 0, so `column - 1` cannot underflow.
-            let mut slots = Vec::from_iter(slots(column));
+            // Order the slots by the mean position of their inputs in the previous column, so that few edges cross.
+            let mut slots = Vec::from_iter(slots_of(column));
             slots.sort_by_cached_key(|&vertex| {
-                let feeding = if columns[&vertex] == column { self.upstream(vertex).collect() } else { vec![vertex] };
-                let sum: usize = feeding.iter().map(|from| centers[&(column - 1, *from)]).sum();
-                sum.checked_div(feeding.len()).unwrap_or(usize::MAX)
+                // Edges that pass through continue from the slot of the same box.
+                let is_passing_through = columns[&vertex] != column;
+                let inputs = if is_passing_through { vec![vertex] } else { self.upstream(vertex).collect() };
+                // Slots without inputs, such as all of column 0, go last.
+                if inputs.is_empty() {
+                    return usize::MAX;
+                }
+                let sum: usize = inputs.iter().map(|from| centers[&(column - 1, *from)]).sum();
+                sum / inputs.len()
             });
 
             let mut top = (height - column_height(column)) / 2;
             for vertex in slots {
-                centers.insert((column, vertex), top + size(column, &vertex) / 2);
-                top += size(column, &vertex);
+                centers.insert((column, vertex), top + slot_height(column, &vertex) / 2);
+                top += slot_height(column, &vertex);
             }
         }
         ColumnLayout { columns, centers, height }
@@ -118,6 +124,7 @@ impl<'p> ColumnLayout<'p> {
             let next = self.centers[&(column, if column == last { to } else { from })];
             let x = left(column);
             let middle = x - COLUMN_GAP / 2;
+            // A horizontal line (`H`) to the gap, and a curve (`C`) across it that leaves room for the arrowhead.
             path += &format!("H{}C{middle} {y} {middle} {next} {} {next}", x - COLUMN_GAP, x - 6);
             y = next;
         }

@@ -32,9 +32,12 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
 
     let reads = usage.as_ref().map_or(&[][..], |reply| &reply.usage);
     let mut features = features::all(&definitions, health.as_ref().map_or(&[], |reply| &reply.features), reads);
-    let service = selected.filter(|object| object.kind == DefinitionKind::Service);
-    let service = service
-        .and_then(|service| definitions.description.services.iter().find(|described| described.name == service.name));
+    let service = match selected {
+        Some(LineageBox { kind: DefinitionKind::Service, name }) => {
+            definitions.description.services.iter().find(|described| described.name == name)
+        }
+        _ => None,
+    };
     // List the features of the selected service or view, or else those of all views in the graph.
     features.retain(|feature| match (service, selected) {
         (Some(service), _) => service.features.contains(&feature.name.to_string()),
@@ -67,17 +70,22 @@ fn selection<'p>(
     graph: &LineageGraph<'p>,
     query: &PageQuery,
 ) -> Result<Option<LineageBox<'p>>, PageError> {
-    let Some(id) = query.get("select") else {
-        let Some(name) = query.get("view") else { return Ok(None) };
-        let source =
-            graph.boxes.iter().find(|object| object.kind == DefinitionKind::Source && object.name == name).copied();
-        return definitions.view(name).map(LineageBox::of_view).or_else(|unknown| source.ok_or(unknown)).map(Some);
-    };
+    if let Some(id) = query.get("select") {
+        if let Some(found) = graph.boxes.iter().find(|object| object.id() == id) {
+            return Ok(Some(*found));
+        }
+        // An id has the form `SECTION.NAME`.
+        let name = id.rsplit('.').next().unwrap_or(id);
+        return Err(PageError::unknown("definition", name, graph.boxes.iter().map(|object| object.name)));
+    }
 
-    // An id has the form `SECTION.NAME`.
-    let name = id.rsplit('.').next().unwrap_or(id);
-    let found = graph.boxes.iter().find(|object| object.id() == id).copied();
-    found.map(Some).ok_or_else(|| PageError::unknown("definition", name, graph.boxes.iter().map(|object| object.name)))
+    let Some(name) = query.get("view") else { return Ok(None) };
+    let source = graph.boxes.iter().find(|object| object.kind == DefinitionKind::Source && object.name == name);
+    match (definitions.view(name), source) {
+        (Ok(view), _) => Ok(Some(LineageBox::of_view(view))),
+        (Err(_), Some(source)) => Ok(Some(*source)),
+        (Err(unknown), None) => Err(unknown),
+    }
 }
 
 fn lineage(query: &PageQuery, graph: &LineageGraph<'_>, selected: Option<LineageBox<'_>>) -> Markup {
@@ -97,6 +105,7 @@ fn lineage(query: &PageQuery, graph: &LineageGraph<'_>, selected: Option<Lineage
         }
         None => text("Select a box to follow its data."),
     };
+    // The parameter `boxes` is the table's page number, so the table stays open while the user pages through it.
     let content = html! {
         .scrolls.padded { (graph.draw(selected)) }
         details open[query.get("boxes").is_some()] { summary { "As a table" } (list) }

@@ -36,6 +36,7 @@ impl NodeMarks<'_> {
         if index < 26 { initial.to_string() } else { format!("{initial}{}", index / 26) }
     }
 
+    /// The CSS class for a node's color, such as `owner-3`; empty for an unknown node.
     fn class(&self, prefix: &str, name: &str) -> String {
         self.index(name).map_or_else(String::new, |index| format!("{prefix}-{}", index % COLORS + 1))
     }
@@ -46,8 +47,8 @@ impl NodeMarks<'_> {
 }
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
-    // With `true`, the ranges also list their hot keys, which the node has to fetch from the owners.
     let (members, ranges) = tokio::try_join!(calls.members(), calls.ranges(false))?;
+    // With `true`, the ranges also list their hot keys, which the node has to fetch from the owners.
     let hot = if query.get("hot").is_some() { Some(calls.ranges(true).await) } else { None };
     let names = members.iter().map(|member| &*member.name).chain(ranges.iter().map(|range| &*range.owner));
     let marks = NodeMarks(names.filter(|name| !name.is_empty()).collect());
@@ -64,7 +65,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         });
     let progress = match moving.len() {
         0 => "No range is moving.".to_owned(),
-        ranges => format!("{} still to move. An outline is the next owner.", format::count(ranges as u64)),
+        left => format!("{} still to move. An outline is the next owner.", format::count(left as u64)),
     };
 
     let content = html! {

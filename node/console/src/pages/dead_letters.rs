@@ -81,13 +81,13 @@ fn of_source(record: DeadLetter) -> ListedRecord {
     let key = record.key.iter().map(|key| format!("key {}\n", cut(key)));
     let headers = record.headers.iter().map(|header| format!("header {}={}\n", header.name, cut(header.value())));
     let head: String = key.chain(headers).collect();
+    let payload = record.payload.as_deref().map_or_else(|| "(only in the topic)".to_owned(), cut);
     ListedRecord {
         origin: format!("{} {}", record.source, record.partition),
         offset: Some(record.offset),
         // `i64::MAX` means that the record has no timestamp.
         time_micros: Some(record.timestamp_micros).filter(|micros| *micros != i64::MAX),
-        content: cut(head.as_bytes())
-            + &record.payload.as_deref().map_or_else(|| "(only in the topic)".to_owned(), cut),
+        content: cut(head.as_bytes()) + &payload,
         explanation: cut(record.explanation.as_bytes()),
         reason: record.reason,
         is_replayed: record.replayed,

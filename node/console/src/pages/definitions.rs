@@ -1,4 +1,5 @@
-//! The Definitions page, which shows the YAML text of one version. Versions are numbered by their control index.
+//! The Definitions page, which shows the YAML text of one version. A version's number is its *control index*, the
+//! position of its entry in the cluster's control log.
 
 use featuregrid_protocol::wire::v1::GetDefinitionsResponse;
 use maud::html;
@@ -14,6 +15,7 @@ use crate::view::table::paged;
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let requested = query.number("version")?;
     let GetDefinitionsResponse { versions, is_partial, mut control_indexes, .. } = calls.definitions(requested).await?;
+    // `control_indexes` lists all versions. If the node sent no such list, use the versions in its reply.
     if control_indexes.is_empty() {
         control_indexes.extend(versions.iter().map(|version| version.control_index));
     }

@@ -41,14 +41,20 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         return Ok(ConsolePage::new("Entity", html! { (form) (keys) }));
     }
 
-    // The chart also shows the windows of the features that share the selected feature's tiles, unless the node had to
-    // replay past events, which each further call would repeat.
     let reply = calls.explain(request.clone()).await?;
-    let compiled = definitions.compiled(FeatureName { view: name, feature }).filter(|_| !reply.is_replayed);
-    let others = compiled.map(|feature| feature.other_windows()).unwrap_or_default().into_iter().take(WINDOWS_MAX - 1);
+
+    // The chart also shows the windows of the sibling features, which share the selected feature's tiles. The siblings
+    // are omitted if the node had to replay past events, because each further call would repeat that.
+    let siblings = match definitions.compiled(FeatureName { view: name, feature }) {
+        Some(compiled) if !reply.is_replayed => compiled.other_windows(),
+        _ => Vec::new(),
+    };
+    let sibling_windows =
+        siblings.into_iter().take(WINDOWS_MAX - 1).map(|sibling| fetch_window(calls, &request, sibling));
     let mut windows = Vec::from_iter(reply.window.clone().map(|window| (feature, window)));
-    windows.extend(join_all(others.map(|other| window(calls, &request, other))).await.into_iter().flatten());
+    windows.extend(join_all(sibling_windows).await.into_iter().flatten());
     windows.sort_by_key(|(_, window)| window.start_micros);
+
     let state = state(query, view, &reply, owner(calls, &reply.range).await, &windows);
     if request.as_of_micros.is_some() {
         let note = "For a past time only the selected view is shown, because each may need a scan of its events.";
@@ -66,7 +72,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     })
 }
 
-async fn window<'f>(
+async fn fetch_window<'f>(
     calls: &NodeCalls,
     request: &ExplainRequest,
     feature: &'f str,
@@ -80,11 +86,12 @@ async fn owner(calls: &NodeCalls, range: &str) -> Option<String> {
     if calls.members().await.ok()?.is_empty() {
         return None;
     }
-    let range = calls.ranges(false).await.ok()?.into_iter().find(|listed| listed.range == range)?;
-    Some(range.owner).filter(|owner| !owner.is_empty())
+    let found = calls.ranges(false).await.ok()?.into_iter().find(|listed| listed.range == range)?;
+    Some(found.owner).filter(|owner| !owner.is_empty())
 }
 
 fn form(query: &PageQuery, definitions: &CurrentDefinitions, view: DescribedView<'_>) -> Markup {
+    // A field with a hint is optional.
     let field = |name: &str, label: &str, hint: Option<&str>| {
         html! {
             label {

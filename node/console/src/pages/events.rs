@@ -14,13 +14,15 @@ use crate::view::parts::{badge, card, choice, code, command, heading, missing_pa
 use crate::view::table::TableColumn::{Left, Wide};
 use crate::view::table::table;
 
+/// The numbers of records that the page offers to show. The first is the default.
 const LIMITS: [u32; 2] = [20, 100];
 
 pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let description = calls.description().await?.ok_or_else(PageError::earlier_release)?;
-    // A source without `event_timestamp` is described by name only, because the caller may see just a view of it.
-    let sources = description.sources.iter().filter(|described| described.event_timestamp.is_some());
-    let sources: Vec<_> = sources.map(|described| described.name.as_str()).collect();
+    // Offer only the sources that the caller may see. If the caller may see just a view of a source, the node describes
+    // that source by its name alone, so `event_timestamp` is absent.
+    let visible = description.sources.iter().filter(|described| described.event_timestamp.is_some());
+    let sources: Vec<_> = visible.map(|described| described.name.as_str()).collect();
     let Some(source) = query.get("source").or(sources.first().copied()) else {
         return Ok(ConsolePage::without_rights("Events", "source"));
     };

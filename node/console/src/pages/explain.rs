@@ -148,8 +148,8 @@ fn check(query: &PageQuery, check: &ExplainCheck, tile: Option<&v1::ExplainedTil
 fn events(query: &PageQuery, reply: &ExplainResponse) -> Markup {
     // A source with `row_key` has only one partition, so that column shows the row keys instead.
     let has_rows = reply.events.iter().any(|event| !event.row_key.is_empty());
-    let origin = if has_rows { Left("Row key") } else { Right("Partition") };
-    let columns = [Left("Time"), origin, Right("Offset"), Right("Value"), Left("Outcome")];
+    let origin_column = if has_rows { Left("Row key") } else { Right("Partition") };
+    let columns = [Left("Time"), origin_column, Right("Offset"), Right("Value"), Left("Outcome")];
     let rows = table(query, "listed-events", columns, &Vec::from_iter(reply.events.iter().rev()), |event| {
         let origin = match has_rows {
             true => separated(event.row_key.iter().map(code)),
@@ -208,6 +208,7 @@ fn tile_card(query: &PageQuery, feature: &str, reply: &ExplainResponse) -> Marku
     });
 
     let all_events = query.with("tile", "").with("listed-events", "").with("events", "yes").link("");
+    // The table of tiles is collapsed while events are listed, unless the user is paging through the table.
     let content = html! {
         @if !reply.tiles.is_empty() { (tiles::chart(query, &reply.tiles, &windows)) }
         details open[reply.check.is_none() || query.get("tiles").is_some()] { summary { "Tiles in the window" } (rows) }

@@ -24,9 +24,9 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
     let title = html! {
         a.name.quiet href=(LineageBox::of_view(view).link()) { (name.view) ":" } span.name { (name.feature) }
     };
-    let link = |page| link(page, &[("view", name.view), ("feature", name.feature)]);
+    let link_to = |page| link(page, &[("view", name.view), ("feature", name.feature)]);
     let links = html! {
-        a href=(link("entity")) { "Look up an entity" } " · " a href=(link("sample")) { "Sample its values" }
+        a href=(link_to("entity")) { "Look up an entity" } " · " a href=(link_to("sample")) { "Sample its values" }
     };
     let written = definitions.written.result(name.view, name.feature);
     let content = html! {
@@ -72,19 +72,22 @@ fn input(input: FeatureInput<'_>) -> Markup {
 
 /// The features, services and sinks that name the feature.
 fn users(definitions: &CurrentDefinitions, name: FeatureName<'_>) -> Vec<Markup> {
+    let object_link = |user: LineageBox<'_>| html! { (user.kind.name()) " " a.name href=(user.link()) { (user.name) } };
     let compiled = definitions.compiled(name);
-    let features = compiled
-        .iter()
-        .flat_map(|feature| feature.dependents())
-        .map(|feature| feature_link(feature.view, feature.feature));
-    let services =
-        definitions.description.services.iter().filter(|service| service.features.contains(&name.to_string()));
-    let services = services.map(|service| LineageBox { kind: DefinitionKind::Service, name: &service.name });
-    let sinks =
-        compiled.iter().flat_map(|feature| feature.sinks()).map(|name| LineageBox { kind: DefinitionKind::Sink, name });
-    let boxes =
-        services.chain(sinks).map(|user| html! { (user.kind.name()) " " a.name href=(user.link()) { (user.name) } });
-    features.chain(boxes).collect()
+
+    let mut links = Vec::new();
+    for dependent in compiled.iter().flat_map(|feature| feature.dependents()) {
+        links.push(feature_link(dependent.view, dependent.feature));
+    }
+    for service in &definitions.description.services {
+        if service.features.contains(&name.to_string()) {
+            links.push(object_link(LineageBox { kind: DefinitionKind::Service, name: &service.name }));
+        }
+    }
+    for sink in compiled.iter().flat_map(|feature| feature.sinks()) {
+        links.push(object_link(LineageBox { kind: DefinitionKind::Sink, name: sink }));
+    }
+    links
 }
 
 fn last_reads(reply: &GetUsageResponse, name: FeatureName<'_>) -> Markup {

@@ -39,14 +39,14 @@ pub(super) fn all<'d>(
     health: &'d [FeatureHealth],
     usage: &'d [FeatureUsage],
 ) -> Vec<ListedFeature<'d>> {
-    let name = |view: &'d str, feature: &'d str| FeatureName { view, feature };
-    let health: HashMap<_, _> = health.iter().map(|entry| (name(&entry.view, &entry.feature), entry)).collect();
-    let usage: HashMap<_, _> = usage.iter().map(|entry| (name(&entry.view, &entry.feature), entry)).collect();
+    let name_of = |view: &'d str, feature: &'d str| FeatureName { view, feature };
+    let health: HashMap<_, _> = health.iter().map(|entry| (name_of(&entry.view, &entry.feature), entry)).collect();
+    let usage: HashMap<_, _> = usage.iter().map(|entry| (name_of(&entry.view, &entry.feature), entry)).collect();
 
     let mut features = Vec::new();
     for view in definitions.views() {
         for described in view.features {
-            let name = name(view.name, &described.name);
+            let name = name_of(view.name, &described.name);
             features.push(ListedFeature {
                 view,
                 name,

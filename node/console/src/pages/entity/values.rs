@@ -52,7 +52,10 @@ impl<'d> ViewValues<'d> {
             query = query.with(&name, page.get(&name).unwrap_or_default());
         }
 
-        let reply = async { calls.explain(explain::request(&query)?).await }.await;
+        let reply = match explain::request(&query) {
+            Ok(request) => calls.explain(request).await,
+            Err(error) => Err(error),
+        };
         Self { view, query, reply }
     }
 

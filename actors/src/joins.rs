@@ -6,6 +6,8 @@
 //!
 //! A *read index* numbers everything that can be read: first the ordinary views, as in `plan.views`, and after them the
 //! joined ones. A *selection* is a read index with the wanted results (features) of that view.
+//!
+//! The protocols are specified in `docs/internals/protocols.md`.
 
 mod evaluator;
 

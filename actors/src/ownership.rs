@@ -16,6 +16,8 @@
 //! - [`transfer`] hands the range over to another node.
 //! - [`RangeOwnership`] runs one of these three at a time.
 //! - [`RangeRestore`] reads a snapshot back.
+//!
+//! The protocols are specified in `docs/internals/protocols.md`.
 
 pub mod claim;
 pub mod commit;

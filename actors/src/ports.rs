@@ -6,6 +6,8 @@
 //! reply is [`PutOutcome::Unknown`], [`GetOutcome::Unavailable`], [`ListOutcome::Unavailable`] or
 //! [`DeleteOutcome::Unknown`]. A store client must not retry a conditional write itself, because that would turn its
 //! own success into a 412. Reads see every write that was acknowledged before they began.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 pub mod batch_get;
 pub mod key;

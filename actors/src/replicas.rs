@@ -10,6 +10,8 @@
 //! The [`ReplicaTable`] makes the decisions. It accepts [`ReplicaEvent`]s, returns [`ReplicaCommand`]s, and is
 //! published as a [`ReplicaView`] with its [`EffectRights`]. The [`RangeController`] connects the table to ownership
 //! and placement. Both the server and the simulator drive the controller.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 mod command;
 mod controller;

@@ -1,8 +1,10 @@
 //! Decides what a schema id means (PROTOCOLS E).
 //!
-//! Registries lose and reuse ids, but state must depend only on the logs (law 1). So the registry's first answer is
-//! written to the object store before any record is decoded with it, and the store is always consulted first. A
-//! [`SchemaLookup`] does that for one id; its caller performs the requests.
+//! Schema registries lose and reuse ids, but replaying a log must always produce the same state. So the registry's
+//! first answer is written to the object store before any record is decoded with it, and the store is always consulted
+//! first. A [`SchemaLookup`] does that for one id; its caller performs the requests.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 mod lookup;
 mod stored;
@@ -22,7 +24,7 @@ pub struct NeededSchema {
     pub source: SourceId,
     pub id: SchemaId,
     pub subject: SchemaSubject,
-    /// The format level in force at the record.
+    /// The format level (the cluster-wide version of stored data) in force at the record.
     pub level: FormatLevel,
     /// The record's log timestamp, or `None` for a record that is not in the log. Only a logged record can cause an id
     /// to be stored as having no schema.

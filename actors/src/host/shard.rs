@@ -65,6 +65,7 @@ struct CachedFrontier {
     /// Whether `offsets` are at least those that the read requires.
     is_caught_up: bool,
 }
+
 pub struct ShardActor;
 
 pub struct ShardState {

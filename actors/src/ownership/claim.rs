@@ -8,6 +8,8 @@
 //!
 //! An *epoch* numbers the successive owners of a range. An *incarnation* is one run of a node's process. `Mutation`
 //! branches are deliberate bugs that only tests enable.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce};
 use featuregrid_protocol::limits::RECONCILE_EVERY;

@@ -9,6 +9,8 @@
 //!
 //! A *control index* is the number of a change in the cluster's control log, such as new definitions or an erasure.
 //! `Mutation` branches are deliberate bugs that only tests enable.
+//!
+//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use std::io;
 use std::sync::Arc;

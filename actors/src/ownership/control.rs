@@ -11,6 +11,8 @@
 //! ```
 //! [`history`] records past activations, [`participant`] runs on every node, and [`coordinator`] runs on the node that
 //! proposes an entry. [`stored_log`] checks a whole log.
+//!
+//! The protocols are specified in `docs/internals/protocols.md`.
 
 pub mod coordinator;
 pub mod history;

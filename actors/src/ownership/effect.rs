@@ -6,6 +6,8 @@
 //!
 //! The "effects of a range" are not `OwnershipEffect`s, but what the range's owner does outside the node, such as
 //! sending sink records.
+//!
+//! The protocols and their *traces* (failure scenarios) are specified in `docs/internals/protocols.md`.
 
 use std::sync::Arc;
 

@@ -13,6 +13,8 @@
 //!
 //! Parts: `start` (boot sequence), `dispatch` (input dispatch), `ranges` (genesis and splits), `idle_ranges` and
 //! `part_references`.
+//!
+//! The protocols are specified in `docs/internals/protocols.md`.
 
 mod part_references;
 mod idle_ranges;
@@ -65,9 +67,11 @@ pub enum ProposeError {
 #[derive(Clone, Debug)]
 pub struct OwnershipEngine {
     node: NodeId,
+    /// Part of every request id, so that replies to an earlier engine are ignored.
     engine_id: u64,
     nonces: NonceGenerator,
     last_machine_id: u32,
+    /// The first control entry, which is created if the control log is empty.
     genesis: Option<ControlChange>,
     /// The end of the control log as the caller has read it.
     known_log: Option<ControlPosition>,
@@ -111,6 +115,7 @@ pub struct OwnershipEngine {
     /// Exists while the first range is owned here.
     lease_collector: Option<LeaseCollector>,
     lease_loss: Option<LeaseLoss>,
+    /// See `set_upgraded_nodes`.
     upgraded_nodes: BTreeSet<Incarnation>,
     /// The effects of a call that returned an error; the next call returns them.
     deferred_effects: Vec<OwnershipEffect>,
@@ -124,6 +129,7 @@ struct PendingProposal {
     /// Whether an operator has waived the check that all manifests have the control index in force.
     overridden: bool,
     upgrade: Option<LevelUpgrade>,
+    /// The earliest time of the next attempt.
     due: MonotonicTime,
     /// The most manifests that an attempt has found ready, which means at the control index in force.
     ready_ranges: usize,
@@ -210,7 +216,10 @@ impl OwnershipEngine {
     /// The incarnation, once it is leased.
     #[must_use]
     pub fn incarnation(&self) -> Option<Incarnation> {
-        self.lease.as_ref().filter(|_| self.step > BootStep::Lease).map(LeaseHolder::holder)
+        if self.step <= BootStep::Lease {
+            return None;
+        }
+        self.lease.as_ref().map(LeaseHolder::holder)
     }
 
     #[must_use]
@@ -239,7 +248,10 @@ impl OwnershipEngine {
     /// When the lease ends unless it is renewed, or `MonotonicTime::MIN` if there is no lease.
     #[must_use]
     pub fn leased_until(&self) -> MonotonicTime {
-        self.lease.as_ref().filter(|_| self.lease_loss.is_none()).map_or(MonotonicTime::MIN, LeaseHolder::valid_until)
+        match &self.lease {
+            Some(lease) if self.lease_loss.is_none() => lease.valid_until(),
+            _ => MonotonicTime::MIN,
+        }
     }
 
     /// Whether external effects of this range, such as sending sink records, are allowed at `now`. Check it immediately
@@ -251,7 +263,10 @@ impl OwnershipEngine {
 
     #[must_use]
     pub fn role(&self, range: RangeId) -> RangeRole {
-        self.ownership(range).filter(|_| self.is_running()).map_or(RangeRole::None, RangeOwnership::role)
+        match self.ownership(range) {
+            Some(ownership) if self.is_running() => ownership.role(),
+            _ => RangeRole::None,
+        }
     }
 
     /// The manifest of an owned range. Its positions include advances by the node record.
@@ -269,7 +284,8 @@ impl OwnershipEngine {
     /// The state machine of a range. Returns `None` if the range belongs to another range count, as after a split.
     #[must_use]
     pub fn ownership(&self, range: RangeId) -> Option<&RangeOwnership> {
-        self.ownerships.get(range.index()).filter(|_| self.ownerships.len() == 1 << range.bits)
+        let is_current_layout = self.ownerships.len() == 1 << range.bits;
+        if is_current_layout { self.ownerships.get(range.index()) } else { None }
     }
 
     #[must_use]
@@ -300,11 +316,13 @@ impl OwnershipEngine {
     #[must_use]
     pub fn proposal_stalled_for(&self, now: MonotonicTime) -> Option<Span> {
         let proposal = self.proposal.as_ref()?;
-        Some(now - if self.coordinator.is_some() { proposal.last_read } else { proposal.progressed })
+        let is_attempt_running = self.coordinator.is_some();
+        let last_progress = if is_attempt_running { proposal.last_read } else { proposal.progressed };
+        Some(now - last_progress)
     }
 
-    /// The next incarnations to fence unless they are live members: those that made this node abort an entry, and
-    /// those whose old leases cannot be deleted otherwise.
+    /// Incarnations whose leases seem abandoned: they did not answer this node's last proposal, or their node has
+    /// restarted and left an old lease open. The caller fences the ones that are not live members.
     pub fn abandoned_leases(&self) -> impl Iterator<Item = Incarnation> {
         let all = self.unreported.iter().chain(self.lease_collector.iter().flat_map(LeaseCollector::abandoned));
         all.filter(|incarnation| !self.fenced.contains_key(incarnation)).take(TAKEOVERS_MAX).copied()
@@ -325,8 +343,13 @@ impl OwnershipEngine {
             && self.coordinator.is_none()
             && self.takeovers.is_empty()
             && self.restores.is_empty();
-        let lease = self.lease.as_ref().filter(|_| is_at_rest)?;
-        Some(lease.rests_until()?.min(self.participant.as_ref()?.rests_until()?))
+        if !is_at_rest {
+            return None;
+        }
+
+        let next_renewal = self.lease.as_ref()?.rests_until()?;
+        let next_poll = self.participant.as_ref()?.rests_until()?;
+        Some(next_renewal.min(next_poll))
     }
 
     // Inputs.

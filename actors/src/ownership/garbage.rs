@@ -2,12 +2,12 @@
 //! The range's *manifest* names its owner and the parts in use.
 //!
 //! Only the owner of a range collects its parts. No referenced part is deleted, because:
-//! - The owner lists the parts before it reads the manifest. A part of a manifest written in between was uploaded after
-//!   the listing, or is in the manifest that is read.
-//! - A pending write of the owner may land later, so its parts are retained (trace C2). This is checked between
-//!   listing and reading: a later check would miss a write that completed after the manifest was read.
-//! - A write by any other node is conditional on a manifest version that the owner's claim has replaced, so it cannot
-//!   land.
+//! - The owner lists the parts first and reads the manifest afterwards, so the manifest is at least as new as the
+//!   listing.
+//! - The owner's own pending write may take effect later, so its parts are retained (trace C2). Pending writes are
+//!   checked before the manifest is read, so each write is seen either as pending or in the manifest.
+//! - No other node's write can take effect, because it is conditional on a manifest version that the owner has
+//!   replaced.
 //!
 //! The parts of a range that was split are collected by the owner of its first child, when all children have manifests
 //! and none names them. No later manifest can name them again (PROTOCOLS H3).
@@ -15,6 +15,8 @@
 //! The minimum age, measured by the store's clock, protects nodes that still read the parts of an older manifest.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -27,7 +29,7 @@ use featuregrid_protocol::time::Span;
 
 use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
-use crate::ports::batch_get::BatchGet;
+use crate::ports::batch_get::{BatchGet, FetchedObjects};
 use crate::ports::{
     ListOutcome, MonotonicTime, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
 };
@@ -133,12 +135,10 @@ impl GarbageCollector {
                         let mut old: BTreeMap<RangeId, Vec<String>> = BTreeMap::new();
                         let bits = references.bits();
                         for listed in objects.iter().filter(|listed| listed.age >= self.settings.age) {
-                            // A part with fewer `bits` than the cluster belongs to a range that was split. `with_bits`
-                            // then gives its first child, and otherwise the range itself.
-                            if let ObjectKey::Part(range, name) = &listed.key
-                                && references.owns(range.with_bits(bits.max(range.bits)))
-                                && !references.may_refer_to(*range, name)
-                            {
+                            let ObjectKey::Part(range, name) = &listed.key else { continue };
+                            // The range itself, or its first child if it was split (has fewer bits than the cluster).
+                            let responsible_range = range.with_bits(bits.max(range.bits));
+                            if references.owns(responsible_range) && !references.may_refer_to(*range, name) {
                                 old.entry(*range).or_default().push(name.clone());
                             }
                         }
@@ -173,10 +173,7 @@ impl GarbageCollector {
                 let read = gather.done()?;
                 let mut garbage = VecDeque::new();
                 for (range, names) in old {
-                    let keys = range.split(*bits).map(ObjectKey::Manifest);
-                    let keys = keys.take(if enabled(Mutation::H3DeletesPartsOfSibling) { 1 } else { usize::MAX });
-                    let manifests = keys.map(|key| decode_or_report::<Manifest>(&key, read.get(&key)?.as_ref()?, out));
-                    let Some(manifests) = manifests.collect::<Option<Vec<_>>>() else { continue };
+                    let Some(manifests) = manifests_covering(*range, *bits, read, out) else { continue };
                     // The first manifest is that of the range or of its first child, which must still be owned here.
                     if manifests[0].owner != Some(self.me) || !references.owns(manifests[0].range) {
                         continue;
@@ -197,6 +194,23 @@ impl GarbageCollector {
                 .then_some(CollectorPhase::Idle { until: now + self.settings.every }),
         }
     }
+}
+
+/// Decodes the manifest of `range`, or those of its children if it was split. Returns `None` if one is missing or
+/// damaged.
+fn manifests_covering(
+    range: RangeId,
+    bits: u8,
+    read: &FetchedObjects,
+    out: &mut Vec<OwnershipEffect>,
+) -> Option<Vec<Manifest>> {
+    let limit = if enabled(Mutation::H3DeletesPartsOfSibling) { 1 } else { usize::MAX };
+    let mut manifests = Vec::new();
+    for key in range.split(bits).map(ObjectKey::Manifest).take(limit) {
+        let object = read.get(&key)?.as_ref()?;
+        manifests.push(decode_or_report(&key, object, out)?);
+    }
+    Some(manifests)
 }
 
 #[cfg(test)]

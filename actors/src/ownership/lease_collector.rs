@@ -11,6 +11,8 @@
 //! - The lease is younger than the garbage age.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +59,7 @@ enum LeasePhase {
         old: BTreeSet<Incarnation>,
         manifests: BatchGet,
     },
+    /// From `due` on, deletes the leases of `garbage`. `removing` has the requests in flight.
     Removing {
         due: MonotonicTime,
         garbage: BTreeSet<Incarnation>,

@@ -9,10 +9,13 @@
 //! observed after it was sent, so with 5 % clock drift the holder stops (2.11 s) before the successor acts (2.85 s):
 //! trace C8.
 //!
-//! From format level 3 on, a renewal is a read that returns the holder's own version. A successor must then change the
-//! lease before it starts to wait, so no read that is sent after that change renews it.
+//! A renewal is normally a write. From format level 3 on (the cluster-wide version of stored data), it is enough to
+//! read the lease and find it unchanged. A successor therefore changes the lease before it starts to wait, which makes
+//! all later reads fail as renewals.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
@@ -260,26 +263,37 @@ impl LeaseHolder {
 
     /// Starts a renewal or the release if one is due, and issues the pending store request.
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
-        if let HolderState::Held { renewing, .. } = &mut self.state {
-            let may_renew_by_reading = self.lease.renewal == LeaseRenewal::Read && self.lease.record == self.record;
-            match renewing {
-                Some(PendingRenewal::Write(..)) => {}
-                _ if self.leaving => self.write(LeaseState::Released, out),
-                // A node with a stalled data path must not keep renewing its lease.
-                None if now - self.last_attempt >= LEASE_RENEW_EVERY && self.fresh == [true; 3] => {
-                    self.fresh = [false; 3];
-                    match may_renew_by_reading {
-                        true => *renewing = Some(PendingRenewal::ReadDue { due: now }),
-                        false => self.write(LeaseState::Active, out),
-                    }
-                }
-                _ => {}
-            }
-        }
-
+        self.start_renewal_or_release(now, out);
         if let Some(request) = self.poll(now) {
             self.last_attempt = now;
             out.push(OwnershipEffect::Store(request));
+        }
+    }
+
+    fn start_renewal_or_release(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        let HolderState::Held { renewing, .. } = &mut self.state else { return };
+        // A release waits for a pending write, but replaces a pending read.
+        if matches!(renewing, Some(PendingRenewal::Write(..))) {
+            return;
+        }
+        if self.leaving {
+            self.write(LeaseState::Released, out);
+            return;
+        }
+
+        let is_due = renewing.is_none() && now - self.last_attempt >= LEASE_RENEW_EVERY;
+        // A node with a stalled data path must not keep renewing its lease.
+        let is_stalled = self.fresh.contains(&false);
+        if !is_due || is_stalled {
+            return;
+        }
+
+        self.fresh = [false; 3];
+        let may_renew_by_reading = self.lease.renewal == LeaseRenewal::Read && self.lease.record == self.record;
+        if may_renew_by_reading {
+            *renewing = Some(PendingRenewal::ReadDue { due: now });
+        } else {
+            self.write(LeaseState::Active, out);
         }
     }
 
@@ -352,14 +366,14 @@ impl LeaseHolder {
     fn on_foreign_version(&mut self, object: Option<&StoredObject>, out: &mut Vec<OwnershipEffect>) {
         let key = ObjectKey::Lease(self.lease.holder);
         let state = object.and_then(|object| decode_or_report::<Lease>(&key, object, out)).map(|lease| lease.state);
-        let is_question = state == Some(LeaseState::Asked)
+        let is_asked = state == Some(LeaseState::Asked)
             || (state == Some(LeaseState::Fenced) && enabled(Mutation::C10AnswersFence));
 
         match (&mut self.state, object) {
-            (HolderState::Held { renewing, .. }, _) if is_question && enabled(Mutation::C11IgnoresQuestion) => {
+            (HolderState::Held { renewing, .. }, _) if is_asked && enabled(Mutation::C11IgnoresQuestion) => {
                 *renewing = None;
             }
-            (HolderState::Held { etag, renewing, .. }, Some(object)) if is_question => {
+            (HolderState::Held { etag, renewing, .. }, Some(object)) if is_asked => {
                 etag.clone_from(&object.etag);
                 *renewing = None;
                 out.push(OwnershipEffect::Asked);

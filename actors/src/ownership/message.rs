@@ -1,5 +1,14 @@
-//! The messages between nodes for definitions activation and range ownership (PROTOCOLS B and C). Messages may be lost,
-//! duplicated or delayed: each is either repeated or only a hint, and none decides ownership (law 5).
+//! The messages that nodes exchange to change the definitions and to move key ranges (sections B and C of
+//! `docs/internals/protocols.md`).
+//!
+//! - A change of the definitions is an *entry* of the control log, numbered by `index`. The node that proposes the
+//!   entry is its *coordinator*. All nodes pause ingest and report their offsets, and the coordinator then stores a
+//!   *decision* that activates or aborts the entry.
+//! - A *transfer* moves a range from its owner, the *source*, to a *target* node. A range's *epoch* rises with each new
+//!   owner.
+//!
+//! Messages may be lost, duplicated or delayed, so each is either repeated or only a hint. Ownership changes only
+//! through writes to the object store.
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch};
 use featuregrid_protocol::position::{ActivationPoint, OffsetVector};
@@ -16,7 +25,7 @@ pub enum OwnershipMessage {
         /// The next offset of each partition. A missing partition has stopped at offset 0.
         frontier: OffsetVector,
     },
-    /// From transfer source to target, repeated: become a standby of the range.
+    /// From source to target, repeated: load a replica of the range and catch up.
     Prepare {
         range: RangeId,
         /// The source's epoch.
@@ -30,7 +39,8 @@ pub enum OwnershipMessage {
         /// The replica's next offsets.
         v: OffsetVector,
     },
-    /// From source to target, repeated: the range is released, claim it.
+    /// From source to target, repeated: the source has given up the range, so the target can claim it (store itself as
+    /// the owner).
     Released {
         range: RangeId,
         /// The epoch that ended.
@@ -48,6 +58,7 @@ pub enum OwnershipMessage {
         /// The source's epoch.
         epoch: Epoch,
     },
-    /// Replaces [`Self::Report`] from format level 2 on.
+    /// Like [`Self::Report`], with the maximum event times as well as the offsets. Sent instead of it from format level
+    /// 2 on (the cluster-wide version of stored data).
     ReportAt { index: ControlIndex, frontier: ActivationPoint },
 }

@@ -14,7 +14,7 @@ pub struct LeaseObserver {
 impl LeaseObserver {
     /// Records the version in a reply that arrived at `now`.
     pub fn observe(&mut self, now: MonotonicTime, etag: &ObjectEtag) {
-        if self.seen.as_ref().is_none_or(|(known, _)| known != etag) {
+        if self.last() != Some(etag) {
             self.seen = Some((etag.clone(), now));
         }
     }

@@ -1,10 +1,10 @@
-//! The desired placement of ranges and log readers, which each node computes from its own membership view. It only
-//! selects the node that attempts a claim.
+//! Computes which nodes should hold each key range and read each log partition. Every node does so from its own view of
+//! the membership. The result only selects the node that attempts to *claim* a range, by writing itself as owner into
+//! the range's manifest in the object store.
 //!
-//! ```text
-//! members, claims -> [rendezvous: capped weighted hashing] -> [rebalancer] -> desired ranges, transfers, suspicions ->
-//! engine
-//! ```
+//! `rendezvous` assigns ranges to members by hashing. `rebalancer` compares that assignment with the announced owners
+//! (`claims`), and tells the ownership engine what to claim or transfer.
+//!
 //! Two nodes with different views may claim the same range; the conditional write of the manifest decides.
 
 mod rebalancer;
@@ -62,6 +62,7 @@ impl PlacementMember {
         self.incarnation.node
     }
 
+    /// The member as a candidate for ranges. An absent candidate keeps its place, but owns nothing until it returns.
     #[must_use]
     pub fn candidate(&self, is_absent: bool) -> PlacementCandidate {
         PlacementCandidate { node: self.node(), zone: Arc::clone(&self.zone), weight: self.weight, is_absent }

@@ -17,6 +17,8 @@
 //! effects before it sends a release, and then resumes them only after a new claim.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use std::sync::Arc;
 
@@ -402,18 +404,31 @@ impl RangeOwnership {
     pub fn advance(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
         self.complete_write(context, out);
         self.advance_transfer(context, out);
+        self.update_manifest_index(context, out);
+        self.claim_if_due(context);
 
-        // Bring the manifest of an owned range up to the active control index.
-        if context.may_reconcile
-            && self.has_index_below(context.index)
-            && self.pending_write.is_none()
-            && self.may_commit()
-            && context.leased
-        {
+        match &mut self.pending_write {
+            Some(PendingManifestWrite::Claim(claim)) => {
+                claim.advance(context.now, context.leased, &mut self.requests, out)
+            }
+            Some(PendingManifestWrite::Commit(commit)) => {
+                commit.advance(context.now, context.leased, &mut self.requests, out)
+            }
+            None => {}
+        }
+    }
+
+    /// Brings the manifest of an owned range up to the active control index.
+    fn update_manifest_index(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+        let may_write = self.pending_write.is_none() && self.may_commit() && context.leased;
+        if context.may_reconcile && self.has_index_below(context.index) && may_write {
             // This fails only if the manifest is too large, which the next snapshot commit reports.
             let _ = self.begin(context, ManifestChange::Index(context.index), out);
         }
+    }
 
+    fn claim_if_due(&mut self, context: OwnershipContext) {
+        // Retry immediately if the incarnation that blocked the last claim has stopped.
         if self.blocked_by.is_some_and(|incarnation| context.fenced.contains_key(&incarnation)) {
             self.blocked_by = None;
             self.claim_due = context.now;
@@ -432,16 +447,6 @@ impl RangeOwnership {
         let is_due = context.may_reconcile && self.claim_due <= context.now;
         if is_due && self.wants_claim() && !is_in_transfer {
             self.claim(context, None);
-        }
-
-        match &mut self.pending_write {
-            Some(PendingManifestWrite::Claim(claim)) => {
-                claim.advance(context.now, context.leased, &mut self.requests, out)
-            }
-            Some(PendingManifestWrite::Commit(commit)) => {
-                commit.advance(context.now, context.leased, &mut self.requests, out)
-            }
-            None => {}
         }
     }
 
@@ -521,6 +526,8 @@ impl RangeOwnership {
                     // The former owner may have crashed before notifying the target.
                     out.push(OwnershipEffect::Send { to, message: OwnershipMessage::Released { range, epoch } });
                 }
+
+                // If this node was handing the range over, a new owner completes the transfer. Without one, wait again.
                 match &mut self.active_transfer {
                     Some(ActiveTransfer::Outgoing(source)) => match owner {
                         Some(owner) => source.moved(context.now, owner, out),
@@ -562,7 +569,7 @@ impl RangeOwnership {
             // The conditional write failed because another process changed the manifest, so ownership has ended.
             CommitOutcome::Lost(found) => {
                 let is_old =
-                    |found: &VersionedManifest| self.known.as_ref().is_some_and(|known| known.etag == found.etag);
+                    |stored: &VersionedManifest| self.known.as_ref().is_some_and(|known| known.etag == stored.etag);
                 if enabled(Mutation::C1UnknownRelease) && found.as_ref().is_some_and(is_old) {
                     self.resume(out);
                     return;
@@ -570,10 +577,10 @@ impl RangeOwnership {
 
                 let epoch = self.known.take().map(|known| known.manifest.epoch).unwrap_or_default();
                 self.active_transfer = None;
-                let found = found.map(|known| known.manifest);
+                let stored_owner = found.and_then(|stored| stored.manifest.owner);
                 // Only a second process of this incarnation can have written a version that still names it as owner.
-                self.duplicate_process = found.as_ref().is_some_and(|found| found.owner == Some(self.me));
-                out.push(OwnershipEffect::Demote { range, epoch, to: found.and_then(|found| found.owner) });
+                self.duplicate_process = stored_owner == Some(self.me);
+                out.push(OwnershipEffect::Demote { range, epoch, to: stored_owner });
             }
         }
     }

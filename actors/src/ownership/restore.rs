@@ -14,7 +14,7 @@ use featuregrid_protocol::range::RangeId;
 
 use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
-use crate::ports::batch_get::BatchGet;
+use crate::ports::batch_get::{BatchGet, FetchedObjects};
 use crate::ports::{MonotonicTime, ObjectKey, RequestIdAllocator, StoreReply};
 
 /// A restore in progress.
@@ -35,6 +35,7 @@ pub struct RangeRestore {
 enum RestorePhase {
     /// Starts or retries at this time.
     Due(MonotonicTime),
+    /// Reads the manifest of this range, which is the restored range or its parent.
     Manifest(RangeId, BatchGet),
     /// Reads the owner's lease, which may hold later positions for the range.
     Lease(Manifest, ObjectKey, BatchGet),
@@ -91,12 +92,13 @@ impl RangeRestore {
     /// Returns the next phase if the current one is complete.
     fn step(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
         let range = self.range;
-        let read_manifest = |range| RestorePhase::Manifest(range, BatchGet::keys([ObjectKey::Manifest(range)]));
+        let read_manifest = |wanted| RestorePhase::Manifest(wanted, BatchGet::keys([ObjectKey::Manifest(wanted)]));
+        let retry_later = || RestorePhase::Due(now + RECONCILE_EVERY);
         match &self.phase {
             RestorePhase::Due(due) => (*due <= now).then(|| read_manifest(range)),
             RestorePhase::Manifest(requested, gather) => match gather.done()?.get(&ObjectKey::Manifest(*requested))? {
-                // The parent's manifest is missing too, so retry later.
-                None if *requested != range => Some(RestorePhase::Due(now + RECONCILE_EVERY)),
+                // The parent's manifest is missing too.
+                None if *requested != range => Some(retry_later()),
                 None if self.parent.is_some() => self.parent.map(read_manifest),
                 // The range has never had an owner, so it starts empty.
                 None => {
@@ -104,25 +106,26 @@ impl RangeRestore {
                     Some(RestorePhase::Ended)
                 }
                 Some(object) => {
-                    Some(match decode_or_report::<Manifest>(&ObjectKey::Manifest(*requested), object, out) {
-                        None => RestorePhase::Due(now + RECONCILE_EVERY),
-                        Some(manifest) => match manifest.owner.map(ObjectKey::Lease) {
-                            None => parts_of(manifest.for_child(range)),
-                            Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
-                        },
+                    let key = ObjectKey::Manifest(*requested);
+                    let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else {
+                        return Some(retry_later());
+                    };
+                    Some(match manifest.owner.map(ObjectKey::Lease) {
+                        Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
+                        // `for_child` adapts a parent's manifest to `range`, and keeps the parts of the range's own.
+                        None => parts_of(manifest.for_child(range)),
                     })
                 }
             },
             RestorePhase::Lease(manifest, key, gather) => {
                 let mut manifest = manifest.clone();
                 if let Some(object) = gather.done()?.get(key)? {
-                    let lease = decode_or_report::<Lease>(key, object, out);
+                    let Some(lease) = decode_or_report::<Lease>(key, object, out) else { return Some(retry_later()) };
                     // Retry if the manifest is outdated: retention may have deleted records that it needs.
-                    let Some(Lease { record, .. }) = lease.filter(|lease| !lease.record.is_newer_than(&manifest))
-                    else {
-                        return Some(RestorePhase::Due(now + RECONCILE_EVERY));
-                    };
-                    record.raise(&mut manifest);
+                    if lease.record.is_newer_than(&manifest) {
+                        return Some(retry_later());
+                    }
+                    lease.record.raise(&mut manifest);
                 } else if self.missing_lease.as_ref() != Some(key) {
                     // A lease is deleted after a claim has moved its positions to a newer manifest, so read the
                     // manifest again. If the same lease is missing a second time, continue without it.
@@ -132,16 +135,7 @@ impl RangeRestore {
                 Some(parts_of(manifest.for_child(range)))
             }
             RestorePhase::Parts(manifest, gather) => {
-                let read = gather.done()?;
-                let named = manifest.parts.iter().map(|part| {
-                    let key = ObjectKey::of_part(manifest, part);
-                    let object = read.get(&key).and_then(Option::as_ref);
-                    object
-                        .filter(|object| object.bytes.len() as u64 == part.bytes)
-                        .map(|object| Arc::clone(&object.bytes))
-                        .ok_or(key)
-                });
-                let parts = match named.collect() {
+                let parts = match part_contents(manifest, gather.done()?) {
                     Ok(parts) => parts,
                     // The manifest may have been replaced, so read it again. A part that is missing twice in a row is
                     // lost.
@@ -150,7 +144,7 @@ impl RangeRestore {
                         if previously_missing.as_ref() == Some(&key) {
                             out.push(OwnershipEffect::Damaged { key, error: CodecError::Incomplete("snapshot part") });
                         }
-                        return Some(RestorePhase::Due(now + RECONCILE_EVERY));
+                        return Some(retry_later());
                     }
                 };
                 out.push(OwnershipEffect::Restored { range, manifest: Some(Arc::clone(manifest)), parts });
@@ -165,6 +159,19 @@ impl RangeRestore {
 fn parts_of(manifest: Manifest) -> RestorePhase {
     let parts = BatchGet::keys(manifest.parts.iter().map(|part| ObjectKey::of_part(&manifest, part)));
     RestorePhase::Parts(Arc::new(manifest), parts)
+}
+
+/// The bytes of all parts of `manifest`, or else the key of the first part that is missing or has the wrong size.
+fn part_contents(manifest: &Manifest, read: &FetchedObjects) -> Result<Vec<Arc<[u8]>>, ObjectKey> {
+    let mut contents = Vec::new();
+    for part in &manifest.parts {
+        let key = ObjectKey::of_part(manifest, part);
+        match read.get(&key) {
+            Some(Some(object)) if object.bytes.len() as u64 == part.bytes => contents.push(Arc::clone(&object.bytes)),
+            _ => return Err(key),
+        }
+    }
+    Ok(contents)
 }
 
 #[cfg(test)]

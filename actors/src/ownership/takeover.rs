@@ -14,6 +14,8 @@
 //! The victim's last renewal was sent before a version that was first observed at least [`LEASE_SUCCESSOR`] ago.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use std::collections::BTreeMap;
 
@@ -61,8 +63,12 @@ enum TakeoverPhase {
     Polling { reading: Option<RequestId>, due: MonotonicTime },
     /// Writes ASKED with this nonce over the version seen last.
     Asking(ConditionalWrite, Nonce),
-    /// Writes FENCED over the version seen last. The flag is set if the victim may renew the lease until then.
-    Fencing(ConditionalWrite, bool),
+    /// Writes FENCED over the version seen last.
+    Fencing {
+        write: ConditionalWrite,
+        /// Whether the victim can renew the lease without leaving a sign, until the write lands.
+        may_renew_unseen: bool,
+    },
     /// The lease is fenced but may not have expired yet.
     Waiting,
     /// The victim has stopped.
@@ -155,7 +161,7 @@ impl LeaseTakeover {
                 }
                 true
             }
-            (TakeoverPhase::Asking(write, _) | TakeoverPhase::Fencing(write, _), _) => write.accept(now, reply),
+            (TakeoverPhase::Asking(write, _) | TakeoverPhase::Fencing { write, .. }, _) => write.accept(now, reply),
             _ => false,
         };
         if awaited {
@@ -165,7 +171,7 @@ impl LeaseTakeover {
     }
 
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
-        if let TakeoverPhase::Asking(write, _) | TakeoverPhase::Fencing(write, _) = &self.phase
+        if let TakeoverPhase::Asking(write, _) | TakeoverPhase::Fencing { write, .. } = &self.phase
             && let Some(verdict) = write.verdict().cloned()
         {
             self.on_verdict(now, verdict, out);
@@ -187,7 +193,7 @@ impl LeaseTakeover {
                     bytes: None,
                 }));
             }
-            TakeoverPhase::Asking(write, _) | TakeoverPhase::Fencing(write, _) => {
+            TakeoverPhase::Asking(write, _) | TakeoverPhase::Fencing { write, .. } => {
                 out.extend(write.poll(now, &mut self.requests).map(OwnershipEffect::Store))
             }
             _ => {}
@@ -218,11 +224,13 @@ impl LeaseTakeover {
         }
     }
 
-    /// Decodes and records a stored version of the lease. A fence that replaces the last observed question does not
-    /// restart the wait.
+    /// Decodes and records a stored version of the lease. A new version normally restarts the wait for its expiry.
     fn observe(&mut self, now: MonotonicTime, object: &StoredObject, out: &mut Vec<OwnershipEffect>) -> Option<Lease> {
         let lease: Lease = decode_or_report(&ObjectKey::Lease(self.victim), object, out)?;
-        if lease.state != LeaseState::Fenced || self.question != Some(lease.nonce) {
+        // The victim cannot have renewed since a question that it never answered, so the wait counts from that
+        // question.
+        let fences_known_question = lease.state == LeaseState::Fenced && self.question == Some(lease.nonce);
+        if !fences_known_question {
             self.observer.observe(now, &object.etag);
         }
         self.question = (lease.state == LeaseState::Asked).then_some(lease.nonce);
@@ -250,15 +258,18 @@ impl LeaseTakeover {
             Some((lease, object)) => (lease.sequence, lease.renewal, PutCondition::Matches(object.etag.clone())),
             None => (0, LeaseRenewal::Rewrite, PutCondition::Absent),
         };
-        let may_renew =
-            found.is_none_or(|(lease, _)| lease.state == LeaseState::Active && is_renewed_by_reading(&lease));
+        let may_renew_unseen = match &found {
+            Some((lease, _)) => lease.state == LeaseState::Active && is_renewed_by_reading(lease),
+            None => true,
+        };
 
         let nonce = self.question.unwrap_or_else(|| self.nonces.next_nonce());
         let record = self.record();
         let lease = Lease { holder: self.victim, sequence, state: LeaseState::Fenced, nonce, record, renewal };
         let key = ObjectKey::Lease(self.victim);
         if let Some(body) = encode_or_report(&key, &lease, out) {
-            self.phase = TakeoverPhase::Fencing(ConditionalWrite::new(key, body, condition), may_renew);
+            self.phase =
+                TakeoverPhase::Fencing { write: ConditionalWrite::new(key, body, condition), may_renew_unseen };
         }
     }
 
@@ -273,7 +284,7 @@ impl LeaseTakeover {
             // The fence is written. The wait restarts if the victim could renew until now, and otherwise counts from
             // the version before the fence.
             (WriteVerdict::Done { etag, .. }, phase) => {
-                if matches!(phase, TakeoverPhase::Fencing(_, true)) {
+                if matches!(phase, TakeoverPhase::Fencing { may_renew_unseen: true, .. }) {
                     self.observer.observe(now, &etag);
                 }
                 TakeoverPhase::Waiting

@@ -286,8 +286,8 @@ impl ObjectKey {
             "node" => Self::NodeName(NodeId(name.parse().ok()?)),
             "manifest" => Self::Manifest(range(name)?),
             "part" => {
-                let (of, name) = name.rsplit_once('/')?;
-                Self::Part(range(of)?, name.to_owned())
+                let (range_path, part_name) = name.rsplit_once('/')?;
+                Self::Part(range(range_path)?, part_name.to_owned())
             }
             "bookmark" => Self::Bookmark(PartitionId(name.parse().ok()?)),
             "history" => Self::History(HistoryFileName::parse(name)?),
@@ -338,13 +338,18 @@ impl ObjectKey {
     }
 }
 
-/// Parses a range that is written as `INDEX/BITS`, with a hexadecimal index.
+/// Parses a range that is written as `INDEX/BITS`, with a hexadecimal index: `1f/8` is range 31 of 256.
 fn range(path: &str) -> Option<RangeId> {
     let (index, bits) = path.split_once('/')?;
     let index = u64::from_str_radix(index, 16).ok()?;
     let bits = bits.parse::<u8>().ok()?;
-    // The prefix is the index in the top `bits` bits of a 64-bit hash. A shift by 64 would overflow.
-    let prefix = if bits == 0 { 0 } else { index.checked_shl(64_u32.checked_sub(bits.into())?)? };
+    if bits == 0 {
+        return Some(RangeId { prefix: 0, bits });
+    }
+
+    // The prefix is the index in the top `bits` bits of a 64-bit hash.
+    let unused_bits = 64_u32.checked_sub(bits.into())?;
+    let prefix = index << unused_bits;
     Some(RangeId { prefix, bits })
 }
 

@@ -11,6 +11,8 @@
 //! The caller must assume neither outcome until [`ConditionalWrite::verdict`] returns one.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there.
 
 use std::sync::Arc;
 

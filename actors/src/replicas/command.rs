@@ -1,4 +1,7 @@
 //! The commands that the replica table sends to shards and log readers, and the events that they report back.
+//!
+//! A *replica* is this node's copy of the state of a key range, and the replica table decides which ones to load or
+//! drop. Shards hold the replicas in memory, and log readers *feed* them with new rows.
 
 use featuregrid_protocol::position::{OffsetVector, RangePositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -40,21 +43,16 @@ pub enum ReplicaCommand {
 #[derive(Clone, Debug)]
 pub enum ReplicaEvent {
     /// The restore has ended and no longer changes its ranges. It has failed unless all of them have positions.
-    Restored {
-        id: RestoreId,
-        positions: RangePositions,
-    },
+    Restored { id: RestoreId, positions: RangePositions },
     /// These ranges have reached all offsets that this node, or its previous process, may have served.
-    CaughtUp {
-        id: RestoreId,
-        ranges: RangeSet,
-    },
+    CaughtUp { id: RestoreId, ranges: RangeSet },
     /// No log reader feeds these ranges any more.
     Detached(RangeSet),
     /// The shard for these ranges has stopped.
     ShardLost(RangeSet),
     /// An empty shard has replaced the lost shard of these ranges.
     ShardBack(RangeSet),
+    /// The next offsets of a range's replica.
     Offsets(RangeId, OffsetVector),
     /// The final snapshot of a transfer, or `None` if it could not be taken.
     Cut(RangeId, Option<Box<EncodedSnapshot>>),

@@ -122,8 +122,9 @@ impl RangeController {
     /// When the next tick or rebalancing is needed, if nothing is under way.
     #[must_use]
     pub fn rests_until(&self) -> Option<MonotonicTime> {
-        let until = self.engine.rests_until().filter(|_| self.table.is_at_rest() && self.handovers.is_empty())?;
-        Some(until.min(self.rebalancer.due()))
+        let engine_due = self.engine.rests_until()?;
+        let is_at_rest = self.table.is_at_rest() && self.handovers.is_empty();
+        is_at_rest.then(|| engine_due.min(self.rebalancer.due()))
     }
 
     /// Advances all timers. Call it at least every 50 ms, or at [`Self::rests_until`].
@@ -189,7 +190,7 @@ impl RangeController {
         self.table.set_demands(now, |range| {
             let placed = self.rebalancer.placement().replicas(range);
             let is_served =
-                |holders: Vec<NodeId>| !placed.is_empty() && placed.iter().all(|node| holders.contains(node));
+                |advertisers: Vec<NodeId>| !placed.is_empty() && placed.iter().all(|node| advertisers.contains(node));
             if placed.contains(&self.me) {
                 // Restore a replica if there is none.
                 ReplicaDemand::Hold

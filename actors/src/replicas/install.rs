@@ -1,4 +1,5 @@
-//! Loads the snapshot of a range into a shard.
+//! Loads the snapshot of a key range into a shard. A snapshot consists of *parts*, which the range's *manifest* lists
+//! together with the log positions that they cover. A *plan* is one version of the compiled definitions.
 
 use std::sync::Arc;
 
@@ -32,18 +33,18 @@ impl InstallRequest {
     /// A header is damaged, or the parts are inconsistent with each other or with the definitions.
     pub fn loader(&self) -> Result<RangeLoader, RebuildError> {
         let Self { range, manifest, parts, history, starts } = self;
-        let mut empty = Shard::new(Arc::clone(&history.latest().plan));
-        empty.register_history(history.plans().clone());
+        let mut empty_shard = Shard::new(Arc::clone(&history.latest().plan));
+        empty_shard.register_history(history.plans().clone());
         let reached = manifest.as_ref().map(|manifest| all_offsets(&manifest.positions)).unwrap_or_default();
-        empty.check_backfills(*range, &reached)?;
+        empty_shard.check_backfills(*range, &reached)?;
 
         let mut positions = starts.clone();
         let loader = match manifest {
             Some(manifest) => {
                 positions.extend(manifest.positions.clone());
-                RangeLoader::new(empty, manifest, parts, |index| history.plan(index).cloned(), &positions)?
+                RangeLoader::new(empty_shard, manifest, parts, |index| history.plan(index).cloned(), &positions)?
             }
-            None => RangeLoader::without_parts(empty, *range, positions),
+            None => RangeLoader::without_parts(empty_shard, *range, positions),
         };
         Ok(loader.having_reached(reached))
     }

@@ -12,6 +12,8 @@
 //! a range gets no other until it has ended, so that only one task at a time changes a range.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -130,7 +132,9 @@ impl ReplicaTable {
             if before != entry.demand {
                 self.is_at_rest = false;
             }
-            if (before == ReplicaDemand::Hold) != (entry.demand == ReplicaDemand::Hold) {
+            let was_placed_here = before == ReplicaDemand::Hold;
+            let is_placed_here = entry.demand == ReplicaDemand::Hold;
+            if was_placed_here != is_placed_here {
                 self.settled_at = now + PLACEMENT_SETTLED_AFTER;
             }
         }
@@ -145,7 +149,8 @@ impl ReplicaTable {
         if !restore.is_void && self.ranges_where(is_part).iter().eq(positions.keys().copied()) {
             self.change(is_part, |entry| entry.stage = ReplicaStage::CatchingUp(id));
             self.has_started = true;
-            return self.commands.push_back(ReplicaCommand::Attach { id, positions });
+            self.commands.push_back(ReplicaCommand::Attach { id, positions });
+            return;
         }
 
         if !restore.is_void {
@@ -211,13 +216,16 @@ impl ReplicaTable {
             return;
         }
         let is_settled = now >= self.settled_at;
-        self.is_at_rest = is_settled && now >= self.retry_at;
+        let may_restore = now >= self.retry_at;
+        // With both timers expired, this call starts everything that can be started.
+        self.is_at_rest = is_settled && may_restore;
 
-        // The first replicas are restored together, so that the log is read once for all of them.
-        if now >= self.retry_at && (self.has_started || self.entries.iter().all(|entry| entry.has_shard)) {
+        // The first restore waits for all shards, so that the log is read only once for all initial replicas.
+        let awaits_shards = !self.has_started && self.entries.iter().any(|entry| !entry.has_shard);
+        if may_restore && !awaits_shards {
             self.restore(RestoreCause::Recovery, |entry| entry.is_recovering);
         }
-        if now >= self.retry_at && self.has_started {
+        if may_restore && self.has_started {
             // Ranges with a role come first. Ranges that are only placed here wait until placement is stable.
             self.restore(RestoreCause::Assignment, |entry| !entry.is_recovering && entry.role != ReplicaRole::None);
             self.restore(RestoreCause::Assignment, |entry| {

@@ -48,13 +48,15 @@ impl EffectRights {
     /// The epoch in which the range may have effects: it is owned, restored, and not being handed over.
     #[must_use]
     pub fn epoch(&self, range: RangeId, now: MonotonicTime) -> Option<Epoch> {
-        self.epoch_if_leased(range).filter(|_| self.is_leased(now))
+        if self.is_leased(now) { self.epoch_if_leased(range) } else { None }
     }
 
     /// Like `epoch`, but does not check the lease. Returns `None` for a range of another range count, as after a split.
     #[must_use]
     pub fn epoch_if_leased(&self, range: RangeId) -> Option<Epoch> {
-        self.epochs.get(range.index()).copied().flatten().filter(|_| range.bits == RangeId::bits_of(self.epochs.len()))
+        let epoch = *self.epochs.get(range.index())?;
+        let is_current_layout = range.bits == RangeId::bits_of(self.epochs.len());
+        if is_current_layout { epoch } else { None }
     }
 }
 
@@ -76,7 +78,7 @@ impl ReplicaView {
     pub fn of_all(ranges: &RangeSet, epoch: Option<Epoch>, until: MonotonicTime) -> Self {
         Self {
             states: ranges.iter().map(|range| (range, ReplicaState::Serving)).collect(),
-            owned: epoch.map(|_| ranges.clone()).unwrap_or_default(),
+            owned: if epoch.is_some() { ranges.clone() } else { RangeSet::default() },
             recovering: RangeSet::default(),
             has_started: true,
             rights: EffectRights { until, epochs: vec![epoch; ranges.len()] },
@@ -139,7 +141,8 @@ impl ReplicaView {
         self.owned.iter().filter(|range| self.state(*range) >= ReplicaState::CatchingUp).collect()
     }
 
-    /// Whether the shards hold all ranges that they held at the start, or before one of them was lost.
+    /// Whether startup has restored its replicas, and every `recovering` range is loaded again. The ranges may still be
+    /// catching up.
     #[must_use]
     pub fn is_restored(&self) -> bool {
         self.has_started && self.recovering.iter().all(|range| self.state(range) >= ReplicaState::CatchingUp)

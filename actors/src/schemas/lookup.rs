@@ -44,14 +44,21 @@ pub struct SchemaLookup {
 
 #[derive(Debug)]
 enum LookupStep {
+    /// Reads the stored answer for the id.
     Read,
+    /// Asks the registry for the id.
     Ask,
+    /// Lists the schemas that the source has used. The latest becomes the witness.
     FindWitness,
+    /// Reads the stored schema of the witness.
     ReadWitness(SchemaId, SchemaPlace),
+    /// Asks the registry for the witness, expecting this stored schema.
     AskWitness(SchemaId, KnownSchema),
-    /// The first "not found" may have come from another registry than the witness did.
+    /// Asks for the id again, because the first "not found" may have come from another registry than the witness did.
     AskAgain,
+    /// Stores this encoded answer, unless one exists.
     Write(Arc<[u8]>),
+    /// Records that the source uses the id, which makes it a future witness.
     NoteUse,
     Finished,
 }
@@ -123,13 +130,7 @@ impl SchemaLookup {
     pub fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {
         let next = match (&self.step, reply) {
             (LookupStep::Read, StoreReply::Get { outcome: GetOutcome::Found(object), .. }) => {
-                self.stored(&object.bytes).and_then(|known| match known {
-                    Some(known) => self.resolve(&known),
-                    None => next_place(self.place).map(|place| {
-                        self.place = place;
-                        LookupStep::Read
-                    }),
-                })
+                self.after_read(&object.bytes)
             }
             (LookupStep::Read, StoreReply::Get { outcome: GetOutcome::Absent, .. }) => {
                 self.was_absent = true;
@@ -139,10 +140,7 @@ impl SchemaLookup {
                 .map(|id| LookupStep::ReadWitness(id, SchemaPlace::First))
                 .ok_or(LookupDelay::UnprovenRegistry),
             (LookupStep::ReadWitness(id, place), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) => {
-                self.stored(&object.bytes).and_then(|known| match known {
-                    Some(known) => Ok(LookupStep::AskWitness(*id, known)),
-                    None => next_place(*place).map(|place| LookupStep::ReadWitness(*id, place)),
-                })
+                self.after_witness_read(*id, *place, &object.bytes)
             }
             // Whichever write came first, the result is what the store has.
             (LookupStep::Write(_), StoreReply::Put { outcome: PutOutcome::Done(_) | PutOutcome::Lost, .. }) => {
@@ -172,6 +170,22 @@ impl SchemaLookup {
             }
         };
         self.advance(now, next);
+    }
+
+    /// Adopts the stored answer, or reads the next place if the object belongs to another topic.
+    fn after_read(&mut self, bytes: &[u8]) -> Result<LookupStep, LookupDelay> {
+        if let Some(known) = self.stored(bytes)? {
+            return self.resolve(&known);
+        }
+        self.place = next_place(self.place)?;
+        Ok(LookupStep::Read)
+    }
+
+    fn after_witness_read(&self, id: SchemaId, place: SchemaPlace, bytes: &[u8]) -> Result<LookupStep, LookupDelay> {
+        Ok(match self.stored(bytes)? {
+            Some(known) => LookupStep::AskWitness(id, known),
+            None => LookupStep::ReadWitness(id, next_place(place)?),
+        })
     }
 
     /// Retries if the record is recent or has no log timestamp, and otherwise starts to check the registry.

@@ -1,8 +1,9 @@
 //! Where and how the meaning of a schema id is stored.
 //!
-//! The contexts of a registry count their ids separately, so two topics may use one number for different schemas. From
-//! format level 3 on, `schema/ID` therefore names the topic that used the number first, and each other topic gets an
-//! object of its own. An object that names no topic applies to all topics.
+//! A schema registry can have several namespaces (contexts), each with its own ids, so two topics may use one id for
+//! different schemas. From format level 3 on (the cluster-wide version of stored data), the object `schema/ID`
+//! therefore names the topic that used the id first, and each other topic gets an object of its own. An object that
+//! names no topic applies to all topics.
 
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::format_level::FormatLevel;
@@ -33,6 +34,7 @@ impl SchemaPlace {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredSchema {
+    /// Names the topic to which the schema belongs. `None` if it applies to all topics.
     pub subject: Option<SchemaSubject>,
     pub known: KnownSchema,
 }
@@ -50,11 +52,15 @@ impl StoredSchema {
     /// Returns the schema, or `None` if it belongs to another topic.
     #[must_use]
     pub fn for_topic(self, topic: &str) -> Option<KnownSchema> {
-        self.subject.is_none_or(|subject| subject.topic == topic).then_some(self.known)
+        match self.subject {
+            Some(subject) if subject.topic != topic => None,
+            _ => Some(self.known),
+        }
     }
 
     pub(super) fn encode(needed: &NeededSchema, known: KnownSchema) -> Result<Vec<u8>, CodecError> {
-        // GUIDs and Apicurio's global ids are unique in a registry.
+        // Only plain numbers need a topic. The other kinds of ids (GUIDs and Apicurio's global ids) are unique in a
+        // registry.
         if needed.level >= FormatLevel::SCHEMA_SUBJECTS && matches!(needed.id, SchemaId::Number(_)) {
             return codec::encode(&SubjectSchema { subject: needed.subject.clone(), known });
         }

@@ -49,13 +49,13 @@ impl AnswerTable {
 
     /// Appends a row.
     pub fn push(&mut self, reading: ViewReading, token: &Arc<OffsetVector>) {
-        let token = self.token_index(token);
-        self.push_with_token(reading, token);
+        let token_index = self.token_index(token);
+        self.push_with_token(reading, token_index);
     }
 
     /// `token` is an index into [`Self::tokens`].
-    fn push_with_token(&mut self, reading: ViewReading, token: u32) {
-        let (context, readings) = reading.into_parts();
+    fn push_with_token(&mut self, view_reading: ViewReading, token: u32) {
+        let (context, readings) = view_reading.into_parts();
         let first = self.next_reading();
         for reading in readings {
             self.readings.push(reading);
@@ -68,9 +68,11 @@ impl AnswerTable {
         let first = self.next_reading();
         self.readings.extend_from(readings);
         // Search from the end: adjacent rows are usually of the same key range, and so have the same token.
-        let known = self.tokens.iter().rposition(|known| known == token);
-        let token = known.map_or_else(|| self.token_index(token), |at| at as u32);
-        self.rows.push(AnswerRow { context: *context, readings: first..self.next_reading(), token });
+        let token_index = match self.tokens.iter().rposition(|known| known == token) {
+            Some(index) => index as u32,
+            None => self.token_index(token),
+        };
+        self.rows.push(AnswerRow { context: *context, readings: first..self.next_reading(), token: token_index });
     }
 
     #[must_use]

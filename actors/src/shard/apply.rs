@@ -86,12 +86,12 @@ impl Shard {
         rows: impl Iterator<Item = (PartitionId, &'r Row<'r>)>,
     ) {
         let [state] = &mut self.ranges[..] else { unreachable!("a replay has one range") };
-        let view = &self.layout.views[view];
-        self.frontiers.raise_clock(state.frontier, view.source, clock);
-        let bounds =
-            self.read_buffers.view_bounds.get(&self.layout, view, view.t_max(self.frontiers.clocks(state.frontier)));
+        let view_layout = &self.layout.views[view];
+        self.frontiers.raise_clock(state.frontier, view_layout.source, clock);
+        let t_max = view_layout.t_max(self.frontiers.clocks(state.frontier));
+        let bounds_by_ladder = self.read_buffers.view_bounds.get(&self.layout, view_layout, t_max);
         for (partition, row) in rows {
-            for (ladder, bounds) in view.ladders.clone().zip(bounds) {
+            for (ladder, bounds) in view_layout.ladders.clone().zip(bounds_by_ladder) {
                 let arrival = IncomingRow { partition, row, columns: u64::MAX };
                 // An unmatched retraction is no error here: its addition may have been skipped, because no window
                 // reaches it.
@@ -104,6 +104,7 @@ impl Shard {
 impl FrameApplier<'_> {
     /// Applies a live frame to the ranges that [`Self::find_moving`] has marked.
     fn apply_live(&mut self, frame: &Frame) -> AppliedFrame {
+        // Ranges at equal positions share a frontier. Only the marked ranges advance, so they may get a new one.
         for (state, _) in self.ranges.iter().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             self.frontiers.mark(state.frontier);
         }
@@ -137,11 +138,12 @@ impl FrameApplier<'_> {
         let first = self.ranges.first()?;
         // Both are sorted, so one merge pass finds every range of the set.
         let mut advanced = ranges.iter_from(first.range).peekable();
-        for (state, moving) in self.ranges.iter().zip(moving).filter(|(state, _)| !state.is_loading) {
+        for (state, is_moving) in self.ranges.iter().zip(moving).filter(|(state, _)| !state.is_loading) {
+            // Skip the ranges of the set that end before this one begins.
             while advanced.next_if(|range| range.last() < state.range.prefix).is_some() {}
             let next = *advanced.peek()?;
-            *moving = next.includes(state.range);
-            if !*moving && state.range.includes(next) {
+            *is_moving = next.includes(state.range);
+            if !*is_moving && state.range.includes(next) {
                 return Some(next);
             }
         }
@@ -153,7 +155,7 @@ impl FrameApplier<'_> {
         self.ranges.build_router();
 
         let mut rows = 0;
-        // Bounds are shared by ranges with the same plan and frontier.
+        // The frontier and the plan for which `scratch.bounds` was computed. Most ranges share both.
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
         let heads = frame.chunk.rows.heads();
         let key_of = |at: usize| (usize::from(heads[at].view), heads[at].hash);
@@ -164,11 +166,10 @@ impl FrameApplier<'_> {
                 Some(lookahead) => lookahead.locate(self.ranges, self.slab, index, key_of),
                 None => self.ranges.locate(usize::from(row.head.view), row.head.hash),
             };
-            let Some(PageLocation { range, hint, .. }) =
-                location.filter(|location| self.scratch.moving[location.range])
-            else {
+            let Some(PageLocation { range, hint, .. }) = location else { continue };
+            if !self.scratch.moving[range] {
                 continue;
-            };
+            }
 
             let state = &mut self.ranges[range];
             // Note that the range has changed since its last snapshot began.
@@ -216,8 +217,8 @@ impl FrameApplier<'_> {
     }
 }
 
-/// Defers a row of a prepared view that the range's backfill has not reached yet, by buffering it in the partition's
-/// tail if there is one. Returns whether the row was deferred.
+/// Returns `true` if the row must not be applied yet, because it belongs to a prepared view whose backfill is still
+/// behind. Such a row is copied to the partition's *tail*, a buffer of live rows for the backfill, if there is one.
 fn defer_row(state: &mut RangeState, partition: PartitionId, row: &Row<'_>, positions: &PartitionPositions) -> bool {
     let Some(backfill) = state.layout.plan.backfill() else { return false };
     let is_prepared = (backfill.first_view..state.layout.views.len()).contains(&usize::from(row.head.view));
@@ -303,6 +304,8 @@ fn apply_older(
         return false;
     }
 
+    // A translation maps the rows of an old view to the ladders of the current one. Cache those of the last pair of
+    // plans.
     let key = (plan.index, state.layout.plan.index);
     if scratch.translated != Some(key) {
         scratch.translations = translations(plan, &state.layout.plan);
@@ -336,9 +339,9 @@ fn apply_older(
         let Some(translation) = translation.as_ref().filter(|_| !is_erased) else { continue };
         let head = translation.row(old, row, &mut scratch.values);
         let TranslatedValues { numbers, texts } = &scratch.values;
-        let row = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
+        let translated = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
         let bounds = &scratch.bounds[ladder];
-        let arrival = IncomingRow { partition: frame.partition, row: &row, columns: translation.columns };
+        let arrival = IncomingRow { partition: frame.partition, row: &translated, columns: translation.columns };
         let applied = state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, None);
         scratch.unmatched_retractions += u64::from(applied.is_err());
     }

@@ -64,14 +64,18 @@ impl ShardAssignment {
     #[must_use]
     pub fn group(self, batch: &RowBatch) -> GroupedRows<'_> {
         let shard_of = |hash| self.shard_of(self.range_of(hash));
-        // Count shard s in `starts[s + 2]`. After summing, `starts[s + 1]` is where shard s begins, and serves as its
-        // write cursor. For counts 2 and 3: [0, 0, 2, 3], summed [0, 0, 2, 5], and after writing [0, 2, 5, 5].
+        // One vector holds the counts, then the write cursors, and finally the starts, which saves an allocation. For
+        // two shards with 2 and 3 rows:
+        //
+        //   after counting  [0, 0, 2, 3]   slot s + 2 is the count of shard s
+        //   after summing   [0, 0, 2, 5]   slot s + 1 is its write cursor
+        //   after writing   [0, 2, 5, 5]   slot s is its start
         let mut starts = vec![0; self.shards + 2];
         for head in batch.heads() {
             starts[shard_of(head.hash) + 2] += 1;
         }
-        for shard in 2..starts.len() {
-            starts[shard] += starts[shard - 1];
+        for slot in 2..starts.len() {
+            starts[slot] += starts[slot - 1];
         }
 
         // The first row is only a placeholder, which the loop overwrites.

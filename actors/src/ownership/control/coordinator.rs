@@ -13,6 +13,8 @@
 //! A *manifest* stores the owner and the snapshot offsets of a key range. An *incarnation* is one run of a node's
 //! process, and may write while it has a *lease*, which another node can end by *fencing* it. The *format level* is the
 //! cluster-wide version of stored data. `Mutation` branches are deliberate bugs that only tests enable.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,6 +7,8 @@
 //! along every partition.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use std::sync::Arc;
 

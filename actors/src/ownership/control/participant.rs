@@ -9,6 +9,8 @@
 //! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there.
 
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};

@@ -8,6 +8,8 @@
 //! A lost object is detected through a *witness*, an object that must have been written after it. In the middle of the
 //! log, that is a later entry. At the end, the only witnesses are objects such as manifests that refer to the lost
 //! entry.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -7,6 +7,8 @@
 //! *fences* (ends) the lease of a failed incarnation. The `participant` follows the control log, and the `coordinator`
 //! tries to add this node's proposal to it. A range is *reconciling* while it is being claimed, or its manifest is
 //! being updated to the active control index.
+//!
+//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use std::collections::BTreeSet;
 
@@ -115,8 +117,8 @@ impl OwnershipEngine {
     /// Returns `None` for a range from another layout, such as the parent of a split.
     pub(super) fn ownership_mut(&mut self, range: RangeId) -> Option<&mut RangeOwnership> {
         self.ranges_at_rest = None;
-        let range_count = self.ownerships.len();
-        self.ownerships.get_mut(range.index()).filter(|_| range_count == 1 << range.bits)
+        let is_current_layout = self.ownerships.len() == 1 << range.bits;
+        if is_current_layout { self.ownerships.get_mut(range.index()) } else { None }
     }
 
     /// Calls `act` with the state of a range and the node-wide context.
@@ -221,7 +223,9 @@ impl OwnershipEngine {
         if let Some(coordinator) = &mut self.coordinator
             && coordinator.reply(now, reply, out)
         {
-            if let Some(proposal) = self.proposal.as_mut().filter(|_| reply.is_completed_read()) {
+            if let Some(proposal) = &mut self.proposal
+                && reply.is_completed_read()
+            {
                 proposal.last_read = now;
             }
             return;
@@ -280,9 +284,10 @@ impl OwnershipEngine {
         self.advance_boot(now, out);
         if let Some(lease) = &mut self.lease {
             // From this format level on, a read of the lease renews it. The level is known when an entry is active.
-            if self.participant.as_ref().is_some_and(|participant| {
-                participant.active().is_some() && participant.level() >= FormatLevel::NODE_RECORDS
-            }) {
+            if let Some(participant) = &self.participant
+                && participant.active().is_some()
+                && participant.level() >= FormatLevel::NODE_RECORDS
+            {
                 lease.renew_by_reading();
             }
             lease.advance(now, out);
@@ -326,12 +331,11 @@ impl OwnershipEngine {
 
     /// Advances the boot sequence.
     fn advance_boot(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
-        if let Some((previous_leases, requests)) = &mut self.previous_leases {
-            out.extend(previous_leases.poll(now, requests).into_iter().map(OwnershipEffect::Store));
+        if let Some((fetch, requests)) = &mut self.previous_leases {
+            out.extend(fetch.poll(now, requests).into_iter().map(OwnershipEffect::Store));
         }
-        let previous_leases =
-            self.previous_leases.as_ref().and_then(|(previous_leases, _)| previous_leases.done()).cloned();
-        if let Some(leases) = previous_leases {
+        let fetched = self.previous_leases.as_ref().and_then(|(fetch, _)| fetch.done()).cloned();
+        if let Some(leases) = fetched {
             self.previous_leases = None;
             let plan = BootPlan::choose(self.node, &leases, out);
             // `BootPlan::choose` has already reported the damaged leases, so these effects are discarded.
@@ -412,6 +416,7 @@ impl OwnershipEngine {
             self.fenced.insert(*incarnation, takeover.record());
             self.ended_leases.add_stopped(*incarnation);
         }
+        // A takeover also ends if its suspect turns out to be alive, or is no longer suspected.
         self.takeovers.retain(|_, takeover| !takeover.is_complete() && !takeover.is_alive() && !takeover.is_idle(now));
     }
 
@@ -434,13 +439,17 @@ impl OwnershipEngine {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.advance(now, out);
         }
+        self.conclude_attempt(now, out);
+    }
 
+    /// If the coordinator has an outcome, ends the proposal or schedules its next attempt.
+    fn conclude_attempt(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let Some(conclusion) = self.coordinator.as_ref().and_then(ControlCoordinator::outcome).cloned() else { return };
         let Some(coordinator) = self.coordinator.take() else { return };
         let index = coordinator.index();
         self.unreported = coordinator.unreported();
-        if let Some(proposal) =
-            self.proposal.as_mut().filter(|proposal| proposal.ready_ranges < coordinator.ready_ranges())
+        if let Some(proposal) = &mut self.proposal
+            && proposal.ready_ranges < coordinator.ready_ranges()
         {
             proposal.ready_ranges = coordinator.ready_ranges();
             proposal.progressed = now;
@@ -479,7 +488,7 @@ impl OwnershipEngine {
         let entry = ControlEntry { index, change: proposed.change, coordinator, nonce: self.nonces.next_nonce() };
         let ranges = self.ranges();
         let overridden = proposed.overridden;
-        // A delayed write may have created a deleted lease again, whose holder would be awaited for ever.
+        // Do not wait for fenced incarnations, even if a delayed write has recreated the deleted lease of one.
         for incarnation in self.fenced.keys() {
             self.ended_leases.add_stopped(*incarnation);
         }
@@ -530,8 +539,8 @@ impl OwnershipEngine {
         let blocking: BTreeSet<Incarnation> = self.ownerships.iter().filter_map(RangeOwnership::blocked_by).collect();
         for incarnation in blocking {
             let Some(takeover) = self.takeover(now, incarnation) else { continue };
-            // Another node may already have fenced the lease. This node's own earlier incarnations need no failure
-            // report.
+            // An earlier incarnation of this node has certainly been replaced. For any other, the takeover only watches
+            // the lease until the failure detector reports its holder as down.
             if incarnation.node == me.node && incarnation.boot < me.boot {
                 takeover.replaced(now);
             }

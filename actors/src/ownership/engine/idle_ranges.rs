@@ -1,7 +1,10 @@
 //! Advances the durable offsets of idle ranges, which have received no rows since their last snapshot (PROTOCOLS C5).
 //!
-//! Instead of one manifest write per range, all offsets are stored together in the node record, a field of the lease.
-//! The caller determines which ranges are idle.
+//! A range's offsets are normally stored in its own object, the *manifest*. To save one write per idle range, their
+//! offsets are stored together in the *node record*, a field of the node's lease. The caller determines which ranges
+//! are idle.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::{ActivationPoint, OffsetVector, PartitionPositions, all_offsets, common};
@@ -46,28 +49,8 @@ impl OwnershipEngine {
             return Err(IdleAdvanceError::Undecided);
         }
 
-        let may_advance = |(range, _): &&(RangeId, PartitionPositions)| {
-            self.ownership(*range).is_some_and(RangeOwnership::may_advance_idle)
-        };
-        let mut eligible: Vec<&(RangeId, PartitionPositions)> = current.iter().filter(may_advance).collect();
-        let mut durable = OffsetVector::default();
-        for manifest in eligible.iter().filter_map(|(range, _)| self.manifest(*range)) {
-            durable.raise(&all_offsets(&manifest.positions));
-        }
-        eligible.retain(|(_, reached)| all_offsets(reached).covers(&durable));
-        let positions = common(eligible.iter().map(|(_, reached)| reached));
-        let ranges: Vec<RangeId> = eligible.into_iter().map(|(range, _)| *range).collect();
-
-        // The new record replaces the stored one, so it must repeat the entries of the ranges that do not advance.
-        let mut record = NodeRecord::default();
-        if !ranges.is_empty() {
-            record.add(&positions, ranges.iter().filter_map(|range| self.manifest(*range)));
-        }
-        // `recorded` selects the ranges whose positions are stored only in the node record.
-        let others = self.ownerships.iter().filter_map(RangeOwnership::recorded);
-        for manifest in others.filter(|manifest| !ranges.contains(&manifest.range)) {
-            record.add(&manifest.positions, [manifest]);
-        }
+        let (ranges, positions) = self.advancing_ranges(current);
+        let record = self.node_record(&ranges, &positions);
         let is_accepted = self.lease.as_mut().is_some_and(|lease| lease.set_record(record));
         if !is_accepted {
             return Err(IdleAdvanceError::TooLarge);
@@ -81,6 +64,38 @@ impl OwnershipEngine {
         self.committed.raise(&ActivationPoint::furthest(&positions));
         self.pending_idle = Some(ranges);
         Ok(())
+    }
+
+    /// Selects the ranges of `current` that may advance, and the positions that all of them have reached.
+    fn advancing_ranges(&self, current: &[(RangeId, PartitionPositions)]) -> (Vec<RangeId>, PartitionPositions) {
+        let may_advance = |range: RangeId| self.ownership(range).is_some_and(RangeOwnership::may_advance_idle);
+        let mut eligible: Vec<_> = current.iter().filter(|(range, _)| may_advance(*range)).collect();
+
+        // A range that is still catching up would pull the common positions below what another range has stored.
+        let mut furthest_durable = OffsetVector::default();
+        for manifest in eligible.iter().filter_map(|(range, _)| self.manifest(*range)) {
+            furthest_durable.raise(&all_offsets(&manifest.positions));
+        }
+        eligible.retain(|(_, reached)| all_offsets(reached).covers(&furthest_durable));
+
+        let positions = common(eligible.iter().map(|(_, reached)| reached));
+        (eligible.into_iter().map(|(range, _)| *range).collect(), positions)
+    }
+
+    /// Builds the node record in which the `advancing` ranges are at `positions`.
+    fn node_record(&self, advancing: &[RangeId], positions: &PartitionPositions) -> NodeRecord {
+        let mut record = NodeRecord::default();
+        if !advancing.is_empty() {
+            record.add(positions, advancing.iter().filter_map(|range| self.manifest(*range)));
+        }
+
+        // The new record replaces the stored one, so it must repeat the other ranges whose positions only that record
+        // has.
+        let in_stored_record = self.ownerships.iter().filter_map(RangeOwnership::recorded);
+        for manifest in in_stored_record.filter(|manifest| !advancing.contains(&manifest.range)) {
+            record.add(&manifest.positions, [manifest]);
+        }
+        record
     }
 
     /// Emits [`OwnershipEffect::Recorded`] once the node record is stored.

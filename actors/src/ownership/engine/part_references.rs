@@ -11,7 +11,8 @@ pub(super) struct RangeOwnerships<'a>(pub(super) &'a [RangeOwnership]);
 impl RangeOwnerships<'_> {
     /// Returns `None` for a range from another layout, such as the parent of a split.
     fn of(&self, range: RangeId) -> Option<&RangeOwnership> {
-        self.0.get(range.index()).filter(|_| self.0.len() == 1 << range.bits)
+        let is_current_layout = self.0.len() == 1 << range.bits;
+        if is_current_layout { self.0.get(range.index()) } else { None }
     }
 }
 

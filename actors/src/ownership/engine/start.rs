@@ -8,6 +8,8 @@
 //! built without a lease is dropped before the node sends, applies or claims anything (PROTOCOLS B6, trace B7).
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there.
 
 use std::collections::BTreeMap;
 
@@ -84,16 +86,18 @@ impl BootPlan {
         }
 
         let boot = incarnations.keys().map(|incarnation| incarnation.boot + 1).max().unwrap_or(1);
-        // A lease that could not be read may still be open, so it is fenced too.
-        incarnations.retain(|_, lease| lease.as_ref().is_none_or(|(lease, _)| lease.state.is_open()));
-        let adopt =
-            incarnations.values().next_back().cloned().flatten().filter(|_| enabled(Mutation::C9OldIncarnation));
-        match adopt {
-            Some((lease, etag)) => Self { me: lease.holder, predecessors: Vec::new(), adopt: Some((lease, etag)) },
-            None => {
-                Self { me: Incarnation { node, boot }, predecessors: incarnations.into_keys().collect(), adopt: None }
-            }
+        incarnations.retain(|_, stored| match stored {
+            Some((lease, _)) => lease.state.is_open(),
+            // A lease that could not be read may still be open, so it is fenced too.
+            None => true,
+        });
+
+        if let Some(Some((lease, etag))) = incarnations.values().next_back()
+            && enabled(Mutation::C9OldIncarnation)
+        {
+            return Self { me: lease.holder, predecessors: Vec::new(), adopt: Some((lease.clone(), etag.clone())) };
         }
+        Self { me: Incarnation { node, boot }, predecessors: incarnations.into_keys().collect(), adopt: None }
     }
 }
 

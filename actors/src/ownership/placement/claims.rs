@@ -32,23 +32,29 @@ impl AnnouncedClaims {
 
         for (range, epoch) in owned {
             if self.bits() < range.bits {
-                // The sender has seen a split that is new to this node.
-                for claim in Arc::make_mut(&mut self.0).values_mut() {
-                    claim.is_current = false;
-                }
-                split_keys(Arc::make_mut(&mut self.0), range.bits);
+                self.follow_split(range.bits);
             }
 
             // A sender that has not seen the latest split announces a parent. The claim then applies to all children,
-            // but is not current.
-            let claim = AnnouncedClaim { epoch, incarnation: from, is_current: self.bits() <= range.bits };
-            for range in range.split(self.bits()) {
-                let known = Arc::make_mut(&mut self.0).entry(range).or_insert(claim);
+            // but is not current. For any other range, `split` yields the range itself.
+            let is_parent = range.bits < self.bits();
+            let claim = AnnouncedClaim { epoch, incarnation: from, is_current: !is_parent };
+            for covered in range.split(self.bits()) {
+                let known = Arc::make_mut(&mut self.0).entry(covered).or_insert(claim);
                 if epoch >= known.epoch {
                     *known = claim;
                 }
             }
         }
+    }
+
+    /// Replaces each range by its children of `bits` bits, which inherit its claim but have not been announced yet.
+    fn follow_split(&mut self, bits: u8) {
+        let claims = Arc::make_mut(&mut self.0);
+        for claim in claims.values_mut() {
+            claim.is_current = false;
+        }
+        split_keys(claims, bits);
     }
 
     /// The number of bits that all ranges in the map share.

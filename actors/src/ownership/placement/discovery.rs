@@ -20,23 +20,23 @@ impl AwaitedMembers {
     /// Selects the nodes that ran shortly before `me` stopped, or later, judging by the ages of their leases. `leases`
     /// must be listed before `me` creates its new lease.
     ///
-    /// A lease's age is the time since its last write, which approximates how long ago its holder stopped. If `me` has
-    /// never run, the newest lease of any node is used instead of its own. The `open` leases, which have not ended, are
-    /// given the age of the newest lease, because their holders renew them by reading, which does not reset their age.
+    /// Each run of a node has a lease in the object store. A lease's age is the time since its last write, which
+    /// approximates how long ago that run stopped. `open` has the runs whose leases have not ended.
     #[must_use]
     pub fn of(me: NodeId, leases: &[ListedObject], open: &BTreeSet<Incarnation>) -> Self {
-        let newest = leases.iter().map(|lease| lease.age).min().unwrap_or_default();
-        let ages = || {
-            leases.iter().filter_map(|lease| match lease.key {
-                ObjectKey::Lease(holder) => {
-                    Some((if open.contains(&holder) { newest } else { lease.age }, holder.node))
-                }
-                _ => None,
-            })
+        let youngest_age = leases.iter().map(|lease| lease.age).min().unwrap_or_default();
+        let age_and_node = |lease: &ListedObject| {
+            let ObjectKey::Lease(holder) = lease.key else { return None };
+            // An open lease is renewed by reading, which does not reset its age. So assume that its holder ran as
+            // recently as any other.
+            let age = if open.contains(&holder) { youngest_age } else { lease.age };
+            Some((age, holder.node))
         };
+        let ages = || leases.iter().filter_map(age_and_node);
 
-        let own_newest = ages().filter(|(_, node)| *node == me).min();
-        let (stopped_ago, _) = own_newest.or_else(|| ages().min()).unwrap_or((Span(0), me));
+        // If this node has never run, use the last run of any node.
+        let own_last_run = ages().filter(|(_, node)| *node == me).min();
+        let Some((stopped_ago, _)) = own_last_run.or_else(|| ages().min()) else { return Self::default() };
         let recent_peers = ages().filter(|(age, node)| *node != me && age.0 <= stopped_ago.0 + ABSENCE_GRACE.0);
         Self(recent_peers.map(|(_, node)| node).collect())
     }

@@ -26,7 +26,7 @@ pub struct PeerRotation(Option<NodeId>);
 impl PeerRotation {
     pub fn next_peer(&mut self, me: NodeId, peers: impl Iterator<Item = NodeId>) -> Option<NodeId> {
         let last = self.0.unwrap_or(me);
-        // The smallest id after `last`, wrapping to the smallest of all.
+        // `false` sorts first, so this picks the smallest id after `last`, or else the smallest of all.
         self.0 = peers.min_by_key(|peer| (*peer <= last, *peer));
         self.0
     }

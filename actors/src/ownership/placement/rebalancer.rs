@@ -146,40 +146,49 @@ impl Rebalancer {
         owns: impl Fn(RangeId) -> bool,
     ) -> RangeSet {
         let candidates = self.candidates();
-        // Ignore the claims of an incarnation whose node has restarted. Nodes that joined later never receive these
-        // claims, and would compute a different placement.
-        let is_back = |incarnation: &Incarnation| {
-            self.member(incarnation.node).is_some_and(|member| member.incarnation > *incarnation)
-        };
-        let owner = |range: RangeId| match owns(range) {
-            true => Some(self.me),
-            false => {
-                claims.owner(range).filter(|incarnation| !is_back(incarnation)).map(|incarnation| incarnation.node)
-            }
-        };
-        let placement = Placement::of(ranges, self.replicas, &candidates, owner);
+        let current_owner =
+            |range: RangeId| if owns(range) { Some(self.me) } else { self.announced_owner(range, claims) };
+        let placement = Placement::of(ranges, self.replicas, &candidates, current_owner);
 
-        // A range with a live owner arrives by transfer; claiming it would only waste requests.
-        let is_free = |range: &RangeId| {
-            claims.owner(*range).is_none_or(|incarnation| !self.is_alive(incarnation) || incarnation.node == self.me)
-        };
-        let since = |range: RangeId| (range, self.orphans.get(&range).copied().unwrap_or(now));
-        // A transfer target may have crashed before announcing its claim, so a released range counts as ownerless.
-        let is_orphan = |range: &RangeId| !owns(*range) && (is_free(range) || claims.is_released(*range));
-        let orphans: BTreeMap<RangeId, MonotonicTime> = ranges.iter().copied().filter(is_orphan).map(since).collect();
+        let mut orphans = BTreeMap::new();
+        for &range in ranges {
+            // A transfer target may have crashed before announcing its claim, so a released range counts as ownerless.
+            if !owns(range) && (self.is_claimable(range, claims) || claims.is_released(range)) {
+                let since = self.orphans.get(&range).copied().unwrap_or(now);
+                orphans.insert(range, since);
+            }
+        }
 
         // If a range stays ownerless for too long, its fallback owner claims it regardless of the placement.
         let inherits = |range: RangeId| {
             let is_due = orphans.get(&range).is_some_and(|since| now - *since >= ORPHANED_AFTER);
             is_due && fallback_owner(range, &candidates) == Some(self.me)
         };
-        let is_mine =
-            |range: &RangeId| (is_free(range) && placement.owner(*range) == Some(self.me)) || inherits(*range);
-        let desired = ranges.iter().copied().filter(is_mine).collect();
+        let is_assigned = |range: RangeId| self.is_claimable(range, claims) && placement.owner(range) == Some(self.me);
+        let desired = ranges.iter().copied().filter(|range| is_assigned(*range) || inherits(*range)).collect();
 
         self.orphans = orphans;
         self.placement = placement;
         desired
+    }
+
+    /// The node that has announced the range, unless it has restarted since. Nodes that joined after the restart never
+    /// receive that announcement, and would compute a different placement.
+    fn announced_owner(&self, range: RangeId, claims: &AnnouncedClaims) -> Option<NodeId> {
+        let owner = claims.owner(range)?;
+        if self.has_restarted(owner) { None } else { Some(owner.node) }
+    }
+
+    /// Whether no other live node is known to own the range. Otherwise a claim would only waste requests.
+    fn is_claimable(&self, range: RangeId, claims: &AnnouncedClaims) -> bool {
+        match claims.owner(range) {
+            Some(owner) => !self.is_alive(owner) || owner.node == self.me,
+            None => true,
+        }
+    }
+
+    fn has_restarted(&self, incarnation: Incarnation) -> bool {
+        self.member(incarnation.node).is_some_and(|member| member.incarnation > incarnation)
     }
 
     fn member(&self, node: NodeId) -> Option<&PlacementMember> {
@@ -225,16 +234,16 @@ impl Rebalancer {
             }
         }
 
-        let blocking = engine.ranges().into_iter().filter_map(|range| engine.ownership(range)?.blocked_by());
-        // A process that ended during its start has an active lease, although it never became a member.
-        let blocking = blocking.chain(engine.abandoned_leases());
-        let blocking: Vec<Incarnation> =
-            blocking.filter(|incarnation| incarnation.node != self.me && !self.is_alive(*incarnation)).collect();
+        let blocking_claims = engine.ranges().into_iter().filter_map(|range| engine.ownership(range)?.blocked_by());
+        // Abandoned leases count too: a process that ended during its start has a lease, but never became a member.
+        let blocking: Vec<Incarnation> = blocking_claims
+            .chain(engine.abandoned_leases())
+            .filter(|incarnation| incarnation.node != self.me && !self.is_alive(*incarnation))
+            .collect();
         self.unknown_blockers.retain(|incarnation, _| blocking.contains(incarnation));
         for incarnation in blocking {
             let since = *self.unknown_blockers.entry(incarnation).or_insert(now);
-            let has_successor = self.member(incarnation.node).is_some_and(|member| member.incarnation > incarnation);
-            if has_successor || now - since >= UNKNOWN_OWNER_TIMEOUT {
+            if self.has_restarted(incarnation) || now - since >= UNKNOWN_OWNER_TIMEOUT {
                 effects.extend(engine.report_down(now, incarnation));
             }
         }
@@ -257,26 +266,37 @@ impl Rebalancer {
             ownership.outgoing_transfer().is_some_and(|source| source.phase() != TransferPhase::Moved)
         };
         let moving = ranges.iter().filter_map(|range| engine.ownership(*range)).filter(is_moving).count();
-        let mut room = if is_leaving { LEAVE_MOVES_MAX } else { MOVES_MAX }.saturating_sub(moving);
+        let moves_max = if is_leaving { LEAVE_MOVES_MAX } else { MOVES_MAX };
+        let mut room = moves_max.saturating_sub(moving);
 
         let mut effects = Vec::new();
         for range in ranges {
             let may_transfer = engine.manifest(*range).is_some()
                 && engine.ownership(*range).is_some_and(|ownership| ownership.outgoing_transfer().is_none());
-            let to = self.placement.owner(*range).filter(|to| may_transfer && *to != self.me);
-            let Some(to) = to.and_then(|to| self.member(to)).filter(|to| to.liveness == MemberLiveness::Alive) else {
+            if !may_transfer {
                 continue;
-            };
+            }
+            let Some(target) = self.transfer_target(*range) else { continue };
             if room == 0 {
                 break;
             }
             // The preconditions were checked above; a refused transfer is retried in the next run.
-            if let Ok(started) = engine.transfer(now, *range, to.incarnation) {
+            if let Ok(started) = engine.transfer(now, *range, target) {
                 effects.extend(started);
                 room -= 1;
             }
         }
         effects
+    }
+
+    /// The owner that the placement names for `range`, if that is another node and alive.
+    fn transfer_target(&self, range: RangeId) -> Option<Incarnation> {
+        let node = self.placement.owner(range)?;
+        if node == self.me {
+            return None;
+        }
+        let member = self.member(node)?;
+        (member.liveness == MemberLiveness::Alive).then_some(member.incarnation)
     }
 }
 

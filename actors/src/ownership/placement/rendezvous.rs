@@ -46,7 +46,7 @@ impl Placement {
         ranges: &[RangeId],
         replicas: usize,
         candidates: &[PlacementCandidate],
-        owner: impl Fn(RangeId) -> Option<NodeId>,
+        current_owner_of: impl Fn(RangeId) -> Option<NodeId>,
     ) -> Self {
         let mut candidates: Vec<&PlacementCandidate> =
             candidates.iter().filter(|candidate| candidate.weight > 0).collect();
@@ -56,21 +56,23 @@ impl Placement {
         }
 
         // From now on, a candidate is identified by its index in `candidates`, which is called `at`.
-        let orders: Vec<Vec<usize>> = ranges.iter().map(|range| order(&candidates, range_seed(*range))).collect();
+        let orders: Vec<Vec<usize>> =
+            ranges.iter().map(|range| rank_candidates(&candidates, range_seed(*range))).collect();
+        let is_present = |at: &usize| !candidates[*at].is_absent;
         let current_owners = ranges.iter().zip(&orders).map(|(range, order)| {
-            let owner = owner(*range)?;
-            let at = candidates.iter().position(|candidate| candidate.node == owner)?;
+            let node = current_owner_of(*range)?;
+            let owner = candidates.iter().position(|candidate| candidate.node == node)?;
             // If the owner is absent, the next replica replaces it.
-            replicas_of(&candidates, order, at, replicas).into_iter().find(|at| !candidates[*at].is_absent)
+            replicas_of(&candidates, order, owner, replicas).into_iter().find(is_present)
         });
         let owners = Shares::new(&candidates, ranges.len()).owners(&orders, current_owners.collect());
 
-        let present =
-            |at: usize| Some(candidates[at]).filter(|candidate| !candidate.is_absent).map(|candidate| candidate.node);
-        let placed = |(order, owner): (&Vec<usize>, usize)| {
-            replicas_of(&candidates, order, owner, replicas).into_iter().filter_map(present).collect()
-        };
-        Self(orders.iter().zip(owners).map(placed).collect())
+        let mut nodes_by_range = Vec::with_capacity(ranges.len());
+        for (order, owner) in orders.iter().zip(owners) {
+            let holders = replicas_of(&candidates, order, owner, replicas);
+            nodes_by_range.push(holders.into_iter().filter(is_present).map(|at| candidates[at].node).collect());
+        }
+        Self(nodes_by_range)
     }
 
     pub(super) fn range_count(&self) -> usize {
@@ -106,7 +108,7 @@ pub fn fallback_owner(range: RangeId, candidates: &[PlacementCandidate]) -> Opti
 fn first(seed: u64, candidates: &[PlacementCandidate]) -> Option<NodeId> {
     let present: Vec<&PlacementCandidate> =
         candidates.iter().filter(|candidate| candidate.weight > 0 && !candidate.is_absent).collect();
-    order(&present, seed).first().map(|first| present[*first].node)
+    rank_candidates(&present, seed).first().map(|best| present[*best].node)
 }
 
 fn range_seed(range: RangeId) -> u64 {
@@ -114,7 +116,7 @@ fn range_seed(range: RangeId) -> u64 {
 }
 
 /// The indexes of the candidates, highest score first.
-fn order(candidates: &[&PlacementCandidate], seed: u64) -> Vec<usize> {
+fn rank_candidates(candidates: &[&PlacementCandidate], seed: u64) -> Vec<usize> {
     let score = |candidate: &PlacementCandidate| {
         let hash = xxh3_64_with_seed(&candidate.node.0.to_le_bytes(), seed);
         // The top 53 bits fit the mantissa of an `f64`. Adding a half avoids zero.
@@ -123,7 +125,7 @@ fn order(candidates: &[&PlacementCandidate], seed: u64) -> Vec<usize> {
     };
 
     let mut scored: Vec<(f64, usize)> = candidates.iter().map(|candidate| score(candidate)).zip(0..).collect();
-    scored.sort_by(|(one, a), (other, b)| other.total_cmp(one).then(a.cmp(b)));
+    scored.sort_by(|(score_a, at_a), (score_b, at_b)| score_b.total_cmp(score_a).then(at_a.cmp(at_b)));
     scored.into_iter().map(|(_, at)| at).collect()
 }
 
@@ -164,11 +166,13 @@ impl<'c> Shares<'c> {
         }
 
         let mut assigned = Vec::with_capacity(owners.len());
-        for (owner, order) in owners.into_iter().zip(orders) {
-            if let Some(owner) = owner {
+        for (current, order) in owners.into_iter().zip(orders) {
+            if let Some(owner) = current {
                 assigned.push(owner);
                 continue;
             }
+
+            // An unowned range goes to the best-ranked candidate with room, or else to the best-ranked one.
             let present = || order.iter().copied().filter(|at| !self.candidates[*at].is_absent);
             let has_room = |at: &usize| !are_all_present || self.counts[*at] < self.share(*at, 100);
             let owner = present().find(has_room).or_else(|| present().next()).unwrap_or_default();

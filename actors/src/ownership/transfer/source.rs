@@ -1,4 +1,10 @@
 //! The source side of a range transfer, on the node that hands the range over: its phases, deadlines and messages.
+//!
+//! The range's *manifest* in the object store names its owner. The source *releases* the range there, and the target
+//! then *claims* it. *Effects* are the owner's actions outside the node, such as sending sink records, and a *commit*
+//! stores a snapshot. The *epoch* rises with each new owner.
+//!
+//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::limits::{
@@ -103,14 +109,9 @@ impl TransferSource {
     /// Whether the target's lag behind `source_offsets` is small enough for the handover.
     #[must_use]
     pub fn is_caught_up(&self, source_offsets: &OffsetVector) -> bool {
-        self.target_offsets.as_ref().is_some_and(|target_offsets| {
-            let lag: u64 = source_offsets
-                .0
-                .iter()
-                .map(|(partition, next)| next.saturating_sub(target_offsets.get(*partition)))
-                .sum();
-            lag <= MOVE_LAG_MAX
-        })
+        let Some(target_offsets) = &self.target_offsets else { return false };
+        let lags = source_offsets.0.iter().map(|(partition, next)| next.saturating_sub(target_offsets.get(*partition)));
+        lags.sum::<u64>() <= MOVE_LAG_MAX
     }
 
     /// Whether other transfers must postpone their final snapshots (cuts), because this one has just begun its own.
@@ -126,7 +127,7 @@ impl TransferSource {
             TransferPhase::Preparing => MOVE_CATCH_UP_MAX,
             TransferPhase::Cutting => MOVE_CUT_MAX,
             TransferPhase::Released => MOVE_RECLAIM_AFTER,
-            // Only the store can end these: a write that was sent may still land (trace C1).
+            // No deadline: these phases wait for a manifest write, which may still take effect (trace C1).
             TransferPhase::Releasing | TransferPhase::Reclaiming => Span(i64::MAX),
             TransferPhase::Moved => MOVED_HINT,
         };

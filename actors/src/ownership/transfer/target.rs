@@ -1,4 +1,6 @@
-//! The target side of a transfer: progress reports, its deadline, and when to poll the manifest for the release.
+//! The target side of a range transfer, on the node that receives the range. The target reports the progress of its
+//! replica to the current owner, the *source*. The source then *releases* the range in its manifest, the stored object
+//! that names the owner.
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::limits::{MOVE_CATCH_UP_MAX, RECONCILE_EVERY};
@@ -14,6 +16,7 @@ pub struct TransferTarget {
     range: RangeId,
     from: Incarnation,
     epoch: Epoch,
+    /// When the transfer began.
     since: MonotonicTime,
     /// When the last message from the source arrived.
     contacted_at: MonotonicTime,

@@ -1,5 +1,7 @@
 //! The local replica's part in a range transfer (PROTOCOLS C7): reporting its offsets, and taking the final snapshot,
 //! which is called the cut.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`.
 
 use featuregrid_protocol::limits::CUT_RETRY_AFTER;
 use featuregrid_protocol::range::RangeId;
@@ -23,8 +25,11 @@ pub(super) enum RangeHandover {
 }
 
 impl RangeController {
-    /// Asks the shard for its offsets if `message` is a `Prepare`, which starts a transfer, and the replica's state is
-    /// from `least` to `Serving`. The source does so when it sends the message, and the target when it receives it.
+    /// If `message` is a `Prepare`, which starts a transfer, asks the shard for the range's offsets. Both nodes do so,
+    /// to measure how far the target lags behind the source.
+    ///
+    /// A replica passes through `Restoring`, `CatchingUp`, `Serving` and `Draining`. Nothing is requested before the
+    /// state `least`, or after `Serving`.
     pub(super) fn request_offsets(&mut self, message: &OwnershipMessage, least: ReplicaState) {
         if let OwnershipMessage::Prepare { range, .. } = *message
             && (least..=ReplicaState::Serving).contains(&self.view.state(range))

@@ -39,7 +39,9 @@ impl<'de> Deserialize<'de> for PackedAnswers {
     }
 }
 
+/// Serializes a table's rows in the unpacked format, as a sequence of `(ViewReading, token index)`.
 struct RowsOf<'a>(&'a AnswerTable);
+/// Serializes the readings of one row in the unpacked format.
 struct ReadingsOf<'a>(PackedSlice<'a>);
 
 impl Serialize for AnswerTable {

@@ -7,9 +7,12 @@
 //!                       '------------------ position_store <----'
 //! ```
 //!
-//! A record is evaluated after its event was applied, like a read at the time of the event. So there is one path,
-//! whether a trigger row has just arrived or is read from the log again, and shards never wait for a sink. Only
-//! `pacing` delays frames, when a backlog would advance the state so far that pending events could not be evaluated.
+//! A *frame* is a batch of decoded rows, and a *trigger row* represents an event that a sink must evaluate. A record is
+//! evaluated after its event was applied, like a read at the time of the event. The same code therefore handles new
+//! trigger rows and those that are read from the log again, and shards never wait for a sink.
+//!
+//! The state can be read only a limited time into the past. So during a backlog, `pacing` delays the frames that would
+//! advance the state too far beyond the pending events.
 //!
 //! [`SinkEngine`] has a `runner` per sink, and returns each `command` for the caller to perform.
 

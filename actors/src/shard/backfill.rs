@@ -1,5 +1,5 @@
 //! Applies the frames of a backfill to the prepared views, the hidden views that it builds. Once the backfill has
-//! caught up, live frames feed these views (PROTOCOLS G R2).
+//! caught up, live frames feed these views (docs/internals/protocols.md, section G, rule R2).
 //!
 //! A backfill never passes the live offset of a range, and on a busy topic it would never reach it. So a range whose
 //! backfill is close buffers the live rows that it cannot apply yet in a *tail*, and applies them when the backfill

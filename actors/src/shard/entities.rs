@@ -100,7 +100,7 @@ impl EntityDirectory<'_> {
 
     /// Whether a row that the range has already processed was a duplicate: either the row is among the recent
     /// duplicates, or an earlier row has the same event id. After a restore, only the second test covers the rows from
-    /// before the snapshot, and only while their ids are retained (trace S12).
+    /// before the snapshot, and only while their ids are retained (trace S12 in docs/internals/protocols.md).
     pub(crate) fn was_duplicate(&self, partition: PartitionId, view: ViewId, head: &RowHead, id: EventId) -> bool {
         let Some(state) = self.ranges.find(head.hash).map(|at| &self.ranges[at]) else { return false };
         let horizon = DedupHorizon::of(id.max_before, head.place.offset(), id_rules(&state.layout.plan, partition));

@@ -10,7 +10,7 @@
 //! be reloaded before a row or read accesses it.
 //!
 //! An erasure does not rewrite records. Instead, the erased pages are skipped whenever a record from before the erasure
-//! is read (trace X2).
+//! is read (trace X2 in docs/internals/protocols.md).
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 

@@ -5,7 +5,7 @@
 //! short *slices*. A *run* is a series of slices within a budget. A *clock* is the maximum event time of a source.
 //!
 //! An entity expires by the event time of its own sources. Reads, snapshots and digests already treat an expired page
-//! as absent, so replicas may sweep at different times (law 1).
+//! as absent, so replicas may sweep at different times (law 1 in docs/internals/architecture.md).
 
 use std::ops::Range;
 

@@ -1,6 +1,6 @@
 //! Collects one shard's part of several frames. A *frame* has the rows of an interval of offsets in one partition.
-//! Consecutive frames of a partition merge into one, which changes no value (law 1), so the work of a shard depends on
-//! its rows and not on the number of frames or shards.
+//! Consecutive frames of a partition merge into one, which changes no value (law 1 in docs/internals/architecture.md),
+//! so the work of a shard depends on its rows and not on the number of frames or shards.
 
 use std::sync::Arc;
 

@@ -40,7 +40,8 @@ pub(crate) struct ViewLayout {
     pub(crate) id: ViewId,
     /// The view id under which this view's event ids are stored.
     pub(crate) ids: ViewId,
-    /// A lower bound on the view's T, so that imported events are folded even if the topic is empty (trace G14).
+    /// A lower bound on the view's T, so that imported events are folded even if the topic is empty (trace G14 in
+    /// docs/internals/protocols.md).
     clock_floor: Timestamp,
     /// The source whose maximum event time is used to fold the view's pages.
     pub(crate) source: SourceId,

@@ -1,4 +1,4 @@
-//! Finds the results that include an approximate lookup (PROTOCOLS L R8).
+//! Finds the results that include an approximate lookup (docs/internals/protocols.md, section L, rule R8).
 //!
 //! A *lookup* adds a value from a table or a view to an event. The value is *marked* if it could not be read for the
 //! time of its event. Each ladder (the time tiles of a view) has a hidden column that counts the rows with a marked

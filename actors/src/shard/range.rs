@@ -83,7 +83,7 @@ pub(crate) struct RangeState {
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
     /// For each generation and table: the event time at which its first tombstone (deleted row) expires. An incremental
     /// snapshot cannot remove a page. So if a tombstone expires before a snapshot has stored it, the next snapshot must
-    /// be a full one (PROTOCOLS T R9).
+    /// be a full one (docs/internals/protocols.md, section T, rule R9).
     pub(crate) deletions: BTreeMap<(u32, SourceId), Timestamp>,
     /// The source clocks when the expiry sweep last entered the range. Nothing more expires until one advances.
     pub(crate) swept_at: Vec<Timestamp>,

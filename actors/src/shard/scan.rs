@@ -8,13 +8,13 @@
 //! Each scan starts a *generation*, whose start offsets are recorded. A page carries the generation of its last change.
 //! A delta holds the pages changed in or after the generation that started at the last committed manifest. So a failed
 //! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
-//! (trace C3).
+//! (trace C3 in docs/internals/protocols.md).
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
 
-use featuregrid_protocol::ids::{ControlIndex, SourceId};
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
@@ -23,7 +23,6 @@ use featuregrid_protocol::position::t_max;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions, all_offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
-use featuregrid_protocol::time::Timestamp;
 
 use super::eviction::EvictionState;
 use super::frontier::FrontierTable;
@@ -299,7 +298,7 @@ impl SnapshotScan {
         }
 
         // A delta cannot remove a page. So if a tombstone has expired before any part stored it, a base is needed
-        // (trace T7).
+        // (trace T7 in docs/internals/protocols.md).
         let has_expired_tombstone =
             state.deletions.iter().any(|((_, table), expires_at)| *expires_at <= t_max(positions, *table));
         if has_expired_tombstone && !mutations::enabled(Mutation::T7DeltaLacksDeletion) {

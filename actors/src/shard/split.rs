@@ -1,5 +1,6 @@
-//! Splits a range into its children in memory (PROTOCOLS H4). A range is a prefix of `bits` bits of the key hash, and
-//! its children have longer prefixes. The pages with the entities' state stay where they are; only the indexes are new.
+//! Splits a range into its children in memory (H4 in docs/internals/protocols.md). A range is a prefix of `bits` bits
+//! of the key hash, and its children have longer prefixes. The pages with the entities' state stay where they are; only
+//! the indexes are new.
 //!
 //! The threads of a node learn of a split at different times. So a shard also splits a range as soon as a frame or a
 //! request names a part of it.

@@ -170,7 +170,8 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     drop_erased(state, slab, old.plan.index);
 }
 
-/// Drops the pages in memory whose keys were erased after entry `since` (PROTOCOLS X R2).
+/// Drops the pages in memory whose keys were erased after entry `since` (docs/internals/protocols.md, section X, rule
+/// R2).
 fn drop_erased(RangeState { layout, tables, .. }: &mut RangeState, slab: &mut PageSlab, since: ControlIndex) {
     for (ladder, (table, shape)) in tables.iter_mut().zip(&layout.shapes).enumerate() {
         let Some(view) = layout.erased_view(ladder, since) else { continue };

@@ -91,8 +91,8 @@ pub(super) struct VersionRead<'a> {
 }
 
 impl ShardReader<'_> {
-    /// Reads the version of a row that is valid at `as_of` (PROTOCOLS T R7, R8). The caller must have located the row's
-    /// page with `fold_entity`.
+    /// Reads the version of a row that is valid at `as_of` (docs/internals/protocols.md, section T, rules R7, R8). The
+    /// caller must have located the row's page with `fold_entity`.
     pub(super) fn read_version(
         &mut self,
         VersionRead { range, ladder, table, as_of, t_max }: VersionRead<'_>,
@@ -108,7 +108,8 @@ impl ShardReader<'_> {
         let time = match as_of {
             AsOf::At(time) => time,
             AsOf::Now { clock } if table.is_dated => clock,
-            // An undated table always shows its newest version, even if the loader's clock is ahead (trace T18).
+            // An undated table always shows its newest version, even if the loader's clock is ahead (trace T18 in
+            // docs/internals/protocols.md).
             AsOf::Now { clock } => page.as_ref().map_or(clock, |page| clock.max(page.newest())),
         };
 

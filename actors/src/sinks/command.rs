@@ -21,28 +21,17 @@ pub type SinkTicket = RequestId;
 
 #[derive(Clone, Debug)]
 pub enum SinkCommand {
+    /// Read or write sink positions or dead letters in the object store.
     Store(StoreRequest),
     /// Decode some records of the log again, from `from` up to at most `until`.
-    Fetch {
-        ticket: SinkTicket,
-        partition: PartitionId,
-        from: LogCursor,
-        until: Offset,
-    },
+    Fetch { ticket: SinkTicket, partition: PartitionId, from: LogCursor, until: Offset },
     /// Run the tasks in their shards, then read the joined views.
-    Evaluate {
-        ticket: SinkTicket,
-        evaluator: Arc<SinkEvaluator>,
-        tasks: Vec<RangeTask>,
-    },
+    Evaluate { ticket: SinkTicket, evaluator: Arc<SinkEvaluator>, tasks: Vec<RangeTask> },
+    /// Ask the sink's model for one prediction per record.
     Predict(SinkTicket, SinkBatch),
     /// Initialize this node's transactional Kafka producer, fence the producers of the nodes in `fence`, then read the
     /// committed positions.
-    Open {
-        ticket: SinkTicket,
-        sink: Arc<SinkPlan>,
-        fence: BTreeSet<NodeId>,
-    },
+    Open { ticket: SinkTicket, sink: Arc<SinkPlan>, fence: BTreeSet<NodeId> },
     /// Deliver the records, those of one key in order.
     Send(SinkTicket, SinkBatch),
 }
@@ -55,6 +44,7 @@ pub enum SinkReply {
     /// Tasks without an evaluation are repeated.
     Evaluated(SinkTicket, Vec<RangeEvaluation>),
     Predicted(SinkTicket, Result<Vec<f64>, SinkError>),
+    /// The positions that earlier transactions have committed.
     Opened(SinkTicket, Result<SinkPositions, String>),
     /// One outcome per record. In a transaction, any failed record means that the transaction was aborted, and `Err`
     /// means that its outcome is unknown.
@@ -93,6 +83,7 @@ pub struct RangeGrant {
 pub struct SinkBatch {
     pub sink: Arc<SinkPlan>,
     pub records: Vec<Arc<SinkRecord>>,
+    /// The grants that must still be valid when the batch is sent.
     pub grants: BTreeSet<RangeGrant>,
     pub transaction: Option<SinkTransaction>,
 }

@@ -1,4 +1,5 @@
-//! Writes the dead letters of a sink to the object store, where every node finds them.
+//! Writes the dead letters of a sink to the object store, where every node finds them. A *dead letter* describes a
+//! record that could not be computed or delivered.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -35,8 +36,8 @@ pub(super) fn without_values(record: &SinkRecord, reason: SinkFailure, explanati
 #[must_use]
 pub fn is_erased_dead_letter(plan: &Plan, history: &ActivationHistory, sink: &str, dead: &SinkDeadLetter) -> bool {
     let DeadLetterContent::Record(record) = &dead.content else { return false };
-    let sink = history.plan(record.index).and_then(|record_plan| record_plan.sink(sink));
-    sink.is_some_and(|sink| plan.erasure_rules().erases_sink_record(sink, record))
+    let Some(record_plan) = history.plan(record.index) else { return false };
+    record_plan.sink(sink).is_some_and(|sink_plan| plan.erasure_rules().erases_sink_record(sink_plan, record))
 }
 
 pub(super) fn of_record(record: &SinkRecord, reason: SinkFailure, explanation: String) -> SinkDeadLetter {
@@ -56,6 +57,7 @@ pub(super) struct DeadLetterQueue {
     /// The number of dead letters ever added. A sink position may be recorded once `stored` has reached the value that
     /// `added` had at that position.
     pub(super) added: u64,
+    /// The number of added dead letters whose write has completed.
     pub(super) stored: u64,
     pub(super) last_error: Option<String>,
 }
@@ -114,7 +116,7 @@ impl DeadLetterQueue {
         }
     }
 
-    /// Handles a store reply. The object's name is unique, so any verdict means that it was written.
+    /// Handles a store reply. The object's name is unique, so even a conflict means that this write has stored it.
     pub(super) fn on_store(&mut self, now: MonotonicTime, reply: &StoreReply) {
         let Some((write, count)) = &mut self.writing else { return };
         let is_accepted = write.accept(now, reply);
@@ -131,10 +133,14 @@ fn widen(known: &mut DeadLetterContent, new: &DeadLetterContent) -> bool {
         one.start.min(other.start)..one.end.max(other.end)
     }
     match (known, new) {
-        (DeadLetterContent::Events(one, known), DeadLetterContent::Events(other, new)) if one == other => {
-            *known = union(known, new)
+        (DeadLetterContent::Events(partition, offsets), DeadLetterContent::Events(new_partition, new_offsets))
+            if partition == new_partition =>
+        {
+            *offsets = union(offsets, new_offsets);
         }
-        (DeadLetterContent::Intervals(known), DeadLetterContent::Intervals(new)) => *known = union(known, new),
+        (DeadLetterContent::Intervals(times), DeadLetterContent::Intervals(new_times)) => {
+            *times = union(times, new_times)
+        }
         _ => return false,
     }
     true

@@ -80,8 +80,10 @@ pub(super) fn with_row<T>(
 /// The key of a message: the join key, or a JSON array if there are several.
 #[must_use]
 pub fn message_key(record: &SinkRecord) -> String {
-    <[String; 1]>::try_from(key::parts(&record.key))
-        .map_or_else(|parts| serde_json::json!(parts).to_string(), |[only]| only)
+    match <[String; 1]>::try_from(key::parts(&record.key)) {
+        Ok([only]) => only,
+        Err(parts) => serde_json::json!(parts).to_string(),
+    }
 }
 
 #[must_use]
@@ -89,9 +91,8 @@ pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'stat
     let source = plan.source(sink.source).map_or("", |source: &SourcePlan| &source.name);
     // Builds JSON such as `{"payments":{"0":17,"1":42}}`.
     let mut offsets = format!("{{\"{source}\":{{");
-    for (at, (partition, next)) in
-        record.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source).enumerate()
-    {
+    let of_source = record.offsets.0.iter().filter(|(partition, _)| partition.source() == sink.source);
+    for (at, (partition, next)) in of_source.enumerate() {
         let _ = write!(offsets, "{}\"{}\":{next}", if at == 0 { "" } else { "," }, partition.number());
     }
 
@@ -107,7 +108,7 @@ pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'stat
     if let Some(slot) = sink.tokens {
         headers.push((SinkPlan::TOKENS, to_text(&record.values[slot])));
         // Nodes send a backlog at different speeds, so a source that reads this topic would reject events as late. This
-        // header exempts them from that check (trace J8).
+        // header exempts them from that check (trace J8 in docs/internals/protocols.md).
         if sink.is_transactional() {
             headers.push(("featuregrid-admit", "1".to_owned()));
         }

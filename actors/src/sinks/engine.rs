@@ -52,6 +52,7 @@ pub(super) struct TickContext<'a> {
     pub(super) feed: &'a SinkFeed,
     pub(super) positions: &'a mut PositionStore,
     pub(super) tickets: &'a mut RequestIdAllocator,
+    /// The tickets from `request_receipt` whose records are delivered.
     pub(super) receipts: &'a mut Vec<SinkTicket>,
     pub(super) commands: Vec<SinkCommand>,
 }
@@ -68,6 +69,7 @@ pub struct SinkEngine {
     tickets: RequestIdAllocator,
     /// The tickets from `request_receipt` whose records are delivered.
     receipts: Vec<SinkTicket>,
+    /// The time of the last tick.
     ticked: Option<MonotonicTime>,
     /// When the first replicas were restored.
     started: Option<MonotonicTime>,
@@ -100,7 +102,9 @@ impl SinkEngine {
         if previous_index != Some(plan.index) {
             self.redefine(plan);
         }
-        self.started = self.started.or(view.has_started.then_some(now));
+        if self.started.is_none() && view.has_started {
+            self.started = Some(now);
+        }
         for source in plan.sources.ids() {
             feed.sources.entry(source).or_default();
         }
@@ -145,6 +149,7 @@ impl SinkEngine {
         commands
     }
 
+    /// Adds, updates and removes runners and predictors to match new definitions.
     fn redefine(&mut self, plan: &Arc<Plan>) {
         // A different `since` means that the sink was removed and added again.
         self.runners.retain(|name, runner| plan.sink(name).is_some_and(|sink| sink.since == runner.sink().since));
@@ -210,12 +215,10 @@ impl SinkEngine {
     /// Adds logged reads or replayed dead letters, which were made for `sink`. Returns `false` if there is no room, or
     /// if the sink was removed or its record layout (`slots`) has changed.
     pub fn submit(&mut self, now: MonotonicTime, sink: &SinkPlan, outcomes: Vec<TriggerOutcome>) -> bool {
-        let runner = self.runners.get_mut(&sink.name);
-        let Some(runner) =
-            runner.filter(|runner| runner.sink().slots == sink.slots && runner.outbox.bytes() < self.buffer_bytes)
-        else {
+        let Some(runner) = self.runners.get_mut(&sink.name) else { return false };
+        if runner.sink().slots != sink.slots || runner.outbox.bytes() >= self.buffer_bytes {
             return false;
-        };
+        }
 
         let mut model = model_of(&mut self.predictors, runner.sink());
         for outcome in outcomes {
@@ -231,8 +234,8 @@ impl SinkEngine {
         }
     }
 
-    /// [`Self::take_receipts`] returns the ticket when all that was submitted is delivered or stored as a dead letter,
-    /// and never if the sink restarts before.
+    /// Returns a ticket that [`Self::take_receipts`] lists when every record submitted so far is delivered or stored as
+    /// a dead letter. If the sink restarts first, the ticket is never listed.
     pub fn request_receipt(&mut self, sink: &str) -> SinkTicket {
         let ticket = self.tickets.next_id();
         if let Some(runner) = self.runners.get_mut(sink) {
@@ -252,8 +255,9 @@ impl SinkEngine {
         }
     }
 
-    /// Starts the stored resend `number` in each of its remaining ranges, `left`, that this node sends for, unless
-    /// already started. Returns the ranges whose records are all delivered.
+    /// Advances a resend, which sends a record for every entity. `number` identifies the stored request, and `left` has
+    /// the ranges that it still needs. Starts the resend in this node's share of `left`, unless already started, and
+    /// returns the ranges whose records are all delivered.
     pub fn follow_resend(&mut self, sink: &str, number: u64, left: &RangeSet) -> RangeSet {
         let runner = self.runners.get_mut(sink);
         runner.map(|runner| runner.follow_resend(number, left, &mut self.positions)).unwrap_or_default()

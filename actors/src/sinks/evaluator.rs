@@ -39,8 +39,10 @@ pub struct SinkEvaluator {
     conditions: Vec<(CompiledFilter, ExpressionInputs)>,
 }
 
+/// The work that a shard does for one sink in one range.
 #[derive(Clone, Debug)]
 pub struct RangeTask {
+    /// The range, and this node's right to send its records.
     pub grant: RangeGrant,
     /// Orders the records of one owner, so that a cache can reject outdated ones.
     pub(super) sequence: u64,
@@ -96,6 +98,13 @@ pub fn including_time(at: Timestamp) -> Timestamp {
     at.floor(EVALUATION_TIME_STEP) + EVALUATION_TIME_STEP
 }
 
+/// The slots of a record that a read fills: the values at the record's time, or those just before it.
+#[derive(Clone, Copy)]
+enum SlotGroup {
+    Current,
+    Previous,
+}
+
 /// A range during one task.
 struct RangeContext<'a> {
     shard: &'a mut Shard,
@@ -105,12 +114,16 @@ struct RangeContext<'a> {
 }
 
 impl RangeContext<'_> {
-    /// An evaluation time after all events and closed intervals, which never decreases (trace S11).
+    /// An evaluation time after all events and closed intervals, which never decreases (trace S11 in
+    /// docs/internals/protocols.md).
     fn newest_time(&self) -> Timestamp {
-        // The end of the interval that is being sent, or else of the last closed one.
-        let closed =
-            self.task.position.interval.map(|progress| progress.closing.map_or(progress.closed, |(end, _)| end));
-        closed.unwrap_or(Timestamp::MIN).max(self.t_max + Span::TICK)
+        let interval_end = match self.task.position.interval {
+            // An interval is being sent.
+            Some(progress) if let Some((end, _)) = progress.closing => end,
+            Some(progress) => progress.closed,
+            None => Timestamp::MIN,
+        };
+        interval_end.max(self.t_max + Span::TICK)
     }
 }
 
@@ -140,7 +153,10 @@ impl SinkEvaluator {
     /// Runs a task. Returns `None` if the range is absent, is behind the task's position, or has different definitions.
     pub fn evaluate(&self, shard: &mut Shard, task: &RangeTask, entities: &[KeyHash]) -> Option<RangeEvaluation> {
         let range = task.grant.range;
-        let positions = shard.positions(range).filter(|_| shard.index(range) == Some(self.plan.index))?;
+        let positions = shard.positions(range)?;
+        if shard.index(range) != Some(self.plan.index) {
+            return None;
+        }
         let mut offsets = offsets(positions);
         offsets.0.retain(|partition, _| partition.source() == self.sink.source);
 
@@ -198,41 +214,50 @@ impl SinkEvaluator {
             record.at = context.newest_time();
         }
 
-        let before = record.at - Span::TICK;
-        // Fills the current values, or the previous ones, with which a sink detects changes. Returns the earliest
-        // effective evaluation time, or `None` if out of range.
-        let mut read = |record: &mut SinkRecord, at: Timestamp, is_previous: bool| {
-            let mut earliest = at;
-            for view in self.sink.own_views() {
-                let wanted = if is_previous { &view.previous } else { &view.current };
-                if !wanted.results.is_empty() {
-                    let sent = self.request_values(view, &[record]);
-                    let reading = context.shard.reader().read_results(
-                        view.view,
-                        &wanted.results,
-                        &record.key,
-                        AsOf::At(at),
-                        sent.row(0),
-                    )?;
-                    earliest = earliest.min(reading.evaluation_time);
-                    self.fill(record, wanted, reading)?;
-                }
-            }
-            Some(earliest)
-        };
-
-        let mut read_all = || {
-            let at = record.at;
-            let effective_time = read(&mut record, at, false)?;
-            if effective_time < at {
-                // The time was rounded down, so the values lack the triggering event.
-                record.at = read(&mut record, including_time(at), false)?;
-            }
-            read(&mut record, before, true)
-        };
-        match read_all() {
-            Some(_) => TriggerOutcome::Record(record),
+        match self.fill_features(context.shard, &mut record) {
+            Some(()) => TriggerOutcome::Record(record),
             None => TriggerOutcome::skipped(&record, BEHIND_SLACK),
         }
+    }
+
+    /// Fills the current values, and the previous ones with which a sink detects changes. Returns `None` if a time is
+    /// out of range.
+    fn fill_features(&self, shard: &mut Shard, record: &mut SinkRecord) -> Option<()> {
+        let at = record.at;
+        let effective_time = self.read_own_views(shard, record, at, SlotGroup::Current)?;
+        if effective_time < at {
+            // The time was rounded down, so the values lack the triggering event.
+            record.at = self.read_own_views(shard, record, including_time(at), SlotGroup::Current)?;
+        }
+        self.read_own_views(shard, record, at - Span::TICK, SlotGroup::Previous)?;
+        Some(())
+    }
+
+    /// Fills one group of slots with the values at `at`. Returns the earliest effective evaluation time, or `None` if
+    /// `at` is out of range.
+    fn read_own_views(
+        &self,
+        shard: &mut Shard,
+        record: &mut SinkRecord,
+        at: Timestamp,
+        group: SlotGroup,
+    ) -> Option<Timestamp> {
+        let mut earliest = at;
+        for view in self.sink.own_views() {
+            let wanted = match group {
+                SlotGroup::Current => &view.current,
+                SlotGroup::Previous => &view.previous,
+            };
+            if wanted.results.is_empty() {
+                continue;
+            }
+
+            let sent = self.request_values(view, &[record]);
+            let reading =
+                shard.reader().read_results(view.view, &wanted.results, &record.key, AsOf::At(at), sent.row(0))?;
+            earliest = earliest.min(reading.evaluation_time);
+            self.fill(record, wanted, reading)?;
+        }
+        Some(earliest)
     }
 }

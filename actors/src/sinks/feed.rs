@@ -57,7 +57,8 @@ impl TriggerChunk {
         let plan = history.plan_at(partition, chunk.from);
         let rows = chunk.rows.iter().filter_map(|row| {
             // Trigger rows use the view indexes from `first_trigger` on, one per sink. All other rows are skipped.
-            let sink = plan.sinks.get(usize::from(row.head.view).checked_sub(plan.first_trigger())?)?;
+            let sink_index = usize::from(row.head.view).checked_sub(plan.first_trigger())?;
+            let sink = plan.sinks.get(sink_index)?;
             Some(Arc::new(TriggerRow {
                 sink: Arc::clone(sink),
                 partition,
@@ -78,6 +79,7 @@ impl TriggerChunk {
         Self { partition, from, end, ranges: None, rows: Vec::new() }
     }
 
+    /// Whether the chunk has the rows of `range` at the offset `next`.
     pub(super) fn covers(&self, range: RangeId, next: Offset) -> bool {
         (self.from..self.end.next).contains(&next) && self.ranges.as_ref().is_none_or(|ranges| ranges.contains(range))
     }
@@ -112,6 +114,7 @@ pub struct SinkFeed {
     /// applies until its child has one.
     applied: BTreeMap<(RangeId, PartitionId), LogCursor>,
     recent: BTreeMap<ChunkKey, TriggerChunk>,
+    /// The keys of `recent` in order of arrival, in which chunks are dropped.
     oldest_first: VecDeque<ChunkKey>,
     bytes: usize,
 }
@@ -120,9 +123,11 @@ impl SinkFeed {
     /// Records that a log reader begins to feed these ranges from `partition`.
     pub fn attach(&mut self, partition: PartitionId, ranges: &RangePositions) {
         for (range, positions) in ranges {
-            let at =
-                positions.get(&partition).map_or(LogCursor::start(0), |at| LogCursor { next: at.next, max: at.max });
-            self.applied.insert((*range, partition), at);
+            let cursor = match positions.get(&partition) {
+                Some(position) => LogCursor { next: position.next, max: position.max },
+                None => LogCursor::start(0),
+            };
+            self.applied.insert((*range, partition), cursor);
         }
     }
 

@@ -46,13 +46,22 @@ impl Entry {
     fn bytes(&self) -> usize {
         match self {
             Self::Record { record, .. } => memory_bytes(record),
-            Self::Checkpoint(checkpoint, _) => {
-                // An estimate, in which a position that adjacent ranges share is counted only one time.
-                let distinct = checkpoint.chunk_by(|(_, one), (_, other)| Arc::ptr_eq(one, other));
-                size_of_val(&checkpoint[..]) + distinct.map(|run| 256 + 32 * run[0].1.cursors.len()).sum::<usize>()
-            }
+            Self::Checkpoint(checkpoint, _) => checkpoint_bytes(checkpoint),
         }
     }
+}
+
+/// Estimates the size of a checkpoint. A position that adjacent ranges share is counted only one time.
+fn checkpoint_bytes(checkpoint: &SinkCheckpoint) -> usize {
+    const POSITION_BYTES: usize = 256;
+    const CURSOR_BYTES: usize = 32;
+
+    let mut bytes = size_of_val(&checkpoint[..]);
+    for sharing in checkpoint.chunk_by(|(_, one), (_, other)| Arc::ptr_eq(one, other)) {
+        let (_, position) = &sharing[0];
+        bytes += POSITION_BYTES + CURSOR_BYTES * position.cursors.len();
+    }
+    bytes
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +71,7 @@ pub(super) struct SinkOutbox {
     batch: Option<OpenBatch>,
     /// Delivered checkpoints, each with the number of dead letters that must be stored before it is recorded.
     delivered: VecDeque<(Entry, u64)>,
-    /// The time of the last batch, or up to which the rate limit is used.
+    /// The earliest time for the next batch. Without a rate limit, this is the time of the last batch.
     paced_until: Option<MonotonicTime>,
     bytes: usize,
     counts: SinkCounts,
@@ -140,18 +149,21 @@ impl SinkOutbox {
         let unsent = self.batch.as_mut().filter(|batch| batch.ticket.is_none()).map(|batch| &mut batch.entries);
         for queue in [&mut self.scoring, &mut self.ready].into_iter().chain(unsent) {
             queue.retain_mut(|entry| {
-                if matches!(entry, Entry::Record { grant, .. } if grant.as_ref().is_none_or(&is_valid)) {
-                    return true;
+                match entry {
+                    Entry::Record { grant: Some(grant), record, .. } if !is_valid(&*grant) => {
+                        self.bytes -= memory_bytes(record);
+                        // The next grant of the range triggers this record again, so it must not be counted twice.
+                        self.counts.triggered -= 1;
+                        false
+                    }
+                    Entry::Record { .. } => true,
+                    Entry::Checkpoint(checkpoint, _) => {
+                        self.bytes -= checkpoint_bytes(checkpoint);
+                        checkpoint.retain(|(grant, _)| is_valid(grant));
+                        self.bytes += checkpoint_bytes(checkpoint);
+                        true
+                    }
                 }
-                self.bytes -= entry.bytes();
-                let Entry::Checkpoint(checkpoint, _) = entry else {
-                    // The next grant of the range triggers this record again, so it must not be counted twice.
-                    self.counts.triggered -= 1;
-                    return false;
-                };
-                checkpoint.retain(|(grant, _)| is_valid(grant));
-                self.bytes += entry.bytes();
-                true
             });
         }
     }
@@ -192,10 +204,8 @@ impl SinkOutbox {
 
     /// Writes the model's answer into a record. Returns `false` if the record is filtered out or becomes a dead letter.
     fn apply_prediction(&mut self, evaluator: &SinkEvaluator, entry: &mut Entry) -> bool {
-        let (Entry::Record { record, prediction: Some(prediction), .. }, Some(model)) = (entry, &evaluator.sink.model)
-        else {
-            return true;
-        };
+        let Entry::Record { record, prediction: Some(prediction), .. } = entry else { return true };
+        let Some(model) = &evaluator.sink.model else { return true };
         match prediction.get() {
             Some(Ok(value)) => Arc::make_mut(record).values[model.prediction] = Value::Float(*value),
             Some(Err(why)) if model.on_error == ModelErrorPolicy::DeadLetter => {

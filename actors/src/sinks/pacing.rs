@@ -1,6 +1,7 @@
 //! Slows the ingest of a backlog to the speed of the sinks. Values can be computed only within `slack` of the newest
 //! applied event, so a frame of rows is *held* while it is more than half of `slack` ahead of events that a sink has
-//! yet to evaluate (trace S7). A sink that is too slow uses up its *credit*, and frames then stop waiting for it.
+//! yet to evaluate (trace S7 in docs/internals/protocols.md). A sink that is too slow uses up its *credit*, and frames
+//! then stop waiting for it.
 //!
 //! A frame that may be applied is *admitted*. A sink's *limit* is the newest event time that it admits. A range's
 //! *position* is how far the sink has evaluated it: for each partition, a cursor with the `next` offset and the `max`
@@ -44,7 +45,7 @@ pub(super) struct EvaluatedUpTo {
 
 /// A sink position that is ahead of its range's state, as after a restart. The range is evaluated only when its state
 /// has reached that position in all partitions. So the frames before the position must not wait for the range, or the
-/// two would deadlock (trace S20).
+/// two would deadlock (trace S20 in docs/internals/protocols.md).
 #[derive(Clone, Debug)]
 pub(super) struct UnreachedPosition {
     /// The earliest position that has held frames before it.
@@ -57,7 +58,7 @@ pub(super) struct UnreachedPosition {
 pub(super) struct SourcePace {
     /// The sinks that frames wait for; `None` before the first tick of the engine.
     pub(super) sinks: Option<Vec<EvaluatedUpTo>>,
-    /// The least and the greatest maximum event time of the admitted frames.
+    /// The times of the oldest and the newest admitted frame. A frame's time is its maximum event time.
     pub(super) admitted: Option<(Timestamp, Timestamp)>,
     /// The end offset of the admitted frames in each partition.
     ends: BTreeMap<PartitionId, Offset>,
@@ -86,14 +87,15 @@ impl SinkFeed {
     pub fn admit(&mut self, frame: &Frame, wall: Timestamp) -> bool {
         let Frame { partition, chunk, .. } = frame;
         let source = partition.source();
-        // An event from the future is no backlog.
+        // Cap the time at the wall clock, so that an event from the future does not look like a backlog.
         let time = chunk.max_after.min(wall);
         self.sources.entry(source).or_default().held.insert(*partition, (chunk.from, time));
 
         let pace = &self.sources[&source];
         let is_within = |sinks: &Vec<EvaluatedUpTo>| sinks.iter().all(|sink| time <= self.time_limit(sink, wall));
         // Admit a frame that is no newer than an admitted one, or that is within the limits of all sinks.
-        if !(pace.has_reached(time) || pace.sinks.as_ref().is_some_and(is_within) || enabled(Mutation::S7NoPacing)) {
+        let is_admitted = pace.has_reached(time) || pace.sinks.as_ref().is_some_and(is_within);
+        if !is_admitted && !enabled(Mutation::S7NoPacing) {
             return false;
         }
 
@@ -101,8 +103,8 @@ impl SinkFeed {
         pace.held.remove(partition);
         pace.ends.entry(*partition).and_modify(|end| *end = chunk.to.max(*end)).or_insert(chunk.to);
         if time > Timestamp::MIN {
-            pace.admitted =
-                Some(pace.admitted.map_or((time, time), |(oldest, newest)| (oldest.min(time), newest.max(time))));
+            let (oldest, newest) = pace.admitted.unwrap_or((time, time));
+            pace.admitted = Some((oldest.min(time), newest.max(time)));
         }
         true
     }
@@ -136,25 +138,40 @@ impl SinkFeed {
     /// The newest event time that can be applied while the sink's pending events stay within `slack`. The limit
     /// includes the earliest waiting frame as soon as all earlier events are evaluated, so pacing cannot deadlock.
     pub(super) fn time_limit(&self, sink: &EvaluatedUpTo, wall: Timestamp) -> Timestamp {
-        // The time of the next unevaluated events in each partition that has any.
-        let pending = sink.cursors.iter().filter_map(|(id, cursor)| {
-            let log = self.partitions.get(id).filter(|log| !log.is_halted)?;
-            let admitted = self.sources.get(&sink.source).and_then(|pace| pace.ends.get(id)).copied().unwrap_or(0);
-            let is_at_end = cursor.next >= log.end.max(admitted) && wall - log.sampled_at <= SAMPLE_AGE_MAX;
-            // Use the applied chunk at the cursor, or else the frame that is held there. If the next events have not
-            // been read yet, use the cursor's own time.
-            let applied = self.chunks_after(*id, cursor.next).next().filter(|chunk| chunk.from <= cursor.next);
-            let next = applied.map(|chunk| chunk.end.max).or_else(|| self.held_at(*id, cursor.next));
-            next.or((!is_at_end).then_some(cursor.max))
-        });
-
+        let pending = sink.cursors.iter().filter_map(|(id, cursor)| self.pending_time(sink.source, *id, *cursor, wall));
         // An unsent interval is pending too. `chunk_span` is the most event time that one frame may cover.
-        let limit = pending.fold(sink.interval + chunk_span(sink.slack), Timestamp::min) + Span(sink.slack.0 / 2);
+        let oldest_pending = pending.fold(sink.interval + chunk_span(sink.slack), Timestamp::min);
+        let limit = oldest_pending + Span(sink.slack.0 / 2);
+
         // Raise the limit to admit the frames before an unreached position, as far as the other ranges allow.
-        let needed = |unreached: &UnreachedPosition| {
-            Some(self.held_before(&unreached.position)?.min(self.time_limit(&unreached.others, wall)))
-        };
-        sink.unreached.as_deref().and_then(needed).map_or(limit, |needed| limit.max(needed))
+        let Some(unreached) = &sink.unreached else { return limit };
+        let Some(needed) = self.held_before(&unreached.position) else { return limit };
+        let allowed = self.time_limit(&unreached.others, wall);
+        limit.max(needed.min(allowed))
+    }
+
+    /// The time of the next unevaluated events at a sink's cursor. `None` if the partition is halted or has no more.
+    fn pending_time(
+        &self,
+        source: SourceId,
+        partition: PartitionId,
+        cursor: LogCursor,
+        wall: Timestamp,
+    ) -> Option<Timestamp> {
+        let log = self.partitions.get(&partition).filter(|log| !log.is_halted)?;
+        if let Some(applied) = self.chunks_after(partition, cursor.next).next()
+            && applied.from <= cursor.next
+        {
+            return Some(applied.end.max);
+        }
+        if let Some(held) = self.held_at(partition, cursor.next) {
+            return Some(held);
+        }
+
+        // Any further events have not been read yet, so assume the cursor's own time for them.
+        let admitted_end = self.sources.get(&source).and_then(|pace| pace.ends.get(&partition)).copied().unwrap_or(0);
+        let is_at_end = cursor.next >= log.end.max(admitted_end) && wall - log.sampled_at <= SAMPLE_AGE_MAX;
+        if is_at_end { None } else { Some(cursor.max) }
     }
 }
 
@@ -181,9 +198,11 @@ impl PacingCredit {
         self.near_limit = if is_approaching { self.near_limit + elapsed } else { Span(0) };
 
         if pace.held.is_empty() && !is_approaching {
+            // The sink has caught up.
             self.left = PATIENCE;
         } else if self.near_limit >= Span(slack.0 / 16) {
-            // A backlog arrives in jumps. A sink that falls behind gradually is slower than the stream.
+            // A backlog reaches the limit quickly. A slow approach means that the sink is slower than the live stream,
+            // so waiting would not help.
             self.left = Span(0);
         } else if self.is_left() {
             let spent = if pace.waits_for(limit) { elapsed.0 } else { 0 };
@@ -233,7 +252,8 @@ impl HeldFrames {
         self.pop_following(feed)
     }
 
-    /// Like [`Self::pop`], for the separate replay of a new replica, which no sink reads yet.
+    /// Takes the first frame that `may_follow` allows and that shares no range with an earlier frame. The separate
+    /// replay of a new replica, which no sink reads yet, uses this instead of [`Self::pop`].
     pub fn pop_following(&mut self, feed: &SinkFeed) -> Option<(Frame, Arc<RangeSet>)> {
         let at = self.0.iter().enumerate().position(|(at, (frame, ranges))| {
             let overlaps = |(_, earlier): &(Frame, Arc<RangeSet>)| ranges.iter().any(|range| earlier.overlaps(range));

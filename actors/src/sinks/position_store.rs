@@ -29,9 +29,11 @@ pub(super) type SinkCheckpoint = Vec<(RangeGrant, Arc<SinkPosition>)>;
 #[derive(Debug)]
 pub(super) struct PositionStore {
     me: NodeId,
+    /// The positions from all objects that were read, merged with this node's changes.
     pub(super) known: SinkPositions,
     /// When the last complete read of all objects began.
     pub(super) loaded_from: Option<MonotonicTime>,
+    /// Asks the next `poll` to read all objects. Each `poll` clears the request, even if it is too early for a read.
     pub(super) needs_load: bool,
     /// The running read of all objects, and when it began.
     loading: Option<(BatchGet, MonotonicTime)>,
@@ -128,9 +130,10 @@ impl PositionStore {
     fn on_load_reply(&mut self, now: MonotonicTime, reply: &StoreReply) {
         let Some((load, _)) = &mut self.loading else { return };
         let is_accepted = load.accept(now, reply);
-        let Some((load, began)) = self.loading.take_if(|(load, _)| is_accepted && load.done().is_some()) else {
+        if !is_accepted || load.done().is_none() {
             return;
-        };
+        }
+        let Some((load, began)) = self.loading.take() else { return };
 
         for (key, object) in load.done().into_iter().flatten() {
             let Some(object) = object else { continue };
@@ -146,9 +149,10 @@ impl PositionStore {
     fn on_write_reply(&mut self, now: MonotonicTime, reply: &StoreReply) {
         let Some((write, _)) = &mut self.writing else { return };
         let is_accepted = write.accept(now, reply);
-        let Some((write, changes)) = self.writing.take_if(|(write, _)| is_accepted && write.verdict().is_some()) else {
+        if !is_accepted || write.verdict().is_none() {
             return;
-        };
+        }
+        let Some((write, changes)) = self.writing.take() else { return };
 
         match write.verdict() {
             Some(WriteVerdict::Done { etag, .. }) => {

@@ -47,7 +47,9 @@ pub(super) struct ModelPredictor {
     /// The batches to retry, each as a whole, so that a retry has the same idempotency key.
     failed: VecDeque<Vec<Question>>,
     in_flight: BTreeMap<SinkTicket, Vec<Question>>,
+    /// The recent predictions, for other sinks that ask about the same record.
     shared: BTreeMap<RecordIdentity, PendingPrediction>,
+    /// The keys of `shared`, in the order in which they are dropped.
     oldest_first: VecDeque<RecordIdentity>,
     pub(super) retry: RetryState,
 }
@@ -74,7 +76,9 @@ impl ModelPredictor {
     ) -> PendingPrediction {
         let identity = (record.id.clone(), record.event);
         // Share a pending or successful prediction, but ask again after a failure.
-        if let Some(known) = self.shared.get(&identity).filter(|known| known.get().is_none_or(Result::is_ok)) {
+        if let Some(known) = self.shared.get(&identity)
+            && !matches!(known.get(), Some(Err(_)))
+        {
             return Arc::clone(known);
         }
 
@@ -114,6 +118,7 @@ impl ModelPredictor {
             batch.retain(check_open);
         }
         self.failed.retain(|batch| !batch.is_empty());
+        // Drop the closed questions at the front of the queue. Later ones are dropped when a batch is formed.
         while self.waiting.pop_front_if(|question| !check_open(question)).is_some() {}
 
         while self.in_flight.len() < self.model.in_flight && self.retry.is_due(now) {
@@ -141,13 +146,14 @@ impl ModelPredictor {
 
     pub(super) fn on_reply(&mut self, now: MonotonicTime, ticket: SinkTicket, reply: &Result<Vec<f64>, SinkError>) {
         let Some(mut questions) = self.in_flight.remove(&ticket) else { return };
-        let is_internal = matches!(reply, Err(SinkError::Internal(_)));
-        let is_bisecting = is_internal && questions.iter().any(|question| question.deadline <= now);
-        // An internal error extends the deadline, to leave time for bisecting. A refusal leaves the extension as it is.
-        if !matches!(reply, Err(SinkError::Permanent(..))) {
-            let search_time = if is_internal { self.model.retry_for.max(SEARCH_TIME_MIN) } else { Span(0) };
-            for question in &mut questions {
-                question.search_time = search_time;
+        let is_bisecting =
+            matches!(reply, Err(SinkError::Internal(_))) && questions.iter().any(|question| question.deadline <= now);
+        for question in &mut questions {
+            match reply {
+                // Extend the deadline, to leave time for bisecting.
+                Err(SinkError::Internal(_)) => question.search_time = self.model.retry_for.max(SEARCH_TIME_MIN),
+                Err(SinkError::Permanent(..)) => {}
+                Ok(_) | Err(SinkError::Unavailable(_)) => question.search_time = Span(0),
             }
         }
 
@@ -163,6 +169,7 @@ impl ModelPredictor {
                 self.retry.fail(now, why.clone());
                 self.failed.push_back(questions);
             }
+            // The record that causes the failure is found.
             Err(SinkError::Permanent(_, why) | SinkError::Internal(why)) if questions.len() == 1 => {
                 _ = questions[0].answer.set(Err(why.clone()))
             }

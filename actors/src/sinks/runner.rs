@@ -62,6 +62,7 @@ struct RangeCursor {
 struct PendingEvaluation {
     ticket: SinkTicket,
     began: MonotonicTime,
+    /// Identifies the definitions with which the evaluation began.
     index: ControlIndex,
     /// Ranges that advance without a task.
     unchanged: Vec<RangeEvaluation>,
@@ -126,9 +127,11 @@ impl SinkRunner {
 
         // Forget the entities that the new definitions erase.
         let since = self.evaluator.plan.index;
-        for cursor in self.cursors.values_mut().filter(|_| evaluator.plan.erasures.last_index() > since) {
-            for entities in [Arc::make_mut(&mut cursor.expired), &mut cursor.expiring] {
-                entities.retain(|(_, key)| !evaluator.is_entity_erased(key, since));
+        if evaluator.plan.erasures.last_index() > since {
+            for cursor in self.cursors.values_mut() {
+                for entities in [Arc::make_mut(&mut cursor.expired), &mut cursor.expiring] {
+                    entities.retain(|(_, key)| !evaluator.is_entity_erased(key, since));
+                }
             }
         }
         self.evaluator = evaluator;
@@ -177,6 +180,13 @@ impl SinkRunner {
         self.pace(context)
     }
 
+    /// Plans scans or events, whichever has its turn, and passes the turn to the other.
+    fn plan_turn(&mut self, context: &mut TickContext<'_>) -> Vec<PlannedStep> {
+        let steps = if self.scans_next { self.plan_scans(context) } else { self.plan_events(context) };
+        self.scans_next = !self.scans_next;
+        steps
+    }
+
     fn evaluate(&mut self, context: &mut TickContext<'_>) {
         // `plan_scans` must choose a range's first interval before any event is evaluated. Otherwise a late event would
         // trigger no correction, and ingest would not wait for that interval.
@@ -184,13 +194,10 @@ impl SinkRunner {
             self.scans_next = true;
         }
 
-        // Plan the kind of work whose turn it is, or the other kind if there is none.
-        let mut steps = Vec::new();
-        for _ in 0..2 {
-            if steps.is_empty() {
-                steps = if self.scans_next { self.plan_scans(context) } else { self.plan_events(context) };
-                self.scans_next = !self.scans_next;
-            }
+        let mut steps = self.plan_turn(context);
+        if steps.is_empty() {
+            // Try the other kind of work.
+            steps = self.plan_turn(context);
         }
 
         let mut tasks = Vec::new();
@@ -228,7 +235,7 @@ impl SinkRunner {
         mut model: Option<&mut ModelPredictor>,
     ) {
         let Some(PendingEvaluation { began, index, unchanged, .. }) = self.evaluation.take() else { return };
-        // `evaluate` has flipped `scans_next`, so false means that this was a scan. Scans continue without a pause.
+        // `plan_turn` has flipped `scans_next`, so false means that this was a scan. Scans continue without a pause.
         let has_scanned = !self.scans_next && !evaluations.is_empty();
         self.next_evaluation = if has_scanned { now } else { began + EVALUATE_EVERY };
 
@@ -250,15 +257,17 @@ impl SinkRunner {
             let expiring = expiring.into_iter().filter(|key| !self.evaluator.is_entity_erased(key, index));
             cursor.expiring.extend(expiring.map(|key| (KeyHash::of(&key), key)));
             // When an interval closes, the entities in `expiring` become due in the next one.
-            if position.interval.map(|progress| progress.closed)
-                != cursor.position.interval.map(|progress| progress.closed)
-            {
+            let closed_before = cursor.position.interval.map(|progress| progress.closed);
+            let closed_now = position.interval.map(|progress| progress.closed);
+            if closed_now != closed_before {
                 cursor.expired = Arc::new(std::mem::take(&mut cursor.expiring));
             }
 
             // Adjacent ranges with equal positions share one allocation.
-            let shared = checkpoint.last().map(|(_, last)| last).filter(|last| ***last == position).cloned();
-            cursor.position = shared.unwrap_or_else(|| Arc::new(position));
+            cursor.position = match checkpoint.last() {
+                Some((_, last)) if **last == position => Arc::clone(last),
+                _ => Arc::new(position),
+            };
             checkpoint.push((cursor.grant, Arc::clone(&cursor.position)));
         }
         if !checkpoint.is_empty() {

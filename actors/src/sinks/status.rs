@@ -11,14 +11,18 @@ pub struct SinkCounts {
     /// position.
     pub triggered: u64,
     pub sent: u64,
+    /// The records that failed a condition of the sink, or were erased.
     pub filtered: u64,
+    /// The records that failed permanently and became dead letters.
     pub dead: u64,
+    /// The records that could no longer be computed, or for which the buffer had no room.
     pub skipped: u64,
+    /// The records that are still buffered.
     pub waiting: u64,
 }
 
 impl SinkCounts {
-    /// Whether every triggered record is accounted for (law 6).
+    /// Whether every triggered record is accounted for (law 6 in docs/internals/architecture.md).
     #[must_use]
     pub fn is_balanced(&self) -> bool {
         self.triggered == self.sent + self.filtered + self.dead + self.skipped + self.waiting
@@ -30,6 +34,7 @@ pub struct SinkStatus {
     pub name: String,
     /// The ranges for which this node sends.
     pub ranges: u32,
+    /// The ranges that are sending a record for every entity, after `sinks resend`.
     pub resending_ranges: u32,
     pub counts: SinkCounts,
     pub retries: u64,

@@ -47,12 +47,17 @@ impl SnapshotScope {
         if must_replace_parts(manifest, plan) {
             return Self::All;
         }
-        let are_deltas_small = |base: &SnapshotPart| manifest.bytes() - base.bytes <= base.bytes / 2;
-        match (next_delta_start(manifest), manifest.parts.first()) {
-            // A base is due only because of the number of deltas. `base.v` has the offsets of the base.
-            (None, Some(base)) if are_deltas_small(base) => Self::SinceBase(base.v.clone()),
-            // A delta from `since`, or a base if that is `None`.
-            (since, _) => since.into(),
+        if let Some(since) = next_delta_start(manifest) {
+            return Self::Since(since);
+        }
+
+        let Some(base) = manifest.parts.first() else { return Self::All };
+        let delta_bytes = manifest.bytes() - base.bytes;
+        if delta_bytes <= base.bytes / 2 {
+            // There are too many deltas, but they are small. `base.v` has the offsets of the base.
+            Self::SinceBase(base.v.clone())
+        } else {
+            Self::All
         }
     }
 }

@@ -65,7 +65,10 @@ impl PartCursor {
             for list in &mut head.ids {
                 list.known.retain(|known| self.range.contains(known.key));
             }
-            head.rows.retain(|_, _| stored.prefix == self.range.prefix);
+            let is_first_child = stored.prefix == self.range.prefix;
+            if !is_first_child {
+                head.rows.clear();
+            }
         }
         head
     }
@@ -109,7 +112,7 @@ impl RangeLoader {
         mut empty: Shard,
         manifest: &Manifest,
         parts: &[Arc<[u8]>],
-        plan: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
+        plan_at: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
         positions: &PartitionPositions,
     ) -> Result<Self, RebuildError> {
         let range = manifest.range;
@@ -129,19 +132,20 @@ impl RangeLoader {
         }
 
         // Install only the heads. The pages follow in slices.
-        empty.install(&heads, &plan)?;
-        let mut plans: Vec<Arc<Plan>> = heads.iter().filter_map(|part| plan(part.head.index)).collect();
+        empty.install(&heads, &plan_at)?;
+        let mut plans: Vec<Arc<Plan>> = heads.iter().filter_map(|part| plan_at(part.head.index)).collect();
         // The manifest of an idle range may be ahead of its parts. So advance first to the manifest's plan and
         // positions, and then to the requested ones.
-        for (plan, positions) in
-            [(plan(manifest.index), &manifest.positions), (Some(Arc::clone(empty.plan())), positions)]
-        {
-            if let Some(plan) = plan {
-                empty.switch_range(range, Arc::clone(&plan));
-                plans.push(plan);
-            }
-            empty.advance_to(range, positions);
+        let requested_plan = Arc::clone(empty.plan());
+        if let Some(manifest_plan) = plan_at(manifest.index) {
+            empty.switch_range(range, Arc::clone(&manifest_plan));
+            plans.push(manifest_plan);
         }
+        empty.advance_to(range, &manifest.positions);
+
+        empty.switch_range(range, Arc::clone(&requested_plan));
+        plans.push(requested_plan);
+        empty.advance_to(range, positions);
         Ok(Self { range, parts: cursors, assembler: RangeAssembler::new(empty, plans) })
     }
 
@@ -182,6 +186,7 @@ impl RangeLoader {
     fn fill(&mut self, assembler: &mut RangeAssembler) -> Result<bool, RebuildError> {
         let mut versions = Vec::new();
         loop {
+            // The next entity is the one with the least hash in any part.
             let mut least = None;
             for part in &mut self.parts {
                 least = least.into_iter().chain(part.peek()?).min();
@@ -224,7 +229,8 @@ pub fn rebuild(
     shard: &mut Shard,
     manifest: &Manifest,
     parts: &[Arc<[u8]>],
-    plan: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
+    plan_at: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
 ) -> Result<(), RebuildError> {
-    RangeLoader::new(Shard::new(Arc::clone(shard.plan())), manifest, parts, plan, &manifest.positions)?.load_into(shard)
+    RangeLoader::new(Shard::new(Arc::clone(shard.plan())), manifest, parts, plan_at, &manifest.positions)?
+        .load_into(shard)
 }

@@ -5,8 +5,10 @@
 //!
 //! Snapshots are spread over the interval, and at most [`SNAPSHOT_SCANS_MAX`] run at once, which bounds the memory for
 //! copied pages and pending parts. A failed snapshot is retried soon. While the store is unavailable, running snapshots
-//! wait and block new ones. Idle ranges need no snapshot: the *node record* in the node's lease advances the offsets of
-//! all of them at once.
+//! wait and block new ones.
+//!
+//! Idle ranges need no snapshot. The node instead writes one *node record* into its lease, which advances the offsets
+//! of all idle ranges together. The node record is unrelated to log records.
 
 use std::collections::BTreeMap;
 
@@ -165,8 +167,13 @@ impl SnapshotScheduler {
     /// Ends the write of the node record: `ranges` are durable as of its start. `None` means that it failed.
     pub fn finish_record(&mut self, now: MonotonicTime, ranges: Option<&[RangeId]>) {
         let Some(begun) = self.recording.take() else { return };
-        self.record_due = now + ranges.map_or(SNAPSHOT_RETRY_AFTER.min(self.interval), |_| self.interval);
-        for range in ranges.unwrap_or_default() {
+        let Some(ranges) = ranges else {
+            self.record_due = now + SNAPSHOT_RETRY_AFTER.min(self.interval);
+            return;
+        };
+
+        self.record_due = now + self.interval;
+        for range in ranges {
             if let Some(schedule) = self.schedules.get_mut(range) {
                 schedule.durable = schedule.durable.max(begun);
             }

@@ -77,8 +77,8 @@ impl RecordDrafter {
     }
 
     pub fn record(&mut self, origin: RecordOrigin, record: &RawRecord<'_>) {
-        // A replayed dead letter, which has this header, gets no draft: whether it counts depends on the records before
-        // it.
+        // Only a replayed dead letter has a rejected offset. Such a record gets no draft, because whether it counts
+        // depends on the records before it.
         if record.headers.rejected_offset().is_none() {
             let record = RawRecord { admit: self.order.admits(record.admit), ..*record };
             self.draft(origin, record.offset, record.log_timestamp, record.admit, |decoder| decoder.record(&record));
@@ -99,9 +99,11 @@ impl RecordDrafter {
         admit: bool,
         decode: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
     ) {
-        let decoder = self.decoders.of(origin.partition);
+        let Some(decoder) = self.decoders.of(origin.partition) else { return };
         // No draft is possible if decoding needs the offset, and that is only assigned later.
-        let Some(decoder) = decoder.filter(|decoder| origin.has_offset || !decoder.reads_offset()) else { return };
+        if !origin.has_offset && decoder.reads_offset() {
+            return;
+        }
 
         let first = self.batch.rows.len();
         if let Some(times) = decoder.draft(&mut self.batch.rows, decode) {
@@ -130,6 +132,7 @@ struct DraftDecoders {
     plan: Arc<Plan>,
     /// The decoders that the current batch has used.
     used: BTreeMap<PartitionId, RecordDecoder>,
+    /// The decoders of earlier batches, for reuse.
     idle: BTreeMap<PartitionId, RecordDecoder>,
 }
 
@@ -137,7 +140,9 @@ impl DraftDecoders {
     #[inline]
     fn of(&mut self, partition: PartitionId) -> Option<&mut RecordDecoder> {
         // Derived sources and sources with `row_key` get no drafts: lookups and replaced rows must be found in order.
-        self.plan.source(partition.source()).filter(|source| !source.has_enriched_records())?;
+        if self.plan.source(partition.source())?.has_enriched_records() {
+            return None;
+        }
         let new = || RecordDecoder::new(Arc::clone(&self.plan), partition, PartitionPosition::start(0));
         Some(self.used.entry(partition).or_insert_with(|| self.idle.remove(&partition).unwrap_or_else(new)))
     }

@@ -1,4 +1,4 @@
-//! Finds the rows with a duplicate event id in one bucket (a share of the keys) of a training set.
+//! Finds the rows with a duplicate event id in one bucket (a subset of the keys) of a training set.
 //!
 //! Rows with different ids do not affect each other. So if the ids do not fit into memory, each of several passes takes
 //! a share of them.
@@ -24,6 +24,7 @@ type ScopedId = (PartitionId, u16, u64, u128);
 struct TimedRow {
     id: ScopedId,
     time: Timestamp,
+    /// The row's index in the bucket.
     index: usize,
     offset: Offset,
 }
@@ -32,7 +33,7 @@ struct TimedRow {
 pub(super) struct DuplicateRows(Vec<u64>);
 
 impl DuplicateRows {
-    /// `chunks` returns the rows of `list`.
+    /// Each call of `chunks` starts a new pass over the rows of `list`. `memory` is the budget for ids, in bytes.
     pub(super) fn find<C: Deref<Target = RowChunk<RowOrigin>>, I: Iterator<Item = io::Result<C>>>(
         queries: &TrainingQueries,
         list: &RowList<RowOrigin>,
@@ -50,13 +51,18 @@ impl DuplicateRows {
             let mut indexes = 0..;
             for chunk in chunks() {
                 for ((RowOrigin { partition, rule, .. }, row), index) in chunk?.iter().zip(&mut indexes) {
-                    let Some(id) = row.id.filter(|id| (id.hash >> 64) as u64 % shares == share) else { continue };
+                    let Some(id) = row.id else { continue };
+                    let share_of_id = ((id.hash >> 64) as u64) % shares;
+                    if share_of_id != share {
+                        continue;
+                    }
+
                     let view = &plan.views[usize::from(row.head.view)];
                     let source = plan.source_of(view);
                     match rule {
-                        // The replay drops `Always` and `AlwaysWithId` rows anyway, but the id of the latter must be
-                        // recorded.
+                        // The replay always drops such a row, and its id does not count.
                         DuplicateRule::Always => {}
+                        // The replay always drops an `AlwaysWithId` row too, but its id must be recorded.
                         DuplicateRule::FirstToArrive | DuplicateRule::AlwaysWithId => {
                             let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
                             if !is_new {
@@ -65,8 +71,13 @@ impl DuplicateRows {
                         }
                         // The row with the earliest event time counts, which is known only after sorting.
                         DuplicateRule::Earliest => {
-                            let id = (partition, row.head.view, row.head.hash.0, id.hash);
-                            timed.push(TimedRow { id, time: row.head.ts, index, offset: row.head.place.offset() });
+                            let scoped_id = (partition, row.head.view, row.head.hash.0, id.hash);
+                            timed.push(TimedRow {
+                                id: scoped_id,
+                                time: row.head.ts,
+                                index,
+                                offset: row.head.place.offset(),
+                            });
                         }
                     }
                 }
@@ -90,6 +101,7 @@ impl DuplicateRows {
         // The time of the last row that was no duplicate. The id is remembered until the horizon passes this time.
         let mut counted_time = rows[0].time;
         for row in &rows[1..] {
+            // The partition's maximum event time before this row determines the horizon, behind which ids expire.
             let max = timeline.map_or(row.time, |timeline| timeline.max_before(row.time, row.offset));
             if counted_time >= rules.horizon(max) {
                 self.insert(row.index);
@@ -105,6 +117,6 @@ impl DuplicateRows {
 
     #[inline]
     pub(super) fn contains(&self, index: usize) -> bool {
-        self.0.get(index / 64).is_some_and(|word| word >> (index % 64) & 1 == 1)
+        self.0.get(index / 64).is_some_and(|word| (word >> (index % 64)) & 1 == 1)
     }
 }

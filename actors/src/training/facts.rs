@@ -76,16 +76,15 @@ impl HistoryFacts {
             *self.counters.entry(*source).or_default() += counters;
         }
 
-        for (partition, later) in later.partitions {
-            let span = self.partitions.entry(partition).or_insert(later);
-            if later.first.is_some() {
-                *span = PartitionSpan {
-                    start: span.start,
-                    first: span.first.or(later.first),
-                    first_applied_at: span.first_applied_at.or(later.first_applied_at),
-                    loaded_at: span.loaded_at.or(later.loaded_at),
-                    ..later
-                };
+        for (partition, later_span) in later.partitions {
+            let span = self.partitions.entry(partition).or_insert(later_span);
+            let has_records = later_span.first.is_some();
+            if has_records {
+                span.first = span.first.or(later_span.first);
+                span.first_applied_at = span.first_applied_at.or(later_span.first_applied_at);
+                span.loaded_at = span.loaded_at.or(later_span.loaded_at);
+                span.end = later_span.end;
+                span.last_applied_at = later_span.last_applied_at;
             }
         }
 

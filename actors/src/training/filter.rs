@@ -40,10 +40,11 @@ impl KeyFilter {
 
     /// Halves the filter as long as it has more room than its entities need.
     pub fn shrink(&mut self) {
-        let bits: usize = self.0.iter().map(|word| word.count_ones() as usize).sum();
-        // An entity sets up to four bits. The low bits of a hash select its word, so the upper half folds onto the
-        // lower.
-        while self.0.len() > 1 && bits <= self.0.len() / 2 * ENTITIES_PER_WORD * 4 {
+        // An entity sets up to four bits.
+        let set_bits: usize = self.0.iter().map(|word| word.count_ones() as usize).sum();
+        let entities = set_bits.div_ceil(4);
+        while self.0.len() > 1 && entities <= self.0.len() / 2 * ENTITIES_PER_WORD {
+            // The low bits of a hash select its word, so the upper half folds onto the lower.
             let upper = self.0.split_off(self.0.len() / 2);
             for (word, other) in self.0.iter_mut().zip(upper) {
                 *word |= other;

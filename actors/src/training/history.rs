@@ -162,8 +162,9 @@ impl HistoryPartition {
         let counts_as_happened = source.has_table_log() && source.past.first_load_end.is_none();
         let applied_at = if counts_as_happened { Some(Timestamp::MIN) } else { applied_at };
 
-        // A derived source adds lookups to the events of its parent, and its recorded history continues the parent's,
-        // which another node may have written later. Visibility times must not decrease at that boundary.
+        // A derived source adds lookups to the events of a parent source. The derived history starts with the parent's
+        // records and continues with its own, which may have earlier visibility times. Raise these times, because they
+        // must not decrease.
         let floor = if source.past.derived.is_recorded { self.span.last_applied_at } else { Timestamp::MIN };
         applied_at.map(|time| time.max(floor))
     }
@@ -203,16 +204,16 @@ impl HistoryPartition {
 
         let span = &mut self.span;
         span.first_applied_at = span.first_applied_at.or(applied_at);
-        let applied_at = applied_at.unwrap_or(Timestamp::MIN);
-        span.first.get_or_insert((offset, applied_at));
-        span.last_applied_at = applied_at;
+        let visible_from = applied_at.unwrap_or(Timestamp::MIN);
+        span.first.get_or_insert((offset, visible_from));
+        span.last_applied_at = visible_from;
         self.first_offset.get_or_insert(offset);
         if offset >= self.loaded_from {
-            span.loaded_at.get_or_insert(applied_at);
+            span.loaded_at.get_or_insert(visible_from);
         }
 
         if max > span.end.max && mode == TrainingMode::AsKnown {
-            self.advances.push(ClockAdvance { offset, applied_at, max });
+            self.advances.push(ClockAdvance { offset, applied_at: visible_from, max });
         }
         span.end = LogCursor { next, max };
     }
@@ -267,10 +268,10 @@ impl RowRetention {
         // drops a row, while `AlwaysWithId` also records its event id, as serving does.
         let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
         let rule = match self.order {
-            _ if is_repeated || (is_replaced && partition.is_import()) => DuplicateRule::Always,
-            EventOrder::Arrival if is_replaced => DuplicateRule::AlwaysWithId,
+            _ if is_repeated => DuplicateRule::Always,
+            EventOrder::Arrival if is_replaced && !partition.is_import() => DuplicateRule::AlwaysWithId,
+            _ if is_replaced => DuplicateRule::Always,
             EventOrder::Arrival => DuplicateRule::FirstToArrive,
-            EventOrder::Time if is_replaced => DuplicateRule::Always,
             EventOrder::Time => DuplicateRule::Earliest,
         };
         self.rows.push(RowOrigin { partition, applied_at, rule }, row);
@@ -381,8 +382,8 @@ impl TrainingHistory {
                 loaded_at: None,
             },
             first_offset,
-            // `end` is exclusive, and a table load ends with one offset without a record. So its last record is at `end
-            // - 2`.
+            // `end` is exclusive, and the last offset of a table load has no record.
+            // So the load's last record is at `end - 2`.
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
             backlog_end: source.past.backlog_ends.get(&id.number()).copied().unwrap_or(0),
             timeline: EventTimeline::default(),
@@ -555,8 +556,8 @@ impl TrainingHistory {
             }
         }
 
-        // The counts from batches replace those above: the partitions' own decoders have seen only the records with
-        // errors or warnings, unless no record could be decoded in a batch.
+        // If other threads decoded a source in batches, their rounding counts cover all its records. The counts above
+        // then only repeat some of these records, and are replaced.
         facts.rounding.extend(self.rounding.into_iter().filter(|(_, drafted)| !drafted.is_empty()));
         Ok((self.retention.rows, facts))
     }

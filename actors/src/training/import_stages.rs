@@ -69,10 +69,14 @@ impl ImportStages {
     /// The imported rows that were served at a control index, or `None` if the source has never had an import.
     #[must_use]
     pub fn served_at(&self, index: ControlIndex) -> Option<ServedImport> {
+        if self.changes.is_empty() {
+            return None;
+        }
+
         let (earlier, later) = self.changes.split_at(self.changes.partition_point(|change| change.index <= index));
         let rows = earlier.last().map_or(0, |change| change.rows);
         let replaced_at = later.iter().find(|change| !change.is_addition).map(|change| change.index);
-        (!self.changes.is_empty()).then_some(ServedImport { rows, replaced_at })
+        Some(ServedImport { rows, replaced_at })
     }
 
     /// Whether the last import may have happened after a token (the offsets of a reply) was issued. `source` is the id

@@ -111,10 +111,13 @@ pub struct QueryScope {
     earliest: BTreeMap<SourceId, Timestamp>,
     /// The largest offsets of the tokens.
     token_ends: OffsetVector,
+    /// Whether any query has a token as its cutoff.
     has_tokens: bool,
+    /// Whether any query has a time as its cutoff.
     has_times: bool,
     /// The latest time in a [`VisibilityCutoff::At`].
     known_until: Timestamp,
+    /// The latest evaluation time.
     last_as_of: Timestamp,
 }
 
@@ -133,7 +136,7 @@ impl VisibleEnd {
     /// Whether no query sees any record after this point of the history.
     #[must_use]
     pub fn is_reached_at(&self, link: &HistoryLink) -> bool {
-        link.next >= self.offset && Some(link.applied) > self.applied
+        link.next >= self.offset && self.applied.is_none_or(|applied| link.applied > applied)
     }
 }
 
@@ -174,7 +177,11 @@ impl QueryScope {
     /// query reads the source.
     #[must_use]
     pub fn earliest_needed(&self, source: SourceId) -> Option<Timestamp> {
-        Some(self.earliest.get(&source).copied().unwrap_or(Timestamp::MAX)).filter(|from| *from > Timestamp::MIN)
+        match self.earliest.get(&source) {
+            None => Some(Timestamp::MAX),
+            Some(&time) if time > Timestamp::MIN => Some(time),
+            Some(_) => None,
+        }
     }
 
     /// Where reading a partition may stop, or `None` if it must be read to its end. In as-happened mode, a replayed
@@ -207,20 +214,20 @@ impl QueryScope {
     /// # Errors
     /// [`TrainingHistoryError::UnknownPartition`] if a token has records of a partition that was not read.
     pub fn check(&self, plan: &Plan, facts: &HistoryFacts) -> Result<(), TrainingHistoryError> {
-        let is_missing = |(partition, offset): &(&PartitionId, &Offset)| {
-            **offset > 0
-                && !partition.is_import()
-                && [**partition, plan.sources.root_partition(**partition)]
-                    .iter()
-                    .all(|id| !facts.partitions.contains_key(id))
-        };
-        match self.token_ends.0.iter().find(is_missing) {
-            Some((&partition, &offset)) => Err(TrainingHistoryError::UnknownPartition {
-                partition: plan.sources.partition_name(partition),
-                offset,
-            }),
-            None => Ok(()),
+        let was_read = |partition: PartitionId| facts.partitions.contains_key(&partition);
+        for (&partition, &offset) in &self.token_ends.0 {
+            if offset == 0 || partition.is_import() {
+                continue;
+            }
+            // A derived source may be computed from the records of its root.
+            if !was_read(partition) && !was_read(plan.sources.root_partition(partition)) {
+                return Err(TrainingHistoryError::UnknownPartition {
+                    partition: plan.sources.partition_name(partition),
+                    offset,
+                });
+            }
         }
+        Ok(())
     }
 }
 
@@ -359,8 +366,8 @@ impl TrainingQueries {
             match query.cutoff {
                 InternedCutoff::Nothing => {}
                 InternedCutoff::At(time) => clocks.push_time(number, self.view_of(query).source, time),
-                InternedCutoff::Token(token) => {
-                    let token = &self.tokens[token as usize];
+                InternedCutoff::Token(index) => {
+                    let token = &self.tokens[index as usize];
                     let source = self.view_of(query).source;
                     let logs = token.0.keys().copied().filter(|id| id.source() == source && !id.is_import());
                     let import = self.source_of(query).past.import.as_ref().map(|_| PartitionId::import(source));
@@ -435,15 +442,18 @@ impl TrainingQueries {
     /// unknown.
     pub(super) fn sees_first_load(&self, query: &TrainingQuery) -> bool {
         let source = self.view_of(query).source;
-        // The last offset of a load has no record. So an empty load ends at 1, and a token at `end - 1` has all
-        // records.
-        self.source_of(query).past.first_load_end.is_some_and(|end| match query.cutoff {
+        let Some(load_end) = self.source_of(query).past.first_load_end else { return false };
+        // The last offset of a load has no record.
+        let records_end = load_end.saturating_sub(1);
+        match query.cutoff {
             InternedCutoff::Nothing => false,
-            InternedCutoff::At(time) => end <= 1 || self.loaded_at.get(&source).is_some_and(|loaded| *loaded <= time),
-            InternedCutoff::Token(token) => {
-                self.tokens[token as usize].get(PartitionId::of_table(source)).saturating_add(1) >= end
+            InternedCutoff::At(time) => {
+                records_end == 0 || self.loaded_at.get(&source).is_some_and(|loaded| *loaded <= time)
             }
-        })
+            InternedCutoff::Token(index) => {
+                self.tokens[index as usize].get(PartitionId::of_table(source)) >= records_end
+            }
+        }
     }
 }
 

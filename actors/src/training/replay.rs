@@ -114,72 +114,88 @@ impl TrainingPart<'_> {
     /// # Errors
     /// An I/O error of the spill file.
     pub fn evaluate(self, shard: &mut ReplayShard, handler: &mut impl QueryHandler) -> io::Result<ReplayCounts> {
-        let TrainingReplay { queries, rows, threads, .. } = *self.replay;
-        let list = &rows.rows.lists[self.bucket];
-        let file = &rows.rows.file;
-        let memory = rows.replay_memory / threads;
+        let queries = self.replay.queries;
         let schedule = ReplaySchedule::new(queries, self.replay.entities(self.bucket), self.slice);
         let mut run = ReplayRun { queries, steps: &schedule.steps, begun: 0, shard, handler };
-        let mut counts = ReplayCounts::default();
 
-        // First try to sort the rows in memory.
-        let mut is_done = false;
-        if list.bytes + list.rows * SORT_BYTES <= memory {
-            let chunks = list.chunks(&**file).collect::<io::Result<Vec<_>>>()?;
-            let duplicates = DuplicateRows::find(queries, list, memory, || chunks.iter().map(|chunk| Ok(&**chunk)))?;
-            let mut placer = RowPlacer::new(&schedule, &duplicates);
-            let mut placed = Vec::with_capacity(list.rows);
-            // A row is placed one time for each chain of its entity, so the result may still exceed the memory.
-            is_done = true;
-            for chunk in &chunks {
-                placer.place(chunk, |step, row| placed.push((step, row)));
-                if placed.len() * SORT_BYTES > memory {
-                    is_done = false;
-                    break;
-                }
-            }
-            if is_done {
-                run.apply(&placed);
-                counts = placer.counts;
-            }
-        }
-
-        if !is_done {
-            let duplicates = DuplicateRows::find(queries, list, memory, || list.chunks(&**file))?;
-            let window_bytes = (memory / 2).max(1);
-            let bytes = |row: &Row<'_>| row_bytes::<RowStep>(row) + SORT_BYTES;
-
-            // The first pass measures the bytes of each step, which give its start position in the sorted order.
-            let mut positions = vec![0; schedule.steps.len()];
-            counts = RowPlacer::new(&schedule, &duplicates).place_all(list.chunks(&**file), |(step, _), row| {
-                positions[step as usize] += bytes(&row);
-                Ok(())
-            })?;
-            let mut total: usize = 0;
-            for position in &mut positions {
-                let step_bytes = std::mem::replace(position, total);
-                total += step_bytes;
-            }
-
-            // The second pass distributes the rows to windows, each of which fits into memory.
-            let mut windows = RowLists::new(total.div_ceil(window_bytes), window_bytes, Arc::clone(file));
-            RowPlacer::new(&schedule, &duplicates).place_all(list.chunks(&**file), |step, row| {
-                let position = &mut positions[step.0 as usize];
-                windows.push(*position / window_bytes, step, &Row { id: None, ..row });
-                *position += bytes(&row);
-                windows.spill_if_full()
-            })?;
-
-            for window in &windows.lists {
-                let chunks: Vec<Cow<'_, RowChunk<RowStep>>> = window.chunks(&**file).collect::<io::Result<_>>()?;
-                run.apply(&chunks.iter().flat_map(|chunk| chunk.iter()).collect::<Vec<_>>());
-            }
-        }
-
+        let counts = match self.replay_in_memory(&schedule, &mut run)? {
+            Some(counts) => counts,
+            None => self.replay_in_windows(&schedule, &mut run)?,
+        };
         run.advance_to(schedule.steps.len());
         run.deliver();
         // All slices of a bucket count the same rows, so only the first reports them.
         Ok(if self.slice.number == 0 { counts } else { ReplayCounts::default() })
+    }
+
+    /// Sorts the bucket's rows in memory and applies them. Returns `None`, with nothing applied, if they do not fit.
+    fn replay_in_memory(
+        &self,
+        schedule: &ReplaySchedule<'_>,
+        run: &mut ReplayRun<'_, impl QueryHandler>,
+    ) -> io::Result<Option<ReplayCounts>> {
+        let TrainingReplay { queries, rows, threads, .. } = *self.replay;
+        let list = &rows.rows.lists[self.bucket];
+        let memory = rows.replay_memory / threads;
+        if list.bytes + list.rows * SORT_BYTES > memory {
+            return Ok(None);
+        }
+
+        let chunks = list.chunks(&*rows.rows.file).collect::<io::Result<Vec<_>>>()?;
+        let duplicates = DuplicateRows::find(queries, list, memory, || chunks.iter().map(|chunk| Ok(&**chunk)))?;
+        let mut placer = RowPlacer::new(schedule, &duplicates);
+        let mut placed = Vec::with_capacity(list.rows);
+        for chunk in &chunks {
+            placer.place(chunk, |step, row| placed.push((step, row)));
+            // A row is placed one time for each chain of its entity, so the result may still exceed the memory.
+            if placed.len() * SORT_BYTES > memory {
+                return Ok(None);
+            }
+        }
+        run.apply(&placed);
+        Ok(Some(placer.counts))
+    }
+
+    /// Distributes the bucket's rows to windows of consecutive steps, and applies one window at a time.
+    fn replay_in_windows(
+        &self,
+        schedule: &ReplaySchedule<'_>,
+        run: &mut ReplayRun<'_, impl QueryHandler>,
+    ) -> io::Result<ReplayCounts> {
+        let TrainingReplay { queries, rows, threads, .. } = *self.replay;
+        let list = &rows.rows.lists[self.bucket];
+        let file = &rows.rows.file;
+        let memory = rows.replay_memory / threads;
+        let duplicates = DuplicateRows::find(queries, list, memory, || list.chunks(&**file))?;
+        let window_bytes = (memory / 2).max(1);
+        let bytes = |row: &Row<'_>| row_bytes::<RowStep>(row) + SORT_BYTES;
+
+        // The first pass measures the bytes of each step, which give its start position in the sorted order.
+        let mut positions = vec![0; schedule.steps.len()];
+        let counts = RowPlacer::new(schedule, &duplicates).place_all(list.chunks(&**file), |(step, _), row| {
+            positions[step as usize] += bytes(&row);
+            Ok(())
+        })?;
+        let mut total: usize = 0;
+        for position in &mut positions {
+            let step_bytes = std::mem::replace(position, total);
+            total += step_bytes;
+        }
+
+        // The second pass distributes the rows to windows, each of which fits into memory.
+        let mut windows = RowLists::new(total.div_ceil(window_bytes), window_bytes, Arc::clone(file));
+        RowPlacer::new(schedule, &duplicates).place_all(list.chunks(&**file), |step, row| {
+            let position = &mut positions[step.0 as usize];
+            windows.push(*position / window_bytes, step, &Row { id: None, ..row });
+            *position += bytes(&row);
+            windows.spill_if_full()
+        })?;
+
+        for window in &windows.lists {
+            let chunks: Vec<Cow<'_, RowChunk<RowStep>>> = window.chunks(&**file).collect::<io::Result<_>>()?;
+            run.apply(&chunks.iter().flat_map(|chunk| chunk.iter()).collect::<Vec<_>>());
+        }
+        Ok(counts)
     }
 }
 
@@ -271,8 +287,8 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             let step_rows = step_rows.map(|((_, partition), row)| (*partition, row));
             let Some(newest) = step_rows.clone().map(|(_, row)| row.head.ts).max() else { continue };
 
-            let ReplayStep { query, visible, .. } = self.steps[step];
-            let query = &self.queries.list[query as usize];
+            let ReplayStep { query: number, visible, .. } = self.steps[step];
+            let query = &self.queries.list[number as usize];
             // The maximum event time that the shard assumes for these rows.
             let clock = match visible {
                 // A read must not be too far behind the clock. One tick before `as_of` is safe even for features that

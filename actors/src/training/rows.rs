@@ -161,8 +161,8 @@ impl<T: Copy + Serialize> RowLists<T> {
     }
 
     #[inline]
-    pub(super) fn push(&mut self, list: usize, tag: T, row: &Row<'_>) {
-        let list = &mut self.lists[list];
+    pub(super) fn push(&mut self, index: usize, tag: T, row: &Row<'_>) {
+        let list = &mut self.lists[index];
         if list.room == 0 {
             // A list that has filled a chunk will probably fill another.
             let chunk = match list.chunks.last() {
@@ -189,8 +189,9 @@ impl<T: Copy + Serialize> RowLists<T> {
 
     /// Moves all rows to the file if they exceed the budget.
     pub(super) fn spill_if_full(&mut self) -> io::Result<()> {
-        // Add the spare capacity: the last chunk of each list may have allocated twice what it uses.
-        if self.held.saturating_add(self.held.min(self.lists.len() * CHUNK_BYTES)) <= self.budget {
+        // The last chunk of each list may have allocated twice what it uses.
+        let spare_capacity = self.held.min(self.lists.len() * CHUNK_BYTES);
+        if self.held.saturating_add(spare_capacity) <= self.budget {
             return Ok(());
         }
 

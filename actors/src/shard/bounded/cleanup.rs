@@ -1,4 +1,4 @@
-//! Removes erased entities from the eviction store, in slices (PROTOCOLS X R6).
+//! Removes erased entities from the eviction store, in slices (docs/internals/protocols.md, section X, rule R6).
 //!
 //! The store has one *record* per evicted entity, with the *pages* of its state. Each record from before the erasure is
 //! read. One that contains an erased page is reloaded into memory, which drops that page and makes the record obsolete.

@@ -12,7 +12,7 @@ use crate::sinks::SinkError;
 
 #[must_use]
 pub fn schema(project: &str, sink: &SinkPlan) -> String {
-    let scalar = |of| match of {
+    let scalar = |value_type| match value_type {
         ValueType::Bool => json!("boolean"),
         ValueType::Int => json!("long"),
         ValueType::Float => json!("double"),
@@ -24,15 +24,17 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
     };
 
     let fields = sink.columns().iter().map(|column| {
-        let of = match column.of {
-            ResultType::Scalar(of) => scalar(of),
+        let avro_type = match column.of {
+            ResultType::Scalar(value_type) => scalar(value_type),
             // Only a native list may have null items.
-            ResultType::List(of) if of.is_native => json!({ "type": "array", "items": ["null", scalar(of.item)] }),
-            ResultType::List(of) => json!({ "type": "array", "items": scalar(of.item) }),
+            ResultType::List(list) if list.is_native => {
+                json!({ "type": "array", "items": ["null", scalar(list.item)] })
+            }
+            ResultType::List(list) => json!({ "type": "array", "items": scalar(list.item) }),
             ResultType::Vector(_) => json!({ "type": "array", "items": "float" }),
             ResultType::Counts(_) => json!({ "type": "map", "values": "long" }),
         };
-        json!({ "name": column.name, "type": ["null", of], "default": null })
+        json!({ "name": column.name, "type": ["null", avro_type], "default": null })
     });
     json!({ "type": "record", "namespace": project, "name": sink.name, "fields": fields.collect::<Vec<_>>() })
         .to_string()

@@ -17,7 +17,9 @@ pub struct BodyEncoder {
 
 #[derive(Debug)]
 enum CompiledValue {
+    /// A value of the record, copied unchanged.
     Slot(SlotIndex),
+    /// An expression over the record's values, and the type of its result.
     Computed(CompiledExpression, ValueType),
 }
 
@@ -47,6 +49,7 @@ impl BodyEncoder {
     }
 }
 
+/// Writes a part of the template as JSON. `leaf` writes each value in it.
 fn write(part: &BodyTemplate<CompiledValue>, out: &mut Vec<u8>, leaf: &impl Fn(&CompiledValue, &mut Vec<u8>)) {
     match part {
         BodyTemplate::Null => out.extend(b"null"),

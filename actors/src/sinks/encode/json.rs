@@ -40,13 +40,13 @@ pub fn write_value(of: ResultType, value: &Value, out: &mut Vec<u8>) {
         (Value::Int(int), _) => _ = serde_json::to_writer(out, int),
         (Value::Float(float), _) => _ = serde_json::to_writer(out, float),
         (Value::Text(text), _) => _ = serde_json::to_writer(out, text),
-        (Value::List(items), ResultType::List(of)) => {
+        (Value::List(items), ResultType::List(list)) => {
             out.push(b'[');
             for (at, item) in items.iter().enumerate() {
                 if at > 0 {
                     out.push(b',');
                 }
-                write_value(ResultType::Scalar(of.item), item, out);
+                write_value(ResultType::Scalar(list.item), item, out);
             }
             out.push(b']');
         }

@@ -32,7 +32,7 @@ pub fn field_numbers(columns: &[SinkSlot]) -> Vec<u64> {
 
 #[must_use]
 pub fn schema(project: &str, sink: &SinkPlan) -> String {
-    let scalar = |of| match of {
+    let scalar = |value_type| match value_type {
         ValueType::Bool => "bool",
         ValueType::Int => "int64",
         ValueType::Float => "double",
@@ -42,13 +42,13 @@ pub fn schema(project: &str, sink: &SinkPlan) -> String {
 
     let fields =
         sink.columns().iter().zip(field_numbers(sink.columns())).map(|(SinkSlot { name, of }, number)| match *of {
-            ResultType::Scalar(of) => format!("  optional {} {name} = {number};\n", scalar(of)),
+            ResultType::Scalar(value_type) => format!("  optional {} {name} = {number};\n", scalar(value_type)),
             // A native list may have null items, but a repeated field cannot, so each item is wrapped in a message.
-            ResultType::List(of) if of.is_native => format!(
+            ResultType::List(list) if list.is_native => format!(
                 "  message ItemOf_{name} {{ optional {} value = 1; }}\n  repeated ItemOf_{name} {name} = {number};\n",
-                scalar(of.item)
+                scalar(list.item)
             ),
-            ResultType::List(of) => format!("  repeated {} {name} = {number};\n", scalar(of.item)),
+            ResultType::List(list) => format!("  repeated {} {name} = {number};\n", scalar(list.item)),
             ResultType::Vector(_) => format!("  repeated float {name} = {number};\n"),
             ResultType::Counts(_) => format!("  map<string, int64> {name} = {number};\n"),
         });

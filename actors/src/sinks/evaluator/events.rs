@@ -45,14 +45,15 @@ impl SinkEvaluator {
         let mut record = match trigger.corrects {
             Some(end) => SinkRecord { is_correction: true, ..self.new_record(interval_id(key, end), key.clone(), end) },
             None => {
-                let id = event_id(trigger.topic, *partition, head.place);
+                let record_id = event_id(trigger.topic, *partition, head.place);
                 // Evaluate one tick after the event, so that the features include it.
-                SinkRecord { at: head.ts + Span::TICK, ..self.new_record(id, key.clone(), head.ts) }
+                SinkRecord { at: head.ts + Span::TICK, ..self.new_record(record_id, key.clone(), head.ts) }
             }
         };
         record.event = Some(Position { partition: *partition, offset: head.place.offset() });
 
         let filled = if record.is_correction { Ok(()) } else { self.fill_inputs(&trigger.row, &mut record) };
+        // Check for an erasure first, so that an erased event leaves no dead letter either.
         if self.is_erased(&record) {
             return Some(TriggerOutcome::Filtered);
         }
@@ -69,7 +70,7 @@ impl SinkEvaluator {
     }
 
     /// Writes the event's fields into the record. Fields are matched by name, because the row may have been decoded
-    /// under earlier definitions (trace S9).
+    /// under earlier definitions (trace S9 in docs/internals/protocols.md).
     fn fill_inputs(&self, row: &TriggerRow, record: &mut SinkRecord) -> Result<(), (SinkFailure, String)> {
         // In a trigger row, `bad` is set if the fields were too large to carry.
         if row.head.bad != 0 {
@@ -89,7 +90,8 @@ impl SinkEvaluator {
         for (at, _) in &self.sink.inputs {
             let slot = &self.sink.slots[*at];
             let mut carried = row.sink.inputs.iter().zip(texts);
-            let Some((_, text)) = carried.find(|((at, _), _)| is_same(&row.sink.slots[*at], slot)) else {
+            let Some((_, text)) = carried.find(|((carried_at, _), _)| is_same(&row.sink.slots[*carried_at], slot))
+            else {
                 return Err((
                     SinkFailure::Redefined,
                     format!("the event was decoded before the sink needed `{}`", slot.name),

@@ -20,6 +20,7 @@ pub(super) const SLICE_ENTITIES: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(in crate::sinks) struct EntityScan {
+    /// The key hash at which this slice starts.
     pub(in crate::sinks) from: KeyHash,
     /// From the end of the last closed interval to that of this one; `None` for a resend.
     pub(in crate::sinks) interval: Option<Range<Timestamp>>,
@@ -27,7 +28,34 @@ pub(in crate::sinks) struct EntityScan {
     pub(in crate::sinks) expired: Arc<BTreeSet<(KeyHash, Vec<u8>)>>,
 }
 
+/// The entities of one slice of a scan.
+struct ScanSlice {
+    keys: BTreeSet<(KeyHash, Vec<u8>)>,
+    /// The hash at which the next slice starts, or `None` if this is the last one.
+    next: Option<KeyHash>,
+}
+
 impl SinkEvaluator {
+    /// Merges the entities with `hashes` and the scan's expired entities into one slice.
+    fn next_slice(&self, context: &RangeContext<'_>, scan: &EntityScan, hashes: &[KeyHash]) -> ScanSlice {
+        let expired = scan.expired.range((scan.from, Vec::new())..).take(SLICE_ENTITIES + 1);
+        // The slice ends as soon as either list has contributed `SLICE_ENTITIES` entities.
+        let next_expired = expired.clone().nth(SLICE_ENTITIES).map(|(hash, _)| *hash);
+        let next_live = hashes.get(SLICE_ENTITIES).copied();
+        let next = [next_live, next_expired].into_iter().flatten().min();
+
+        let mut keys: BTreeSet<_> = expired.cloned().collect();
+        for &hash in hashes {
+            for view in self.sink.own_views() {
+                keys.extend(context.shard.directory().keys_of(view.view, hash).into_iter().map(|key| (hash, key)));
+            }
+        }
+        if let Some(next) = next {
+            keys.retain(|(hash, _)| *hash < next);
+        }
+        ScanSlice { keys, next }
+    }
+
     /// Evaluates one slice. `hashes` are the next key hashes in ascending order, with one more than a slice if the scan
     /// continues.
     pub(super) fn scan(
@@ -37,15 +65,7 @@ impl SinkEvaluator {
         hashes: &[KeyHash],
         out: &mut RangeEvaluation,
     ) {
-        let expired = scan.expired.range((scan.from, Vec::new())..).take(SLICE_ENTITIES + 1);
-        // The hash at which the next slice starts, or `None` if this is the last one.
-        let next_expired = expired.clone().nth(SLICE_ENTITIES).map(|(hash, _)| hash);
-        let next = hashes.get(SLICE_ENTITIES).into_iter().chain(next_expired).min().copied();
-        let mut keys: BTreeSet<_> = expired.cloned().collect();
-        for (hash, view) in hashes.iter().flat_map(|hash| self.sink.own_views().map(move |view| (*hash, view))) {
-            keys.extend(context.shard.directory().keys_of(view.view, hash).into_iter().map(|key| (hash, key)));
-        }
-        keys.retain(|(hash, _)| next.is_none_or(|next| *hash < next));
+        let ScanSlice { keys, next } = self.next_slice(context, scan, hashes);
 
         let Some((Range { start, end }, interval)) = scan.interval.clone().zip(self.sink.interval) else {
             // A resend includes every entity, with its newest values.
@@ -69,15 +89,18 @@ impl SinkEvaluator {
         }
 
         // The interval stays `closing` until its last slice, and only then becomes `closed`.
-        let closing = next.map(|next| (end, next));
-        out.position.interval = Some(IntervalProgress { closed: if next.is_some() { start } else { end }, closing });
+        out.position.interval = Some(match next {
+            Some(next) => IntervalProgress { closed: start, closing: Some((end, next)) },
+            None => IntervalProgress { closed: end, closing: None },
+        });
 
         // For each view, the times from the start of its longest window at `at`, up to `until`.
         let windows = |at, until| {
             self.sink.own_views().map(|view| (view.view, self.window_start(view, at)..until)).collect::<Vec<_>>()
         };
-        // A cache destination has also received the values of events since the last interval.
+        // The events that were in the previous record. A cache has also received the values of all events since then.
         let before = windows(start, if self.sink.is_cache() { Timestamp::MAX } else { start });
+        // The events that are in this interval's record, and those that will be in a later one.
         let current = windows(end, end);
         let later = windows(end + interval.every, Timestamp::MAX);
 
@@ -89,6 +112,7 @@ impl SinkEvaluator {
             if is_active && !has_event(&later) {
                 out.expiring.push(entity.1.clone());
             }
+            // An inactive entity gets one last record, with empty windows.
             if is_active || has_event(&before) || scan.expired.contains(&entity) {
                 out.outcomes.push(self.entity_record(context, entity.1, end));
             }
@@ -127,6 +151,7 @@ fn start_of(view: &ViewPlan, result: usize, at: Timestamp) -> Timestamp {
     };
 
     // The tail is the window's old end, which moves in steps of `hop`. A lifetime window has none.
-    let tail = feature.window.tail();
-    tail.map_or(Timestamp::MIN, |tail| (at - feature.shift.reach(tail.span).max(Span::TICK)).floor(tail.hop))
+    let Some(tail) = feature.window.tail() else { return Timestamp::MIN };
+    let lookback = feature.shift.reach(tail.span).max(Span::TICK);
+    (at - lookback).floor(tail.hop)
 }

@@ -71,15 +71,11 @@ impl SinkEvaluator {
     #[must_use]
     pub fn lookup_time(&self, view: &SinkView, record: &SinkRecord) -> Timestamp {
         let has_table =
-            || self.plan.reads().stored_views(view.view).any(|view| self.plan.sources.has_table_log(view.source));
-        // Use the event's own time, except for intervals, their corrections and caches, which are not evaluated at the
-        // time of an event.
+            || self.plan.reads().stored_views(view.view).any(|stored| self.plan.sources.has_table_log(stored.source));
+        // Intervals, their corrections and caches are not evaluated at the time of an event.
+        let is_at_event = record.event.is_some() && !record.is_correction && !self.sink.is_cache();
         match record.values[self.sink.columns - 1] {
-            Value::Int(time)
-                if record.event.is_some() && !record.is_correction && !self.sink.is_cache() && has_table() =>
-            {
-                Timestamp(time as i64) + Span::TICK
-            }
+            Value::Int(event_time) if is_at_event && has_table() => Timestamp(event_time as i64) + Span::TICK,
             _ => record.at,
         }
     }
@@ -102,7 +98,9 @@ impl SinkEvaluator {
     }
 
     pub fn fill_slot(&self, record: &mut SinkRecord, slot: SlotIndex, reading: FeatureReading) {
-        if let Some(flag) = self.sink.inexact_input.filter(|_| reading.inexact_input) {
+        if reading.inexact_input
+            && let Some(flag) = self.sink.inexact_input
+        {
             record.values[flag] = Value::Bool(true);
         }
         record.values[slot] = Self::slot_value(reading.value);
@@ -169,16 +167,12 @@ impl SinkEvaluator {
         // supplies it.
         let columns = self.plan.reads().readable(read).request().iter().map(|declared| {
             let has_same_name = |other: &RequestValue| other.name == declared.name;
-            let slot = &self
-                .plan
-                .reads()
-                .readable(view.view)
-                .request()
-                .iter()
-                .position(has_same_name)
-                .and_then(|at| view.request[at]);
-            let typed =
-                |record: &SinkRecord| TypedRequestValue::read(&raw((*slot)?, &record.values[(*slot)?]), declared.kind);
+            let index_in_view = self.plan.reads().readable(view.view).request().iter().position(has_same_name);
+            let slot = index_in_view.and_then(|at| view.request[at]);
+            let typed = |record: &SinkRecord| {
+                let slot = slot?;
+                TypedRequestValue::read(&raw(slot, &record.values[slot]), declared.kind)
+            };
             records.iter().map(|record| typed(record).unwrap_or_default()).collect()
         });
         columns.collect()
@@ -190,7 +184,8 @@ impl SinkEvaluator {
         let mut conditions =
             self.sink.conditions.iter().zip(&self.conditions).filter(|(condition, _)| condition.stage == stage);
         let holds = conditions.all(|(condition, (filter, inputs))| {
-            // `must_hold` is false for the half of `becomes` that tests the previous values.
+            // A `becomes` condition is compiled into two: one must hold now, and one must not hold for the previous
+            // values.
             with_row(&self.sink, record, inputs, |row| filter.holds(row)) == condition.must_hold
         });
         holds && (stage != ConditionStage::Features || !self.is_unchanged(record))
@@ -200,12 +195,14 @@ impl SinkEvaluator {
     /// cache is written at every event: one that changes nothing at its own time may still change the newest values.
     fn is_unchanged(&self, record: &SinkRecord) -> bool {
         let compares = self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache();
+        let is_event_record = record.event.is_some() && !record.is_correction;
+        if !compares || !is_event_record {
+            return false;
+        }
+
         let pairs = self.sink.views.iter().flat_map(|view| view.current.slots.iter().zip(&view.previous.slots));
         // Compare only the slots that are sent.
         let mut listed = pairs.filter(|(now, _)| **now < self.sink.columns);
-        compares
-            && record.event.is_some()
-            && !record.is_correction
-            && listed.all(|(now, before)| record.values[*now] == record.values[*before])
+        listed.all(|(now, before)| record.values[*now] == record.values[*before])
     }
 }

@@ -2,8 +2,8 @@
 //! the records of a key in order, also across retries.
 //!
 //! An entry is a record or a *checkpoint*: the log positions that may be stored when all earlier records are delivered.
-//! A *grant* is this node's right to send for a range. `paced_until` is the time of the last batch, or up to which the
-//! rate limit is used.
+//! A *grant* is this node's right to send for a range. `paced_until` is the earliest time for the next batch. Without a
+//! rate limit, this is the time of the last batch.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkEvalu
 /// The maximum size of a Kafka or Redis batch, small enough to be acknowledged well within the lease.
 const BATCH_RECORDS: usize = 4096;
 const TRANSACTION_EVERY: Span = Span::millis(100);
-/// Requests of a batch per parallel HTTP request, so that one slow answer does not idle the others.
+/// An HTTP batch has this many times more requests than run in parallel, so that one slow answer does not idle the
+/// others.
 const HTTP_ROUNDS: usize = 4;
 /// How much unused time of a rate limit carries over.
 const BURST: Span = Span::millis(100);
@@ -52,6 +53,7 @@ impl SinkOutbox {
         }
         let Some(open) = self.batch.as_mut().filter(|open| open.ticket.is_none()) else { return };
 
+        // After a new erasure, remove the erased records from the batch.
         if open.last_erasure < evaluator.plan.erasures.last_index() {
             open.last_erasure = evaluator.plan.erasures.last_index();
             open.entries.retain(|entry| {
@@ -72,7 +74,8 @@ impl SinkOutbox {
         }
         // A transaction commits its positions, so the dead letters before them must be stored first.
         let awaits_store = sink.is_transactional() && open.dead_letters > self.dead_letters.stored;
-        if awaits_store || !self.retry.is_due(context.now) || self.paced_until > Some(context.now) {
+        let is_rate_limited = self.paced_until.is_some_and(|until| until > context.now);
+        if awaits_store || !self.retry.is_due(context.now) || is_rate_limited {
             return;
         }
 
@@ -95,7 +98,8 @@ impl SinkOutbox {
             SinkDestination::Http(http) if let Some(spacing) = spacing(http, context) => {
                 // Each request uses `spacing` of the rate limit, and up to `BURST` of idle time is credited.
                 let unused = self.paced_until.map_or(Span(0), |until| (context.now - until).min(BURST));
-                context.now + Span(spacing.0 * records.len().div_ceil(http.batch) as i64 - unused.0)
+                let requests = records.len().div_ceil(http.batch) as i64;
+                context.now + Span(spacing.0 * requests - unused.0)
             }
             _ => context.now,
         });
@@ -116,6 +120,7 @@ impl SinkOutbox {
             SinkDestination::Parquet { every, .. } if idle >= *every || is_urgent => usize::MAX,
             SinkDestination::Parquet { .. } => 0,
             SinkDestination::Http(http) => match spacing(http, context) {
+                // One request, plus those that the idle time has earned.
                 Some(spacing) => http.batch * (1 + (idle.min(BURST).0 / spacing.0) as usize),
                 None => http.batch * http.in_flight * HTTP_ROUNDS,
             },
@@ -124,13 +129,15 @@ impl SinkOutbox {
             SinkDestination::Kafka(_) | SinkDestination::Redis(_) => BATCH_RECORDS,
         };
 
+        // Stop before the first record over the limit. Checkpoints do not count, so they pass even with a limit of 0.
         let mut records = self.ready.iter().enumerate().filter(|(_, entry)| entry.record().is_some());
         let length = records.nth(records_max).map_or(self.ready.len(), |(at, _)| at);
         if !sink.is_transactional() {
             return length;
         }
 
-        // A transaction ends at a checkpoint, so that its positions cover exactly its records.
+        // A transaction ends at a checkpoint, so that its positions cover exactly its records. Use the last checkpoint
+        // within the limit, or else the first one beyond it.
         let is_checkpoint = |entry: &Entry| entry.checkpoint().is_some();
         let end =
             self.ready.range(..length).rposition(is_checkpoint).or_else(|| self.ready.iter().position(is_checkpoint));
@@ -150,8 +157,10 @@ impl SinkOutbox {
         reply: Result<Vec<DeliveryOutcome>, String>,
     ) -> bool {
         let Some(mut batch) = self.batch.take() else { return false };
-        let mut error = reply.as_ref().err().cloned();
-        let outcomes = reply.unwrap_or_default();
+        let (outcomes, mut error) = match reply {
+            Ok(outcomes) => (outcomes, None),
+            Err(why) => (Vec::new(), Some(why)),
+        };
         let is_aborted = sink.is_transactional() && outcomes.iter().any(Result::is_err);
         let mut outcomes = outcomes.into_iter();
 

@@ -30,6 +30,7 @@ const EVALUATION_ROWS: usize = 2048;
 /// The limit on concurrent log fetches, each of which needs its own consumer.
 const FETCHES_MAX: usize = 4;
 
+/// A read of one partition's log, for rows that are not in the buffer of recent frames.
 #[derive(Debug)]
 pub(super) enum LogFetch {
     Pending { ticket: SinkTicket, from: LogCursor, until: LogCursor },
@@ -74,7 +75,8 @@ impl SinkRunner {
         }
 
         let step = |(range, (position, triggers)): (RangeId, (_, Vec<_>))| {
-            (self.cursors[&range].grant, position, (!triggers.is_empty()).then_some(RangeWork::Events(triggers)))
+            let work = if triggers.is_empty() { None } else { Some(RangeWork::Events(triggers)) };
+            (self.cursors[&range].grant, position, work)
         };
         steps.into_iter().map(step).collect()
     }
@@ -98,6 +100,7 @@ impl SinkRunner {
         let fetched = if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) { &chunks[..] } else { &[] };
         let mut missing = None;
         let mut rows = 0;
+        // Each round advances the group with the lowest cursor by one chunk.
         while rows <= most_rows
             && let Some((at, mut group)) = groups.pop_first()
         {
@@ -118,10 +121,10 @@ impl SinkRunner {
             let (mut served, rest): (Vec<_>, Vec<_>) = group.into_iter().partition(|member| serves(chunk, member));
             served.sort_unstable();
             for (range, _) in &served {
-                let step = steps
+                let (position, _) = steps
                     .entry(*range)
                     .or_insert_with(|| (SinkPosition::clone(&self.cursors[range].position), Vec::new()));
-                step.0.cursors.insert(partition, chunk.end);
+                position.cursors.insert(partition, chunk.end);
             }
 
             // A chunk counts as a row, so that empty chunks also end the loop.
@@ -142,6 +145,7 @@ impl SinkRunner {
                 }
             }
 
+            // The served ranges join the group at the chunk's end, and the rest look for another chunk.
             groups.insert(at, rest);
             groups.entry(chunk.end).or_default().extend(served);
         }
@@ -157,21 +161,31 @@ impl SinkRunner {
     }
 
     /// One item for each record that a row triggers: `None` for the record of the event itself, and `Some(end)` for a
-    /// correction of the event's interval, if that interval was already sent (trace S10).
+    /// correction of the event's interval, if that interval was already sent (trace S10 in
+    /// docs/internals/protocols.md).
     fn records_of(&self, range: RangeId, row: &TriggerRow) -> impl Iterator<Item = Option<Timestamp>> {
         let sink = self.sink();
-        let cursor = &self.cursors[&range];
-        let corrected = sink.interval.zip(cursor.position.interval).and_then(|(interval, progress)| {
-            let end = row.head.ts.floor(interval.every) + interval.every;
-            // An interval that is still `closing` has been sent for the key hashes below `next`.
-            let is_sent =
-                end <= progress.closed || progress.closing.is_some_and(|(at, next)| end <= at && row.head.hash < next);
-            (is_sent && !(enabled(Mutation::S10NoCorrection) && end <= cursor.inherited)).then_some(Some(end))
-        });
-
         let of_event = (sink.trigger != SinkTrigger::Interval).then_some(None);
+        let correction = self.corrected_interval(range, row).map(Some);
         // A cache (Redis) always gets the newest values, so one record is enough.
-        of_event.into_iter().chain(corrected).take(if sink.is_cache() { 1 } else { 2 })
+        let records_max = if sink.is_cache() { 1 } else { 2 };
+        of_event.into_iter().chain(correction).take(records_max)
+    }
+
+    /// The end of the row's interval, if the entity's record for that interval was already sent.
+    fn corrected_interval(&self, range: RangeId, row: &TriggerRow) -> Option<Timestamp> {
+        let cursor = &self.cursors[&range];
+        let every = self.sink().interval?.every;
+        let progress = cursor.position.interval?;
+        let end = row.head.ts.floor(every) + every;
+
+        // An interval that is still `closing` has been sent for the key hashes below `next_hash`.
+        let is_sent = end <= progress.closed
+            || progress.closing.is_some_and(|(closing_end, next_hash)| end <= closing_end && row.head.hash < next_hash);
+        if !is_sent || (enabled(Mutation::S10NoCorrection) && end <= cursor.inherited) {
+            return None;
+        }
+        Some(end)
     }
 
     pub(in crate::sinks) fn on_fetched(
@@ -190,7 +204,7 @@ impl SinkRunner {
                 Ok(chunks) => chunks.iter().map(|chunk| TriggerChunk::new(history, partition, chunk, None)).collect(),
                 Err(earliest) => {
                     // Whether later records are late depends on the deleted ones, so skip all the way to `until`, which
-                    // the ranges have applied (trace S13).
+                    // the ranges have applied (trace S13 in docs/internals/protocols.md).
                     let explanation =
                         format!("the topic no longer has the offsets before {earliest}; raise its retention");
                     let content = DeadLetterContent::Events(partition, from.next..until.next);

@@ -34,28 +34,21 @@ impl SinkRunner {
                 None,
             ));
         }
-
-        if steps.is_empty() {
-            // A range can be scanned only when its state has reached the sink's position.
-            let has_caught_up = |cursor: &&RangeCursor| {
-                let mut cursors = cursor.position.cursors.iter().filter(|(_, at)| at.max > Timestamp::MIN);
-                cursors.all(|(partition, at)| at.next <= context.feed.applied(cursor.grant.range, *partition).next)
-            };
-            let cursors = self
-                .cursors
-                .values()
-                .filter(|cursor| self.sink().interval.is_some() || cursor.position.resend.is_some());
-            steps.extend(
-                cursors
-                    .filter(has_caught_up)
-                    .filter_map(|cursor| self.close(cursor, context.feed).or_else(|| resend(cursor))),
-            );
-
-            // Take all steps that need no scan, and the scans of the oldest intervals.
-            steps
-                .sort_by_key(|(_, position, work)| (work.is_some(), position.interval.map(|progress| progress.closed)));
-            steps.truncate(steps.partition_point(|(_, _, work)| work.is_none()) + SCANS_MAX);
+        if !steps.is_empty() {
+            return steps;
         }
+
+        for cursor in self.cursors.values() {
+            let needs_scans = self.sink().interval.is_some() || cursor.position.resend.is_some();
+            if needs_scans && has_caught_up(cursor, context.feed) {
+                steps.extend(self.close(cursor, context.feed).or_else(|| resend(cursor)));
+            }
+        }
+
+        // Take all steps that need no scan, and the scans of the oldest intervals.
+        steps.sort_by_key(|(_, position, work)| (work.is_some(), position.interval.map(|progress| progress.closed)));
+        let without_scan = steps.partition_point(|(_, _, work)| work.is_none());
+        steps.truncate(without_scan + SCANS_MAX);
         steps
     }
 
@@ -77,18 +70,18 @@ impl SinkRunner {
         let (end, from) = match closing {
             Some(closing) => closing,
             None => {
-                let next = closed.floor(every) + every;
+                let next_end = closed.floor(every) + every;
                 let passed = self.passed(cursor, feed)? - wait;
-                if passed < next {
+                if passed < next_end {
                     return None;
                 }
-                let last = passed.floor(every);
+                let last_due_end = passed.floor(every);
                 // If all windows are empty, no entity has a record, and all due intervals close without a scan.
                 if sink.own_views().all(|view| newest < self.evaluator.window_start(view, closed)) {
-                    return step(last, None, None);
+                    return step(last_due_end, None, None);
                 }
                 // A cache (Redis) needs only the newest values, so it skips to the last due interval.
-                (if sink.is_cache() { last } else { next }, KeyHash(0))
+                (if sink.is_cache() { last_due_end } else { next_end }, KeyHash(0))
             }
         };
         let scan = EntityScan { from, interval: Some(closed..end), expired: Arc::clone(&cursor.expired) };
@@ -99,9 +92,13 @@ impl SinkRunner {
     /// there is an event.
     fn first_time(&self, newest: Timestamp, feed: &SinkFeed) -> Option<Timestamp> {
         let sink = self.sink();
+        // The time of the oldest batch of rows that this node has applied.
         let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map_or(newest, |(oldest, _)| oldest);
-        let activated = sink.start.max_event_time(sink.source).filter(|time| *time > Timestamp::MIN);
-        let first = activated.or((newest > Timestamp::MIN).then(|| oldest - Span(sink.slack.0 / 2)))?;
+        let first = match sink.start.max_event_time(sink.source) {
+            Some(activated) if activated > Timestamp::MIN => activated,
+            _ if newest > Timestamp::MIN => oldest - Span(sink.slack.0 / 2),
+            _ => return None,
+        };
         // Values cannot be computed for times more than `slack` before the newest event.
         Some(first.max(newest - sink.slack))
     }
@@ -110,15 +107,28 @@ impl SinkRunner {
     fn passed(&self, cursor: &RangeCursor, feed: &SinkFeed) -> Option<Timestamp> {
         let times = feed.of_source(self.sink().source).filter(|(_, log)| !log.is_halted).map(|(partition, log)| {
             let at = cursor_in(&cursor.position, partition, feed);
-            // Rows that wait for this sink count too. Estimate their start from their newest time and their greatest
-            // span.
-            let held = feed.held_at(partition, at.next).map(|time| time - chunk_span(self.sink().slack));
-            held.into_iter().chain((at.next >= log.end).then_some(log.sampled_at)).fold(at.max, Timestamp::max)
+            let mut passed = at.max;
+            // A batch of rows that waits for this sink counts too. Estimate the batch's start from its newest time and
+            // the most event time that a batch may cover.
+            if let Some(held) = feed.held_at(partition, at.next) {
+                passed = passed.max(held - chunk_span(self.sink().slack));
+            }
+            if at.next >= log.end {
+                passed = passed.max(log.sampled_at);
+            }
+            passed
         });
         times.min()
     }
 }
 
+/// Whether the range's state has reached the sink's position, which a scan requires.
+fn has_caught_up(cursor: &RangeCursor, feed: &SinkFeed) -> bool {
+    let mut with_events = cursor.position.cursors.iter().filter(|(_, at)| at.max > Timestamp::MIN);
+    with_events.all(|(partition, at)| at.next <= feed.applied(cursor.grant.range, *partition).next)
+}
+
+/// The next slice of the range's resend, if one is running.
 fn resend(cursor: &RangeCursor) -> Option<PlannedStep> {
     let scan = EntityScan { from: cursor.position.resend?, interval: None, expired: Arc::default() };
     Some((cursor.grant, SinkPosition::clone(&cursor.position), Some(RangeWork::Scan(scan))))

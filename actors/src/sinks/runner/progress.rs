@@ -29,8 +29,8 @@ const RELOAD_EVERY: Span = Span::seconds(2);
 impl SinkRunner {
     /// Returns how far the sink has evaluated, if frames must wait for it.
     ///
-    /// A node that recovers may come to own any of its replicas, so it keeps all of them within reach of their stored
-    /// positions. The nodes of a cluster thus pass through a backlog together. With `behind: pause` that always holds.
+    /// Normally, only the ranges that this node sends for are paced. A recovering node paces all its replicas by their
+    /// stored positions, because it may come to own any of them. A sink with `behind: pause` always paces all replicas.
     pub(super) fn pace(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
         self.holds_ingest = false;
         // A sink that reads a source derived from its own must not delay ingest, because that source waits for it.
@@ -38,7 +38,11 @@ impl SinkRunner {
             return None;
         }
         // A cache (Redis) gets the newest values, which are always within reach.
-        let pace = context.feed.sources.get(&self.sink().source).filter(|_| !self.sink().is_cache())?;
+        if self.sink().is_cache() {
+            return None;
+        }
+
+        let pace = context.feed.sources.get(&self.sink().source)?;
         // No credit is spent while the node starts.
         let elapsed = if context.is_starting { Span(0) } else { context.elapsed };
         // When the stored positions were last read, if ever.
@@ -77,17 +81,20 @@ impl SinkRunner {
         let known = self.grants.values().filter(|grant| loaded_from > Some(grant.since)).map(|grant| grant.range);
         let evaluated = self.evaluated(self.positions(known, context.positions), context.feed);
         let limit = context.feed.time_limit(&evaluated, context.wall);
-        let paces = self.own_credit.update(elapsed, limit, pace, evaluated.slack);
-        self.holds_ingest = paces && pace.waits_for(limit);
-        paces.then_some(evaluated)
+        let has_credit = self.own_credit.update(elapsed, limit, pace, evaluated.slack);
+        self.holds_ingest = has_credit && pace.waits_for(limit);
+        has_credit.then_some(evaluated)
     }
 
-    /// The oldest positions that ranges may continue from. After a failed transaction that is the committed one.
+    /// The oldest positions that ranges may continue from. A transactional sink uses the committed positions, to which
+    /// it returns after a failed transaction.
     fn positions(&self, ranges: impl Iterator<Item = RangeId>, store: &mut PositionStore) -> Vec<Arc<SinkPosition>> {
         let table = store.table(self.sink());
-        let cursor = |range| self.cursors.get(&range).filter(|_| !self.sink().is_transactional());
-        let evaluated = |range| Some(Arc::clone(&cursor(range)?.position));
-        ranges.map(|range| evaluated(range).unwrap_or_else(|| position_of(self.sink(), table, range))).collect()
+        let position = |range: RangeId| match self.cursors.get(&range) {
+            Some(cursor) if !self.sink().is_transactional() => Arc::clone(&cursor.position),
+            _ => position_of(self.sink(), table, range),
+        };
+        ranges.map(position).collect()
     }
 
     /// Combines positions for pacing. A position with held frames before it is *unreached*: the range's state must get
@@ -95,6 +102,7 @@ impl SinkRunner {
     fn evaluated(&self, mut positions: Vec<Arc<SinkPosition>>, feed: &SinkFeed) -> EvaluatedUpTo {
         positions.dedup_by(|one, other| Arc::ptr_eq(one, other));
         let all = self.least_of(&positions, feed);
+        // Remove the unreached positions, so that `positions` has only the others.
         let earliest = positions
             .extract_if(.., |position| feed.held_before(position).is_some())
             .min_by_key(|position| position.cursors.values().map(|cursor| cursor.max).max());
@@ -121,19 +129,23 @@ impl SinkRunner {
     /// wait for.
     pub(super) fn is_overtaken(&self, range: RangeId, position: &SinkPosition, feed: &SinkFeed) -> bool {
         let sink = self.sink();
-        let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map(|(oldest, _)| oldest);
-        // The event time of the position, or that of the first applied frames if the position has no event yet.
-        let reached = position.cursors.values().map(|at| at.max).max().filter(|max| *max > Timestamp::MIN).or(oldest);
+        let position_time = match position.cursors.values().map(|at| at.max).max() {
+            Some(time) if time > Timestamp::MIN => Some(time),
+            // The position has no event yet, so use the time of the oldest applied frame.
+            _ => feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map(|(oldest, _)| oldest),
+        };
 
         // After a pause of the topic, the very next events are far ahead of the position, so measure from them instead.
         let pending = position
             .cursors
             .iter()
             .filter_map(|(id, at)| feed.chunks_after(*id, at.next).next().filter(|chunk| chunk.from <= at.next));
-        let reached = reached.max(pending.map(|chunk| chunk.end.max).min());
-        reached.is_some_and(|reached| feed.applied_time(range, sink.source) - reached > sink.slack)
+        let pending_time = pending.map(|chunk| chunk.end.max).min();
+        let Some(reached) = position_time.max(pending_time) else { return false };
+        feed.applied_time(range, sink.source) - reached > sink.slack
     }
 
+    /// For each partition, the lowest cursor among `positions`.
     fn lowest(&self, positions: &[Arc<SinkPosition>], feed: &SinkFeed) -> BTreeMap<PartitionId, LogCursor> {
         let lowest = |(partition, _)| {
             Some((partition, positions.iter().map(|position| cursor_in(position, partition, feed)).min()?))

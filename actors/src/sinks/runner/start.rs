@@ -1,8 +1,8 @@
 //! Starts a sink's ranges at their stored positions: after a claim, a transfer, a restart of the shard, or a
 //! transaction with an unknown outcome. A *grant* is an uninterrupted period in which the node may send for a range.
 //!
-//! With transactions, the previous writer of a range is fenced first (PROTOCOLS S5). A node records itself as the
-//! writer before it sends, so its successor finds it.
+//! With transactions, the previous writer of a range is fenced first (S5 in docs/internals/protocols.md). A node
+//! records itself as the writer before it sends, so its successor finds it.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -22,7 +22,8 @@ use crate::sinks::pacing::PacingCredit;
 use crate::sinks::position_store::PositionStore;
 use crate::sinks::{RangeGrant, SinkCommand, SinkTicket};
 
-/// The time that the previous owner gets to finish its requests and to store its position (trace S5).
+/// The time that the previous owner gets to finish its requests and to store its position (trace S5 in
+/// docs/internals/protocols.md).
 const HANDOVER_WAIT: Span = Span::millis(500);
 
 /// The state of the transactional producer. The grants are those that start when it is open.
@@ -67,8 +68,9 @@ impl SinkRunner {
     /// Starts the granted ranges whose positions were loaded after the handover wait. Returns whether records may be
     /// sent.
     pub(super) fn start_ranges(&mut self, context: &mut TickContext<'_>) -> bool {
+        // When the last complete read of the stored positions began.
         let loaded_from = context.positions.loaded_from;
-        let is_loaded = |grant: &RangeGrant| loaded_from >= Some(grant.since + HANDOVER_WAIT);
+        let is_loaded = |grant: &RangeGrant| loaded_from.is_some_and(|began| began >= grant.since + HANDOVER_WAIT);
         let waiting = self.grants.values().filter(|grant| !self.cursors.contains_key(&grant.range));
         let (loaded, not_loaded): (Vec<RangeGrant>, Vec<_>) = waiting.copied().partition(is_loaded);
         context.positions.needs_load |= not_loaded.iter().any(|grant| grant.since + HANDOVER_WAIT <= context.now);
@@ -78,17 +80,16 @@ impl SinkRunner {
             return true;
         }
 
+        let awaits_positions = loaded.is_empty() && !not_loaded.is_empty();
         match &mut self.session {
             // New ranges need a new session, which fences their previous writers.
             ProducerSession::Open(since) if !loaded.is_empty() && context.now - *since >= HANDOVER_WAIT => {
                 self.restart()
             }
-            // Open a session, unless all waiting ranges still lack their positions.
-            ProducerSession::Closed
-                if self.outbox.retry.is_due(context.now) && (not_loaded.is_empty() || !loaded.is_empty()) =>
-            {
+            ProducerSession::Closed if self.outbox.retry.is_due(context.now) && !awaits_positions => {
                 let table = context.positions.table(&self.evaluator.sink);
-                let writers = loaded.iter().filter_map(|grant| Some(table.get(grant.range)?.0.writer));
+                let writers =
+                    loaded.iter().filter_map(|grant| table.get(grant.range)).map(|(version, _)| version.writer);
                 let fence =
                     writers.filter(|writer| *writer != context.me && !enabled(Mutation::S16NoFencing)).collect();
                 let ticket = context.tickets.next_id();
@@ -96,8 +97,8 @@ impl SinkRunner {
                 self.session = ProducerSession::Opening(ticket, loaded);
             }
             ProducerSession::Registering(changes, grants) if *changes <= context.positions.stored => {
-                let grants: Vec<_> = grants.drain(..).filter(|grant| loaded.contains(grant)).collect();
-                self.begin(&grants, context);
+                let still_granted: Vec<_> = grants.drain(..).filter(|grant| loaded.contains(grant)).collect();
+                self.begin(&still_granted, context);
                 self.session = ProducerSession::Open(context.now);
             }
             _ => {}

@@ -40,6 +40,7 @@ impl TrainingHistory {
         let mut accepted = AcceptedDrafts::default();
         let mut rows = batch.rows.iter();
         let mut next_row = 0;
+        // The first record of the batch that has not been added yet.
         let mut next_item = 0;
         for record in &batch.records {
             // Decode the records before this draft, including a previous draft that was not usable.
@@ -83,11 +84,12 @@ impl TrainingHistory {
         }
 
         let decoder = &partition.decoder;
-        // The decoder tracks the fields that no record has had yet. A draft does not list its fields, so it is usable
-        // only if the whole batch lacks these too.
-        let stays_unseen = |slot| batch.unseen.get(&id).is_some_and(|unseen| unseen.contains(slot));
         let offset = if origin.has_offset { record.offset } else { decoder.position().next };
         let Ok(applied_at) = partition.check(offset, origin.applied_at, self.needs_applied_at) else { return false };
+
+        // The decoder tracks the declared fields that no record has had yet. A draft does not list its fields, so it is
+        // usable only if no record of the batch has one of these.
+        let stays_unseen = |slot| batch.unseen.get(&id).is_some_and(|unseen| unseen.contains(slot));
         if !decoder.unseen_slots().iter().all(stays_unseen) {
             return false;
         }

@@ -1,5 +1,9 @@
 //! Handles sources with `row_key` in a training set. A change retracts the old version of a row and adds the new one,
-//! and this file decides from when both are visible (PROTOCOLS U R7).
+//! and this file decides from when both are visible (docs/internals/protocols.md, section U, rule R7).
+//!
+//! The mode *as known* reproduces what was served, so a change is visible from `applied_at`, when the cluster applied
+//! it. The mode *as happened* uses the time of the change itself. The *first load* is the cluster's initial copy of all
+//! rows, which ends at the offset `first_load_end`, if that is known.
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::time::Timestamp;
@@ -9,8 +13,7 @@ use crate::tables::TimedRows;
 use crate::training::TrainingMode;
 
 impl TrainingHistory {
-    /// Retains the rows of the record that was decoded last. In the mode as happened, they are visible from the time of
-    /// the change instead of from `applied_at`.
+    /// Stores the rows of the record that was decoded last.
     pub(super) fn retain_change(&mut self, id: PartitionId, offset: Offset, applied_at: Timestamp) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         partition.open.clear();
@@ -18,16 +21,18 @@ impl TrainingHistory {
         let source = partition.decoder.source_plan();
 
         // A record from the cluster's own history includes its retractions. For other input, they are computed here.
-        let TimedRows { since, rows } = match source.past.first_load_end.filter(|_| changed.is_linked) {
-            Some(_) => TimedRows { since: changed.since, rows: chunk.rows },
-            None => self.current_rows.entry(id.source()).or_default().replace(changed, offset, &chunk.rows),
+        let has_retractions = source.past.first_load_end.is_some() && changed.is_linked;
+        let TimedRows { since: changed_at, rows } = if has_retractions {
+            TimedRows { since: changed.since, rows: chunk.rows }
+        } else {
+            self.current_rows.entry(id.source()).or_default().replace(changed, offset, &chunk.rows)
         };
 
-        let visible_from = match source.past.first_load_end.filter(|_| self.known == TrainingMode::AsKnown) {
-            None => since,
-            // No read can have seen only a part of the first load.
-            Some(end) if offset < end => applied_at.min(source.past.versions_from),
-            Some(_) => applied_at,
+        let visible_from = match (self.known, source.past.first_load_end) {
+            (TrainingMode::AsHappened, _) | (TrainingMode::AsKnown, None) => changed_at,
+            // No read can have seen only a part of the first load, so all of it is visible by `versions_from`.
+            (TrainingMode::AsKnown, Some(end)) if offset < end => applied_at.min(source.past.versions_from),
+            (TrainingMode::AsKnown, Some(_)) => applied_at,
         };
 
         for row in rows.iter() {

@@ -1,4 +1,4 @@
-//! Protocol A: the replication feed, with its subscriptions, generations and frames.
+//! The replication feed, which distributes decoded rows among nodes (`docs/internals/protocols.md`, section A).
 //!
 //! One node, the *log reader*, decodes a partition and sends the rows to the nodes with replicas, the *receivers*. A
 //! receiver subscribes for a set of key ranges, under a unique id called a *generation*. A *frame* holds all rows of an
@@ -10,10 +10,15 @@
 //!                            <-- Subscribe, Unsubscribe, Nack, Ack ---
 //! ```
 //!
-//! Invariant: the state of a range at next offset `v` holds exactly the rows of `[start, v)` of the log. The receiver
-//! enforces it: a range advances only by a frame that carries the generation of its set, begins at `v`, has the same
-//! preceding maximum event time, and was decoded under the index in force. Loss, duplication, reordering, restarts and
-//! zombie processes cause delay but never lose a row.
+//! Invariant: a range whose next offset is `v` holds exactly the rows of the log from its start up to `v`. To enforce
+//! this, the receiver applies a frame to a range only if the frame:
+//!
+//! - carries the generation under which the range is subscribed,
+//! - begins at `v`,
+//! - agrees with the range on the maximum event time before `v`, and
+//! - was decoded under the definitions in force.
+//!
+//! Message loss, duplication, reordering, restarts and zombie processes therefore cause delay, but never lose a row.
 //!
 //! `now` is the node's monotonic clock; only differences matter. Effects are pushed to `out` and must be executed in
 //! order. The [`FeedSender`] does not depend on range ownership.

@@ -1,5 +1,5 @@
-//! The activation barrier (PROTOCOLS B2): stops all log readers of a node between two iterations of their loops, and
-//! collects their offsets. A stopped reader does not call its feeds.
+//! The activation barrier stops all log readers of a node between two iterations of their loops, and collects their
+//! offsets (`docs/internals/protocols.md`, section B, rule R2). A stopped reader does not call its feeds.
 //!
 //! New definitions take effect at the same offsets on all nodes. The barrier keeps the readers from passing these
 //! offsets while the cluster agrees on them.
@@ -19,6 +19,7 @@ pub struct BarrierSlot(u64);
 pub struct ActivationBarrier {
     /// `Some` while the barrier is closed. The value, the last reader to join before that, matters only to a mutation.
     closed_after: Option<BarrierSlot>,
+    /// The reader that joined last.
     last: BarrierSlot,
     /// Per reader, while it is stopped: the next offsets after everything that it has read or applied.
     readers: BTreeMap<BarrierSlot, Option<ActivationPoint>>,
@@ -48,15 +49,17 @@ impl ActivationBarrier {
 
     /// Whether the reader must skip this iteration. If so, `reached` is recorded.
     pub fn stops(&mut self, reader: BarrierSlot, reached: impl FnOnce() -> ActivationPoint) -> bool {
-        // A closed barrier stops every reader, including one that joined later.
-        let stops = self.closed_after.is_some_and(|last| reader <= last || !enabled(Mutation::B6NewPartition));
-        if stops {
-            self.readers.entry(reader).or_default().get_or_insert_with(reached);
+        let Some(last_before_closing) = self.closed_after else { return false };
+        // The deliberate bug lets a reader pass if it joined after the barrier closed.
+        if reader > last_before_closing && enabled(Mutation::B6NewPartition) {
+            return false;
         }
-        stops
+
+        self.readers.entry(reader).or_default().get_or_insert_with(reached);
+        true
     }
 
-    /// The highest next offsets of any reader; `None` until all have stopped.
+    /// The highest next offsets of any reader; `None` until the barrier is closed and all readers have stopped.
     #[must_use]
     pub fn reached(&self) -> Option<ActivationPoint> {
         self.closed_after?;

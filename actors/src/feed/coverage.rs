@@ -17,10 +17,11 @@ impl HashCoverage {
     pub fn of(ranges: impl IntoIterator<Item = RangeId>) -> Self {
         let mut intervals: Vec<(u64, u64)> = Vec::new();
         for range in ranges {
+            let start = range.prefix;
             let end = range.last();
             match intervals.last_mut() {
-                Some(last) if range.prefix <= last.1.saturating_add(1) => last.1 = last.1.max(end),
-                _ => intervals.push((range.prefix, end)),
+                Some((_, last_end)) if start <= last_end.saturating_add(1) => *last_end = end.max(*last_end),
+                _ => intervals.push((start, end)),
             }
         }
         Self { intervals }

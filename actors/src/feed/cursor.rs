@@ -1,7 +1,7 @@
 //! Tracks a consumer's position in one partition, and detects whether the log has changed under the consumer.
 //!
-//! A log can lose its end and be refilled, so an offset alone proves nothing. Every new fetch therefore starts at the
-//! last delivered record, and a new consumer at the last record of its position (PROTOCOLS A6).
+//! A log can lose its end and be refilled, so an offset alone proves nothing. Every new fetch therefore reads the last
+//! known record again, and checks that the record is unchanged (`docs/internals/protocols.md`, section A, rule R6).
 //!
 //! A *fingerprint* summarizes a record, so that a different record at the same offset is noticed. `Mutation` branches
 //! are deliberate bugs that only tests enable.
@@ -13,14 +13,18 @@ use featuregrid_protocol::position::RecordFingerprint;
 /// How a log differs from the one that was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogChange {
+    /// Retention has deleted the next record. The log now begins at `earliest`.
     Expired { earliest: Offset },
+    /// The log ends at `end`, before records that were already read.
     Truncated { end: Offset },
+    /// The record at `offset` is not the one that was read.
     Replaced { offset: Offset },
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionCursor {
     next: Offset,
+    /// The last record before `next`, if it is known.
     last: Option<RecordFingerprint>,
     start: StartCheck,
 }
@@ -39,14 +43,19 @@ impl PartitionCursor {
     /// `last` is the last record before `next`, if it is known.
     #[must_use]
     pub fn at(next: Offset, last: Option<RecordFingerprint>) -> Self {
-        let last = last.filter(|_| !enabled(Mutation::A7StartsUnchecked));
-        Self { next, last, start: last.map_or(StartCheck::Ended, |_| StartCheck::Pending) }
+        let last = if enabled(Mutation::A7StartsUnchecked) { None } else { last };
+        let start = if last.is_some() { StartCheck::Pending } else { StartCheck::Ended };
+        Self { next, last, start }
     }
 
     /// Whether the cursor is at this position, so that a reader there can reuse it.
     #[must_use]
     pub fn is_at(&self, next: Offset, last: Option<RecordFingerprint>) -> bool {
-        self.next == next && last.is_none_or(|last| self.last.is_some_and(|delivered| delivered.matches(last)))
+        if self.next != next {
+            return false;
+        }
+        let Some(expected) = last else { return true };
+        self.last.is_some_and(|delivered| delivered.matches(expected))
     }
 
     /// Returns true a single time if the starting position could not be verified, because its last record is gone.
@@ -95,7 +104,8 @@ impl PartitionCursor {
         self.last = Some(last);
     }
 
-    /// Checks a record before `next`. The last record may be missing, because compaction removes records.
+    /// Checks a record before `next` that a new fetch has returned. Any record at or after the offset of `last` must be
+    /// `last` itself. The fetch may also skip `last`, because compaction removes records.
     pub fn check_repeated(&mut self, found: RecordFingerprint) -> Result<(), LogChange> {
         match self.last {
             Some(last) if found.matches(last) => self.start = StartCheck::Ended,

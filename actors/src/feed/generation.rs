@@ -1,11 +1,11 @@
-//! Allocates generations, the ids of subscribed range sets.
+//! Allocates *generations*: the unique ids under which a node subscribes to the rows of a set of key ranges.
 
 use featuregrid_protocol::ids::{Generation, Incarnation};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Mutation;
 
-/// A counter within one incarnation of the receiver. The incarnation is part of the id and is persisted before use, so
-/// a generation is never reused for another set.
+/// A counter within one *incarnation* (one run of the node's process). The incarnation is part of the id and is
+/// persisted before use, so a generation is never reused, even after a restart.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GenerationAllocator {
     incarnation: Incarnation,
@@ -20,6 +20,7 @@ impl GenerationAllocator {
     pub(super) fn allocate(&mut self) -> Generation {
         self.counter += 1;
         let mut incarnation = self.incarnation;
+        // A deliberate bug that only tests enable.
         if mutations::enabled(Mutation::A1GenerationRestarts) {
             incarnation.boot = 0;
         }

@@ -1,4 +1,5 @@
-//! Bundles the feed messages of one thread by node, and paces the reading of the log (PROTOCOLS A8).
+//! Bundles the feed messages of one thread by node, and paces the reading of the log (`docs/internals/protocols.md`,
+//! section A, rule R8).
 //!
 //! A message between nodes costs as much as dozens of rows, and every decoded batch of records (a chunk) causes one
 //! message (a frame) for every subscriber. Short pauses between reads make the batches larger and fewer.
@@ -43,9 +44,36 @@ struct PendingMessages {
     others: Vec<FeedMessage>,
 }
 
+impl PendingMessages {
+    /// Whether a message is a frame that covers offsets, unlike a keepalive.
+    fn has_data_frame(&self) -> bool {
+        self.others.iter().filter_map(FeedMessage::chunk).any(|chunk| chunk.from < chunk.to)
+    }
+
+    /// Appends the messages to `bundles`, acknowledgements first, and starts a new bundle whenever one is full.
+    fn pack(self, to: NodeId, bundles: &mut Vec<FeedBundle>) {
+        let mut messages: Vec<_> =
+            self.acks.iter().map(|ack| FeedMessage::ToReader(ToReader::Ack(ack.latest))).collect();
+        let mut bytes = 0;
+        for message in self.others {
+            let added = message.chunk().map_or(0, |chunk| chunk.rows.bytes());
+            // The first rows of a bundle are accepted whatever their size.
+            let exceeds_size = bytes > 0 && bytes + added > BUNDLE_BYTES;
+            if exceeds_size || messages.len() >= BUNDLE_MESSAGES {
+                bundles.push(FeedBundle { to, messages: std::mem::take(&mut messages) });
+                bytes = 0;
+            }
+            bytes += added;
+            messages.push(message);
+        }
+        bundles.push(FeedBundle { to, messages });
+    }
+}
+
 #[derive(Debug)]
 pub struct FeedOutbox {
     pending: BTreeMap<NodeId, PendingMessages>,
+    /// The earliest time for the next read of the log.
     next_read: Timestamp,
 }
 
@@ -91,23 +119,9 @@ impl FeedOutbox {
     fn take(&mut self, now: Timestamp, is_due: impl Fn(&PendingMessages) -> bool) -> Vec<FeedBundle> {
         let mut bundles = Vec::new();
         let mut fed_nodes = 0;
-        for (to, PendingMessages { acks, others }) in self.pending.extract_if(.., |_, pending| is_due(pending)) {
-            // A frame that covers no offsets is only a keepalive, and causes no pause.
-            fed_nodes += i64::from(others.iter().filter_map(FeedMessage::chunk).any(|chunk| chunk.from < chunk.to));
-
-            let mut messages: Vec<_> =
-                acks.iter().map(|ack| FeedMessage::ToReader(ToReader::Ack(ack.latest))).collect();
-            let mut bytes = 0;
-            for message in others {
-                let added = message.chunk().map_or(0, |chunk| chunk.rows.bytes());
-                if (bytes > 0 && bytes + added > BUNDLE_BYTES) || messages.len() >= BUNDLE_MESSAGES {
-                    bundles.push(FeedBundle { to, messages: std::mem::take(&mut messages) });
-                    bytes = 0;
-                }
-                bytes += added;
-                messages.push(message);
-            }
-            bundles.push(FeedBundle { to, messages });
+        for (to, due) in self.pending.extract_if(.., |_, pending| is_due(pending)) {
+            fed_nodes += i64::from(due.has_data_frame());
+            due.pack(to, &mut bundles);
         }
 
         if fed_nodes > 0 {

@@ -70,8 +70,10 @@ struct LocalReader {
 }
 
 pub struct PartitionFeed {
+    /// This run of the node's process.
     me: Incarnation,
     origin: FeedOrigin,
+    /// The versions of the definitions, with the offsets at which each takes effect.
     pub history: Arc<ActivationHistory>,
     local_reader: Option<LocalReader>,
     receiver: FeedReceiver,
@@ -79,6 +81,7 @@ pub struct PartitionFeed {
     /// This node is switching to reading the partition itself. A consumer takes a while to start, so the remote
     /// subscription stays until the first local chunk.
     is_switching_to_local: bool,
+    /// The sender's effects that are not performed yet. `from_receiver` is the same for the receiver.
     from_sender: VecDeque<SenderEffect>,
     from_receiver: VecDeque<ReceiverEffect>,
 }
@@ -244,17 +247,19 @@ impl PartitionFeed {
         };
         let wanted = self.selection.tick(input);
 
+        let is_taking_over = wanted == self.me.node && current_reader != wanted;
         self.is_switching_to_local = false;
-        if wanted == self.me.node && input.current != wanted {
+        if is_taking_over {
             let is_ready = self.prepare_local_reader(end, actions);
             self.is_switching_to_local = !is_ready;
         }
-        self.subscribe_to(now, if self.is_switching_to_local { input.current } else { wanted }, actions);
+        let reader = if self.is_switching_to_local { current_reader } else { wanted };
+        self.subscribe_to(now, reader, actions);
         self.with_receiver(now, actions, |receiver, out| receiver.on_tick(now, end, out));
 
-        if !self.is_switching_to_local
-            && self.local_reader.as_ref().is_some_and(|local_reader| local_reader.sender.subscriptions() == 0)
-        {
+        // Stop a local reader without subscribers, unless this node is about to subscribe.
+        let is_unused = self.local_reader.as_ref().is_some_and(|local_reader| local_reader.sender.subscriptions() == 0);
+        if is_unused && !self.is_switching_to_local {
             self.local_reader = None;
             actions.push(FeedAction::StopReading);
         }
@@ -397,9 +402,11 @@ impl PartitionFeed {
 
     /// Handles a message from a receiver. Any subscription makes this node start reading the partition.
     fn on_to_reader(&mut self, now: Timestamp, message: ToReader, actions: &mut Vec<FeedAction>) {
-        if let (None, ToReader::Subscribe(subscribe)) = (&self.local_reader, &message) {
-            self.local_reader =
-                self.start_local_reader(Some(subscribe).filter(|subscribe| subscribe.subscriber != self.me));
+        if self.local_reader.is_none()
+            && let ToReader::Subscribe(request) = &message
+        {
+            let remote = if request.subscriber == self.me { None } else { Some(request) };
+            self.local_reader = self.start_local_reader(remote);
             actions.push(FeedAction::Read);
         }
 
@@ -411,16 +418,20 @@ impl PartitionFeed {
 
     /// Starts at the remote subscriber's position, or else at the lowest position of the local ranges.
     fn start_local_reader(&self, remote: Option<&SubscribeRequest>) -> Option<LocalReader> {
-        let local_positions = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| remote.is_none());
-        let start =
-            local_positions().min_by_key(|position| position.next).or(remote.map(|remote| &remote.position))?.clone();
+        let local_positions = || self.receiver.groups().map(|(_, _, position)| position);
+        let start = match remote {
+            Some(request) => &request.position,
+            None => local_positions().min_by_key(|position| position.next)?,
+        };
 
         let latest = self.history.latest();
         let FeedOrigin { partition, .. } = self.origin;
-        let sender = FeedSender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
-        // End a chunk at each local position, so that the ranges there can join.
-        let decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, sender.head().clone())
-            .ending_at(local_positions().map(|position| position.next));
+        let sender = FeedSender::new(self.me, self.origin, start, latest.index, latest.at.get(partition));
+        let mut decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, sender.head().clone());
+        if remote.is_none() {
+            // End a chunk at each local position, so that the ranges there can join.
+            decoder = decoder.ending_at(local_positions().map(|position| position.next));
+        }
         Some(LocalReader { decoder, sender })
     }
 }

@@ -22,12 +22,14 @@ pub struct PartitionDecoder {
     history: Arc<ActivationHistory>,
     partition: PartitionId,
     interpreter: RecordDecoder,
+    /// The activation offset and the number of the next plan, if there is one.
     next_switch: Option<(Offset, ControlIndex)>,
     /// The offsets of key ranges whose state is ahead of this decoder, the nearest last. A chunk ends exactly at each,
     /// so that those ranges can continue with the next chunk.
     boundaries: Vec<Offset>,
     /// The offset of the next plan switch or boundary, whichever comes first.
     next_end: Offset,
+    /// The chunks that have ended and were not taken yet.
     ready: Vec<DecodedChunk>,
     /// While the next record waits for a schema, all input is ignored.
     needed_schema: Option<NeededSchema>,
@@ -61,7 +63,8 @@ impl PartitionDecoder {
     /// Adopts newer activations. None of them may start before the current offset.
     pub fn update_history(&mut self, history: Arc<ActivationHistory>) {
         let next = self.next();
-        // The last record may have ended at an earlier activation, whose switch is still to come.
+        // Plans are switched lazily, before the next record. So first perform any switch that is due under the old
+        // history.
         self.pass_ends(next);
         // The new definitions take effect exactly at the current offset.
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
@@ -103,9 +106,8 @@ impl PartitionDecoder {
         }
 
         self.pass_ends(record.offset);
-        if let Err(needed) =
-            self.interpreter.schemas().load(record, |needed| schemas(needed).ok_or_else(|| needed.clone()))
-        {
+        let loaded = self.interpreter.schemas().load(record, |needed| schemas(needed).ok_or_else(|| needed.clone()));
+        if let Err(needed) = loaded {
             self.interpreter.advance_to(record.offset);
             self.needed_schema = Some(needed);
             return None;
@@ -185,7 +187,7 @@ impl PartitionDecoder {
         self.interpreter.position()
     }
 
-    /// Ends a chunk wherever one must end up to `next`, and switches plans at every activation.
+    /// Handles every boundary and plan switch up to and including the offset `next`. Each ends a chunk.
     #[inline]
     fn pass_ends(&mut self, next: Offset) {
         while self.next_end <= next {

@@ -72,7 +72,8 @@ impl ReaderSelection {
     pub fn tick(&mut self, input: SelectionInput) -> NodeId {
         let SelectionInput { current, stays, placed, next, end, is_joined } = input;
         self.assigned_ticks = if placed == self.assigned { self.assigned_ticks.saturating_add(1) } else { 0 };
-        self.stalled_ticks = if next != self.next || next >= end { 0 } else { self.stalled_ticks + 1 };
+        let is_stalled = next == self.next && next < end;
+        self.stalled_ticks = if is_stalled { self.stalled_ticks + 1 } else { 0 };
         self.backoff_ticks = self.backoff_ticks.saturating_sub(1);
         self.assigned = placed;
         self.next = next;
@@ -85,12 +86,14 @@ impl ReaderSelection {
         let has_waited = self.assigned_ticks >= self.settle_ticks && self.backoff_ticks == 0;
         let is_caught_up = is_joined && next.saturating_add(LAG_MAX) >= end;
         let is_ready = has_waited && is_caught_up;
-        match placed {
-            // Only a switch to a new remote reader has to wait.
-            Some(other) if other == self.me || other == current || is_ready => other,
-            Some(_) if stays => current,
-            _ => self.me,
+
+        let Some(assigned) = placed else { return self.me };
+        // Only a switch to a new remote reader has to wait.
+        let is_new_remote = assigned != self.me && assigned != current;
+        if is_new_remote && !is_ready {
+            return if stays { current } else { self.me };
         }
+        assigned
     }
 
     /// Starts a backoff during which no new remote reader is selected.

@@ -54,9 +54,11 @@ impl ControlIndexLookup for ActivationHistory {
 /// The feed of one source partition, on one node.
 #[derive(Clone, Debug)]
 pub struct FeedReceiver {
+    /// This run of the node's process.
     me: Incarnation,
     topic: TopicId,
     partition: PartitionId,
+    /// The *log reader*: the node that decodes the partition and sends the frames.
     reader: Option<NodeId>,
     generations: GenerationAllocator,
     groups: BTreeMap<Generation, RangeGroup>,

@@ -51,7 +51,7 @@ impl ChunkRing {
     pub(super) fn push(&mut self, chunk: Arc<DecodedChunk>) {
         debug_assert!(chunk.from == self.head.next, "chunks come without a hole");
         self.bytes += chunk.rows.bytes();
-        while (self.chunks.len() == RING_CHUNKS_MAX || (self.chunks.len() >= CHUNKS_MIN && self.bytes > self.bytes_max))
+        while self.is_full()
             && let Some(oldest) = self.chunks.pop_front()
         {
             self.bytes -= oldest.rows.bytes();
@@ -60,6 +60,11 @@ impl ChunkRing {
 
         chunk.advance(&mut self.head);
         self.chunks.push_back(chunk);
+    }
+
+    fn is_full(&self) -> bool {
+        let is_too_large = self.bytes > self.bytes_max && self.chunks.len() >= CHUNKS_MIN;
+        is_too_large || self.chunks.len() == RING_CHUNKS_MAX
     }
 
     pub(super) fn len(&self) -> usize {
@@ -123,15 +128,20 @@ impl ChunkRing {
     }
 }
 
-/// The fingerprint of the last record before a position inside the chunk. For a record in the middle of the chunk, only
-/// the leader epoch is known, so the rest is taken from the position.
+/// The fingerprint of the last record before a position inside the chunk, which the subscriber compares with its own. A
+/// chunk has no fingerprints of its inner records, but all share one Kafka leader epoch. The other fields are then
+/// copied from the position.
 fn last_before(chunk: &DecodedChunk, position: &PartitionPosition) -> Option<RecordFingerprint> {
-    match (chunk.last_after?, position.last?) {
+    let last_in_chunk = chunk.last_after?;
+    let claimed = position.last?;
+    if last_in_chunk.offset < position.next {
         // The position is after all records of the chunk.
-        (last, _) if last.offset < position.next => Some(last),
+        Some(last_in_chunk)
+    } else if claimed.offset < chunk.from {
         // The position is before all records of the chunk.
-        (_, claimed) if claimed.offset < chunk.from => chunk.last_before,
-        (last, claimed) => Some(RecordFingerprint { leader_epoch: last.leader_epoch, ..claimed }),
+        chunk.last_before
+    } else {
+        Some(RecordFingerprint { leader_epoch: last_in_chunk.leader_epoch, ..claimed })
     }
 }
 

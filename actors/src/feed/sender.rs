@@ -1,6 +1,6 @@
 //! The sending side of a partition's feed. Each subscription names a set of key ranges, has an id (its *generation*),
 //! and has a *cursor*: the position after the last frame of rows sent. Rows are filtered by the subscribed set only,
-//! never by the sender's idea of which node holds a range (trace A6).
+//! never by the sender's idea of which node holds a range (`docs/internals/protocols.md`, trace A6).
 //!
 //! A ring buffer holds the most recent decoded chunks, with the rows of all ranges, so it can also serve new or changed
 //! sets.

@@ -1,5 +1,6 @@
-//! Decides whether a receiver applies a frame of rows (PROTOCOLS A3). A frame is applied only if it continues exactly
-//! where its group of ranges stopped. The group is identified by the frame's generation.
+//! Decides whether a receiver applies a frame of rows (`docs/internals/protocols.md`, section A, rule R3). Key ranges
+//! at the same offset form a *group*, whose subscription id is a *generation*. A frame names a generation, and is
+//! applied only if it continues exactly where that group stopped.
 //!
 //! The checks run in this order: generation, topic, offsets, control index, joins, last record, maximum event time.
 //!
@@ -24,9 +25,11 @@ use crate::feed::messages::NackReason;
 
 /// Where a frame lies relative to the next offset of its group.
 enum FrameLocation {
+    /// All offsets of the frame were already applied.
     Behind,
     /// An empty keepalive frame at the next offset.
     Idle,
+    /// The frame begins exactly at the next offset.
     Next,
     /// The frame begins after the next offset, or spans it.
     Gap,
@@ -86,9 +89,8 @@ impl FeedReceiver {
         };
         // The sender and the group must agree on the preceding record and the maximum event time.
         let replaced = RecordFingerprint::conflict(group.position.last, frame.chunk.last_before);
-        if (replaced.is_some() || frame.chunk.max_before != group.position.max)
-            && !mutations::enabled(Mutation::MaxOffsetDedup)
-        {
+        let disagrees = replaced.is_some() || frame.chunk.max_before != group.position.max;
+        if disagrees && !mutations::enabled(Mutation::MaxOffsetDedup) {
             return self.mismatch(now, generation, replaced, out);
         }
 
@@ -108,7 +110,8 @@ impl FeedReceiver {
     }
 
     /// Drops a frame that contradicts the local position, and reports the mismatch. This does not halt the partition,
-    /// because the sender may be the one that is wrong (trace A5).
+    /// because the sender may be the one that is wrong (trace A5). `replaced` is the offset of a record on which the
+    /// two sides differ, if that is the cause.
     fn mismatch(
         &mut self,
         now: Timestamp,
@@ -196,7 +199,8 @@ impl FeedReceiver {
         Ok(())
     }
 
-    /// Drops a frame of a waiting group. The acknowledgement keeps the subscription alive and returns credit.
+    /// Drops a frame of a group that waits for a join. The acknowledgement keeps the subscription alive, and lets the
+    /// sender send further frames.
     fn drop_held(&mut self, generation: Generation, out: &mut Vec<ReceiverEffect>) -> FrameVerdict {
         self.skip(generation);
         self.acknowledge(generation, out);

@@ -20,6 +20,7 @@ pub(super) struct RangeGroup {
     pub(super) waiting_since: Timestamp,
     /// The offset of the last reported gap.
     pub(super) gap_at: Offset,
+    /// Limits how often the same gap in the frames is reported.
     pub(super) gap_reported: RequestThrottle,
     /// A frame was dropped that has to be sent again.
     pub(super) skipped: bool,
@@ -29,12 +30,16 @@ impl RangeGroup {
     /// Whether no frame is expected: the group has all records before `end`, and the log reader's keepalive is not
     /// overdue.
     pub(super) fn is_at_rest(&self, now: Timestamp, end: Offset) -> bool {
-        self.position.next >= end && self.last_received.is_some_and(|at| now - RESUBSCRIBE_AFTER - at < KEEPALIVE_EVERY)
+        let Some(last_received) = self.last_received else { return false };
+        // A keepalive is overdue only after a grace period of `RESUBSCRIBE_AFTER`.
+        let silence_beyond_grace = now - RESUBSCRIBE_AFTER - last_received;
+        self.position.next >= end && silence_beyond_grace < KEEPALIVE_EVERY
     }
 
     /// Whether the group has waited so long for a frame that it should subscribe again.
     pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
-        now - self.waiting_since.max(self.last_received.unwrap_or(Timestamp::MIN)) >= RESUBSCRIBE_AFTER
+        let silent_since = self.waiting_since.max(self.last_received.unwrap_or(Timestamp::MIN));
+        now - silent_since >= RESUBSCRIBE_AFTER
     }
 
     pub(super) fn new(set: Arc<RangeSet>, position: PartitionPosition, now: Timestamp) -> Self {

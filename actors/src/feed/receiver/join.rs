@@ -1,5 +1,5 @@
 //! Merges lagging groups of ranges into the *frontier*, the node's main group, so that they share one subscription
-//! (PROTOCOLS A4).
+//! (`docs/internals/protocols.md`, section A, rule R4).
 //!
 //! A *group* is a set of key ranges at one offset, identified by its generation. `shared` is the frontier's generation.
 //!
@@ -49,6 +49,7 @@ impl FeedReceiver {
             let distance = mine.position.next.saturating_sub(behind.position.next);
             distance > 0 && distance <= FRAME_RECORDS_MAX
         };
+        // The frontier can merge with any group, but other groups only with the frontier.
         if generation == shared {
             self.groups.iter().any(|(id, other)| *id != shared && close(other))
         } else {
@@ -88,23 +89,15 @@ impl FeedReceiver {
             return false;
         }
 
-        // Groups at the same offset must agree on the last record, the maximum event time and the counters.
-        let lasts = || equal.iter().filter_map(|id| self.groups.get(id)?.position.last);
-        let position = PartitionPosition { last: lasts().next(), ..frontier.position.clone() };
-        if let Some(offset) = lasts().find_map(|last| RecordFingerprint::conflict(position.last, Some(last))) {
-            self.halt(HaltReason::LogReplaced { partition: self.partition, offset }, out);
-            return false;
-        }
-        // One range of each disagreeing group, for the error message.
-        let one = frontier.set.iter().next();
-        let is_equal = |other: &PartitionPosition| other.max == position.max && other.counters == position.counters;
-        let differs = |id: &Generation| self.groups.get(id).filter(|group| !is_equal(&group.position));
-        let other = equal.iter().find_map(differs).and_then(|group| group.set.iter().next());
-        if let (Some(one), Some(other)) = (one, other) {
-            self.halt(HaltReason::PositionsDiffer { partition: self.partition, next, one, other }, out);
-            return false;
-        }
+        let position = match self.agreed_position(frontier, &equal) {
+            Ok(position) => position,
+            Err(reason) => {
+                self.halt(reason, out);
+                return false;
+            }
+        };
 
+        // Replace the groups by one with a new generation.
         let mut joined = Vec::new();
         for id in &equal {
             if let Some(group) = self.groups.remove(id) {
@@ -120,5 +113,32 @@ impl FeedReceiver {
             self.unsubscribe(old, out);
         }
         true
+    }
+
+    /// The common position of the groups `equal`, which are at the frontier's offset. Fails if they disagree on the
+    /// last record, the maximum event time or the counters.
+    fn agreed_position(&self, frontier: &RangeGroup, equal: &[Generation]) -> Result<PartitionPosition, HaltReason> {
+        let partition = self.partition;
+        let groups = || equal.iter().filter_map(|id| self.groups.get(id));
+
+        // Not every group knows its last record.
+        let last = groups().find_map(|group| group.position.last);
+        for known in groups().filter_map(|group| group.position.last) {
+            if let Some(offset) = RecordFingerprint::conflict(last, Some(known)) {
+                return Err(HaltReason::LogReplaced { partition, offset });
+            }
+        }
+
+        let expected = &frontier.position;
+        let differing =
+            groups().find(|group| group.position.max != expected.max || group.position.counters != expected.counters);
+        // The error names one range of each side.
+        if let Some(group) = differing
+            && let Some(one) = frontier.set.iter().next()
+            && let Some(other) = group.set.iter().next()
+        {
+            return Err(HaltReason::PositionsDiffer { partition, next: expected.next, one, other });
+        }
+        Ok(PartitionPosition { last, ..expected.clone() })
     }
 }

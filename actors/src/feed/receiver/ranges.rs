@@ -75,11 +75,13 @@ impl FeedReceiver {
         for generation in touched {
             let Some(group) = self.groups.remove(&generation) else { continue };
             let rest = group.set.difference(set);
-            let new_generation =
-                if rest.is_empty() { None } else { Some(self.open(now, Arc::new(rest), group.position)) };
-            if let Some(new_generation) = new_generation {
-                self.subscribe(now, new_generation, out);
-            }
+            let new_generation = if rest.is_empty() {
+                None
+            } else {
+                let opened = self.open(now, Arc::new(rest), group.position);
+                self.subscribe(now, opened, out);
+                Some(opened)
+            };
             self.unsubscribe(generation, out);
             if self.shared == Some(generation) {
                 self.shared = new_generation.or_else(|| self.largest());

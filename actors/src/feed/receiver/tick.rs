@@ -15,6 +15,7 @@ impl FeedReceiver {
             return;
         }
 
+        // The timeout does not run for a group that expects no frame.
         for group in self.groups.values_mut() {
             if group.is_at_rest(now, end) {
                 group.waiting_since = now;
@@ -27,6 +28,7 @@ impl FeedReceiver {
             self.statistics.resubscribes += 1;
             self.subscribe(now, generation, out);
         }
+        // Time has passed, so a group may have to stop waiting for a lagging one.
         self.reconcile(now, out);
     }
 }

@@ -46,7 +46,7 @@ pub enum SenderEffect {
     CloseReplay {
         id: ReplayId,
     },
-    /// Seek the live decoder to `from` and decode again under the index in force there. Discard chunks that were
+    /// Seek the live decoder to `from` and decode again under the definitions in force there. Discard chunks that were
     /// decoded but not yet passed to the sender.
     Reread {
         /// Equals [`FeedSender::head`](super::FeedSender::head).

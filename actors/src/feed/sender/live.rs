@@ -59,11 +59,8 @@ impl FeedSender {
             SubscriptionStage::Live => self.pump_live(now, generation, out),
             SubscriptionStage::Ahead => {
                 self.update_stage(generation, out);
-                if self
-                    .subscriptions
-                    .get(&generation)
-                    .is_some_and(|subscription| subscription.stage == SubscriptionStage::Live)
-                {
+                let new_stage = self.subscriptions.get(&generation).map(|subscription| subscription.stage);
+                if new_stage == Some(SubscriptionStage::Live) {
                     self.pump_live(now, generation, out);
                 }
             }
@@ -117,7 +114,8 @@ impl FeedSender {
         out.push(SenderEffect::Send { to: subscription.subscriber, frame });
     }
 
-    /// The generation to put on a frame. Apart from the mutation, this is `generation` itself (trace A4).
+    /// The generation to put on a frame, which is `generation` itself. Only the deliberate bug labels a replayed frame
+    /// with the subscriber's largest subscription instead.
     fn tag(&self, generation: Generation) -> Generation {
         let Some(subscription) = self.subscriptions.get(&generation) else { return generation };
         if mutations::enabled(Mutation::A4ReplayShared)

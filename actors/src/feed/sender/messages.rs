@@ -33,16 +33,17 @@ impl FeedSender {
     fn on_subscribe(&mut self, now: Timestamp, message: SubscribeRequest, out: &mut Vec<SenderEffect>) {
         let SubscribeRequest { subscriber, generation, set, position, .. } = message;
 
-        // Only the newest process of a node, which has the highest `boot`, may subscribe. Ignore an older one, and drop
-        // the subscriptions of earlier ones.
+        // Only the newest process of a node, which has the highest `boot`, may subscribe.
         let is_same_node = |other: &FeedSubscription| other.subscriber.node == subscriber.node;
         if self.subscriptions.values().any(|other| is_same_node(other) && other.subscriber.boot > subscriber.boot) {
             return;
         }
-        let dead = |other: &FeedSubscription| is_same_node(other) && other.subscriber.boot < subscriber.boot;
-        let gone: Vec<Generation> =
-            self.subscriptions.iter().filter(|(_, other)| dead(other)).map(|(stale, _)| *stale).collect();
-        for stale in gone {
+
+        // Drop the subscriptions of the node's earlier processes.
+        let is_outdated = |other: &FeedSubscription| is_same_node(other) && other.subscriber.boot < subscriber.boot;
+        let outdated: Vec<Generation> =
+            self.subscriptions.iter().filter(|(_, other)| is_outdated(other)).map(|(id, _)| *id).collect();
+        for stale in outdated {
             self.remove_subscription(stale, out);
         }
 

@@ -100,6 +100,7 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) ->
             [left, right] => compare_with_literal(*op, left, right, wanted, inputs),
             _ => None,
         },
+        // `x in [a, b]` is `x == a || x == b`.
         ExpressionKind::Call(ExpressionFunction::In, sides) => sides.split_first().and_then(|(value, list)| {
             let tests = list.iter().map(|one| compare_with_literal(CompareOp::Eq, value, one, wanted, inputs));
             let tests: Vec<RowPredicate> = tests.collect::<Option<_>>()?;
@@ -136,6 +137,7 @@ fn compare_with_literal(
     };
     match (literal, op) {
         (ExpressionLiteral::Number(number), _) => {
+            // Express the comparison as a range. For example, `x < 5` means that `x` is outside `5..=MAX`.
             let (least, most, is_within) = match op {
                 CompareOp::Eq => (*number, *number, true),
                 CompareOp::Ne => (*number, *number, false),
@@ -145,15 +147,12 @@ fn compare_with_literal(
                 CompareOp::Gt => (i128::MIN, *number, false),
             };
             let cell = inputs.cell(*input, left.of);
-            Some(RowPredicate::Number { cell, least, most, is_within: is_within == wanted })
+            Some(RowPredicate::Number { cell, least, most, is_within: if wanted { is_within } else { !is_within } })
         }
         (ExpressionLiteral::Text(text), CompareOp::Eq | CompareOp::Ne) => {
             let cell = inputs.cell(*input, left.of);
-            Some(RowPredicate::Text {
-                cell,
-                text: text.as_str().into(),
-                expects_equal: (op == CompareOp::Eq) == wanted,
-            })
+            let expects_equal = if wanted { op == CompareOp::Eq } else { op == CompareOp::Ne };
+            Some(RowPredicate::Text { cell, text: text.as_str().into(), expects_equal })
         }
         _ => None,
     }

@@ -48,10 +48,10 @@ impl DerivedEvaluators {
     pub fn new(view: &ViewPlan) -> Self {
         let Self(mut all) = Self::of_formulas(&view.derived, |input| view.formula_input(input));
         // Propagate `uses_lists` from the derived features that each formula reads.
+        let first_derived = view.features.len();
         for at in 0..all.len() {
-            let uses_lists =
-                |result: usize| result.checked_sub(view.features.len()).is_some_and(|used| all[used].uses_lists);
-            let inherited = all[at].results().any(uses_lists);
+            let inherited =
+                all[at].results().any(|result| result >= first_derived && all[result - first_derived].uses_lists);
             all[at].uses_lists |= inherited;
             all[at].text_bytes_max = COMPUTED_TEXT_BYTES_MAX;
         }
@@ -126,6 +126,13 @@ impl DerivedEvaluator {
         }
     }
 
+    /// Evaluates the formula. The first rule that applies determines the status:
+    ///
+    /// 1. An input is `NotFound` or `OutOfRange`: that status, without a value.
+    /// 2. The evaluation exceeds a limit: `Overflow`.
+    /// 3. An input has overflowed, and the formula uses lists or yields null: `Overflow`.
+    /// 4. The formula yields null: `Defaulted` if the feature has a default, or else `NullValue`.
+    /// 5. Otherwise `Present`, or `Defaulted` if an input is.
     pub(crate) fn evaluate(
         &self,
         readings: &[FeatureReading<impl Borrow<Value>>],
@@ -142,8 +149,7 @@ impl DerivedEvaluator {
             rounded: false,
         };
         let mut cells: smallvec::SmallVec<[ExpressionCell<'_>; 8]> = smallvec::SmallVec::new();
-        // The status to report if the result is null.
-        let mut null_status = ValueStatus::NullValue;
+        let mut has_overflowed_input = false;
         for given in &self.inputs {
             let cell = match *given {
                 FormulaInput::Request(value) => of_request(sent.get(value)),
@@ -157,7 +163,7 @@ impl DerivedEvaluator {
                         ValueStatus::Defaulted if inherited.status == ValueStatus::Present => {
                             inherited.status = ValueStatus::Defaulted
                         }
-                        ValueStatus::Overflow => null_status = ValueStatus::Overflow,
+                        ValueStatus::Overflow => has_overflowed_input = true,
                         ValueStatus::Defaulted
                         | ValueStatus::Present
                         | ValueStatus::NullValue
@@ -174,17 +180,18 @@ impl DerivedEvaluator {
 
         let value = self.run(&ExpressionRow { cells: &cells, event_time: as_of, tally: Some(tally) });
         let has_invalid_item = tally.has_invalid_item.take();
-        let has_overflow = tally.has_overflow.take();
+        let exceeds_limit = tally.has_overflow.take();
         inherited.inexact_input |= has_invalid_item;
-        if has_overflow || (self.uses_lists && null_status == ValueStatus::Overflow) {
+        let inherits_overflow = has_overflowed_input && (self.uses_lists || matches!(value, Value::Null));
+        if exceeds_limit || inherits_overflow {
             return FeatureReading { value, status: ValueStatus::Overflow, ..inherited };
         }
 
         match (value, &self.default) {
-            (Value::Null, Some(value)) if null_status == ValueStatus::NullValue => {
-                FeatureReading { value: value.clone(), status: ValueStatus::Defaulted, ..inherited }
+            (Value::Null, Some(default)) => {
+                FeatureReading { value: default.clone(), status: ValueStatus::Defaulted, ..inherited }
             }
-            (Value::Null, _) => FeatureReading { status: null_status, ..inherited },
+            (Value::Null, None) => FeatureReading { status: ValueStatus::NullValue, ..inherited },
             (value, _) => FeatureReading { value, ..inherited },
         }
     }

@@ -84,13 +84,13 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
             calendar(*part, name, at, inputs).unwrap_or_else(|| unchecked(expression))
         }
         (ExpressionFunction::Size, [value]) => {
-            let value = text::compile(value, inputs);
-            Arc::new(move |row| value(row).map(|value| value.chars().count() as i128))
+            let code = text::compile(value, inputs);
+            Arc::new(move |row| code(row).map(|text| text.chars().count() as i128))
         }
-        (ExpressionFunction::Hash(below), [value]) => {
-            let value = text::compile(value, inputs);
-            let below = *below;
-            Arc::new(move |row| value(row).map(|value| i128::from(xxh3_64(value.as_bytes()) % below)))
+        (ExpressionFunction::Hash(modulus), [value]) => {
+            let code = text::compile(value, inputs);
+            let modulus = *modulus;
+            Arc::new(move |row| code(row).map(|text| i128::from(xxh3_64(text.as_bytes()) % modulus)))
         }
         (ExpressionFunction::Convert, [value]) => convert(value, expression.of, inputs),
         _ => unchecked(expression),
@@ -141,7 +141,10 @@ fn round_to_integer(
         }
         None => {
             let value = CompiledOperand::new(value, inputs, float::compile);
-            Arc::new(move |row| quotient::of_float(of_float(value.evaluate(row)?), 0).ok_or(AbsenceReason::Bad))
+            Arc::new(move |row| {
+                let rounded = of_float(value.evaluate(row)?);
+                quotient::of_float(rounded, 0).ok_or(AbsenceReason::Bad)
+            })
         }
     }
 }
@@ -163,16 +166,12 @@ fn convert(value: &Expression, to: ValueType, inputs: &mut ExpressionInputs) -> 
         }
         ValueType::Bool | ValueType::Timestamp => unchecked(value),
         ValueType::Int | ValueType::Decimal(_) => {
-            let from = value.of.scale().unwrap_or(0);
-            match scale.checked_sub(from) {
-                Some(more) => {
-                    let power = 10i128.pow(more.into());
-                    unary(value, inputs, move |value| value.checked_mul(power))
-                }
-                None => {
-                    let power = 10i128.pow((from - scale).into());
-                    unary(value, inputs, move |value| Some(quotient::half_even(value, power)))
-                }
+            let from_scale = value.of.scale().unwrap_or(0);
+            let power = 10i128.pow(scale.abs_diff(from_scale).into());
+            if scale >= from_scale {
+                unary(value, inputs, move |unscaled| unscaled.checked_mul(power))
+            } else {
+                unary(value, inputs, move |unscaled| Some(quotient::half_even(unscaled, power)))
             }
         }
     }

@@ -47,6 +47,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::ArcCosine, [value]) => unary(value, inputs, libm::acos),
         (ExpressionFunction::ArcTangent2, [y, x]) => binary(y, x, inputs, libm::atan2),
         (ExpressionFunction::Radians, [value]) => unary(value, inputs, radians),
+        // The four arguments are the latitude and longitude of one point, and then those of the other.
         (ExpressionFunction::DistanceKm, degrees) => {
             let degrees = operands(degrees, inputs, compile);
             Arc::new(move |row| {
@@ -119,5 +120,6 @@ fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> Code<f64> {
 
 /// Rejects non-finite values and normalizes negative zero.
 pub(super) fn finite(value: f64) -> Result<f64, AbsenceReason> {
+    // Adding zero turns -0 into 0.
     if value.is_finite() { Ok(value + 0.0) } else { Err(AbsenceReason::Bad) }
 }

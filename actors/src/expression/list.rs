@@ -51,6 +51,7 @@ impl fmt::Debug for CompiledList {
     }
 }
 
+/// An item of a list: a cell, which may borrow from the row, or a computed text.
 #[derive(Clone)]
 pub(super) enum ListItem<'r> {
     Cell(ExpressionCell<'r>),
@@ -80,6 +81,7 @@ impl ListItem<'_> {
     }
 }
 
+/// A list, either borrowed from an input (`Values`, `Vector`) or produced by an expression.
 pub(super) enum ItemList<'r> {
     Values(&'r [Value]),
     Vector(&'r [f32]),
@@ -146,6 +148,7 @@ impl<'r> ItemList<'r> {
     }
 }
 
+/// The extra steps that a cell costs because of the length of its text.
 #[inline]
 pub(super) fn text_steps(cell: ExpressionCell<'_>) -> usize {
     if let ExpressionCell::Text(text) = cell { text.len() / TEXT_BYTES_PER_STEP } else { 0 }
@@ -201,6 +204,7 @@ pub(super) fn input_cell(input: &Expression, inputs: &mut ExpressionInputs) -> u
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> ListCode {
     match (expression.list_function(), expression.arguments()) {
+        // An input that is a list or a vector.
         (Some(ListFunction::Items(_)), [input]) => {
             let cell = input_cell(input, inputs);
             Arc::new(move |row| match row.cells[cell] {
@@ -249,14 +253,18 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
     }
 }
 
+/// Splits a text into items, which borrow from the row if the text does.
 fn split<'r>(whole: Cow<'r, str>, separator: &str) -> Option<Vec<ListItem<'r>>> {
-    let cells = |whole| Some(text_edits::split(whole, separator)?.into_iter().map(ExpressionCell::Text));
-    Some(match whole {
-        Cow::Borrowed(whole) => cells(whole)?.map(ListItem::Cell).collect(),
-        Cow::Owned(whole) => {
-            text_edits::split(&whole, separator)?.into_iter().map(|part| ListItem::Text(part.to_owned())).collect()
+    match whole {
+        Cow::Borrowed(text) => {
+            let parts = text_edits::split(text, separator)?;
+            Some(parts.into_iter().map(|part| ListItem::Cell(ExpressionCell::Text(part))).collect())
         }
-    })
+        Cow::Owned(text) => {
+            let parts = text_edits::split(&text, separator)?;
+            Some(parts.into_iter().map(|part| ListItem::Text(part.to_owned())).collect())
+        }
+    }
 }
 
 fn distinct<'r>(list: &ItemList<'r>, row: &ExpressionRow<'_>) -> Result<ItemList<'r>, AbsenceReason> {

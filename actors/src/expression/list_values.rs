@@ -77,16 +77,19 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
 /// Evaluates `exists` (`decisive` is true) or `all` (false) with three-valued logic. The loop stops at the first item
 /// whose body equals `decisive`.
 fn quantify(each: &ListLoop, decisive: bool, row: &ExpressionRow<'_>) -> ExpressionCell<'static> {
-    let mut answer = Some(!decisive);
+    let mut answer = ExpressionCell::Bool(!decisive);
     let ended = each.run(row, |_, _, result| {
         let truth = bool::of(result);
-        // A null result makes the answer null, unless a later item is decisive.
-        if truth != Some(!decisive) {
-            answer = truth;
+        let is_decisive = truth == Some(decisive);
+        if is_decisive {
+            answer = ExpressionCell::Bool(decisive);
+        } else if truth.is_none() {
+            // The answer is unknown, unless a later item is decisive.
+            answer = ExpressionCell::Null;
         }
-        truth != Some(decisive)
+        !is_decisive
     });
-    ended.ok().and(answer).map_or(ExpressionCell::Null, ExpressionCell::Bool)
+    if ended.is_ok() { answer } else { ExpressionCell::Null }
 }
 
 fn contains(list: &ItemList<'_>, value: ExpressionCell<'_>, row: &ExpressionRow<'_>) -> CellResult {
@@ -110,12 +113,14 @@ fn count_of(histogram: ExpressionCell<'_>, value: ExpressionCell<'_>, row: &Expr
 
     row.spend(counts.values.len())?;
     match counts.values.iter().find(|(counted, _)| of_result(counted) == value) {
+        Some((_, count)) => Ok(ExpressionCell::Number((*count).into())),
         // `other` counts the values that did not fit into the histogram, and this value may be among them.
         None if counts.other > 0 => Err(row.overflow()),
-        found => Ok(ExpressionCell::Number(found.map_or(0, |(_, count)| (*count).into()))),
+        None => Ok(ExpressionCell::Number(0)),
     }
 }
 
+/// The length, minimum, maximum, sum or mean of a list. `present` yields the indexes of the non-null items.
 fn aggregate<'r>(
     function: ListFunction,
     list: &ItemList<'r>,
@@ -180,11 +185,14 @@ fn product(function: ListFunction, left: &ItemList<'_>, right: &ItemList<'_>) ->
     product_of_pairs(function, pairs.collect::<Result<Vec<_>, _>>()?.into_iter())
 }
 
-/// The compiler may neither reorder nor fuse these operations, so every machine gets the same bits (trace Q7).
+/// The compiler may neither reorder nor fuse these operations, so every machine gets the same bits
+/// (`docs/internals/protocols.md`, trace Q7).
 fn product_of_pairs(function: ListFunction, pairs: impl Iterator<Item = [f64; 2]>) -> Result<f64, AbsenceReason> {
     if function == ListFunction::Dot {
         return finite(pairs.fold(0.0, |sum, [x, y]| sum + x * y));
     }
     let [xy, xx, yy] = pairs.fold([0.0; 3], |[xy, xx, yy], [x, y]| [xy + x * y, xx + x * x, yy + y * y]);
-    Ok(finite(xy / finite(xx * yy)?.sqrt())?.clamp(-1.0, 1.0))
+    let norms = finite(xx * yy)?.sqrt();
+    let cosine = finite(xy / norms)?;
+    Ok(cosine.clamp(-1.0, 1.0))
 }

@@ -95,14 +95,18 @@ fn texts(
     inputs: &mut ExpressionInputs,
     predicate: fn(&str, &str) -> bool,
 ) -> Code<bool> {
-    let left = text::compile(left, inputs);
-    if let ExpressionKind::Literal(ExpressionLiteral::Text(right)) = &right.kind {
-        let right = right.clone();
-        return Arc::new(move |row| bad_to_null(left(row).map(|left| predicate(&left, &right))));
+    let left_code = text::compile(left, inputs);
+    // A literal is compared in place, because evaluating it would copy the text for every row.
+    if let ExpressionKind::Literal(ExpressionLiteral::Text(literal)) = &right.kind {
+        let literal = literal.clone();
+        return Arc::new(move |row| bad_to_null(left_code(row).map(|text| predicate(&text, &literal))));
     }
 
-    let right = text::compile(right, inputs);
-    Arc::new(move |row| bad_to_null(both(left(row), right(row)).map(|(left, right)| predicate(&left, &right))))
+    let right_code = text::compile(right, inputs);
+    Arc::new(move |row| {
+        let (left_text, right_text) = bad_to_null(both(left_code(row), right_code(row)))?;
+        Ok(predicate(&left_text, &right_text))
+    })
 }
 
 fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut ExpressionInputs) -> Code<bool> {
@@ -196,7 +200,7 @@ fn member<T: CellScalar + PartialEq>(
     let value = CompiledOperand::new(value, inputs, compile);
     let list = operands(list, inputs, compile);
     Arc::new(move |row| {
-        let value = bad_to_null(value.evaluate(row))?;
-        Ok(list.iter().any(|one| one.evaluate(row).is_ok_and(|one| one == value)))
+        let wanted = bad_to_null(value.evaluate(row))?;
+        Ok(list.iter().any(|item| item.evaluate(row).is_ok_and(|found| found == wanted)))
     })
 }

@@ -21,7 +21,7 @@ pub(super) struct OperandScales {
 }
 
 /// `left / right` as the nearest float, ties to even; `None` where the right side is zero.
-pub(super) fn nearest(left: i128, right: i128, digits: OperandScales) -> Option<f64> {
+pub(super) fn nearest(left: i128, right: i128, scales: OperandScales) -> Option<f64> {
     if right == 0 {
         return None;
     }
@@ -29,20 +29,20 @@ pub(super) fn nearest(left: i128, right: i128, digits: OperandScales) -> Option<
         return Some(0.0);
     }
 
-    let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
+    let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), scales);
     let magnitude = ratio::wide(numerator, denominator);
     Some(if (left < 0) == (right < 0) { magnitude } else { -magnitude })
 }
 
 /// `left / right`, rounded half-even to `to` decimal places. Returns `None` for a zero divisor or on overflow.
-pub(super) fn rounded(left: i128, right: i128, digits: OperandScales, to: u8) -> Option<i128> {
+pub(super) fn rounded(left: i128, right: i128, scales: OperandScales, to: u8) -> Option<i128> {
     if right == 0 {
         return None;
     }
 
     // The result is `(left / 10^l) / (right / 10^r) x 10^to`, so `to` can be added to the divisor's scale `r`.
-    let digits = OperandScales { left: digits.left, right: digits.right + to };
-    let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
+    let shifted_scales = OperandScales { left: scales.left, right: scales.right + to };
+    let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), shifted_scales);
     let (whole, rest) = match (u128::try_from(numerator), u128::try_from(denominator)) {
         (Ok(numerator), Ok(denominator)) => (numerator / denominator, U256::from(numerator % denominator)),
         _ => (u128::try_from(numerator / denominator).ok()?, numerator % denominator),
@@ -61,14 +61,11 @@ pub(super) fn rounded(left: i128, right: i128, digits: OperandScales, to: u8) ->
 }
 
 /// Numerator and denominator at a common scale.
-fn fraction(left: u128, right: u128, digits: OperandScales) -> (U256, U256) {
-    let power = |digits: u8| U256::from(10u128.pow(digits.into()));
+fn fraction(left: u128, right: u128, scales: OperandScales) -> (U256, U256) {
+    let power = U256::from(10u128.pow(scales.left.abs_diff(scales.right).into()));
     let left = U256::from(left);
     let right = U256::from(right);
-    match digits.right.checked_sub(digits.left) {
-        Some(more) => (left * power(more), right),
-        None => (left, right * power(digits.left - digits.right)),
-    }
+    if scales.left <= scales.right { (left * power, right) } else { (left, right * power) }
 }
 
 /// Rounds a float half-even to `scale` decimal places; `None` on overflow.
@@ -86,14 +83,13 @@ pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
 
     // At most 53 + 60 bits.
     let scaled = mantissa * 10i128.pow(scale.into());
-    // `Ok` is a non-negative exponent, which multiplies. `Err` is a negative one, which divides.
-    Some(match u32::try_from(exponent) {
-        Ok(_) if scaled == 0 => 0,
-        Ok(up) => scaled.checked_mul(1i128.checked_shl(up).filter(|power| *power > 0)?)?,
-        // The magnitude is below one half.
-        Err(_) if exponent < -120 => 0,
-        Err(_) => half_even(scaled, 1 << exponent.unsigned_abs()),
-    })
+    match exponent {
+        // The magnitude is below one half. Zero also has such an exponent.
+        ..=-121 => Some(0),
+        -120..=-1 => Some(half_even(scaled, 1 << exponent.unsigned_abs())),
+        0..=126 => scaled.checked_mul(1 << exponent.unsigned_abs()),
+        127.. => None,
+    }
 }
 
 /// `value / power`, half even; the power is positive.

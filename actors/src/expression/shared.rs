@@ -78,8 +78,10 @@ impl<T: CellScalar> CompiledOperand<T> {
         let code = compile(expression, inputs);
         let mut is_fixed = true;
         expression.visit(&mut |part| {
-            is_fixed &= !matches!(part.kind, ExpressionKind::Input(_) | ExpressionKind::EventTime)
-                && part.list_function().is_none()
+            let reads_row = matches!(part.kind, ExpressionKind::Input(_) | ExpressionKind::EventTime);
+            if reads_row || part.list_function().is_some() {
+                is_fixed = false;
+            }
         });
         if is_fixed { Self::Fixed(code(&EMPTY_ROW)) } else { Self::Code(code) }
     }
@@ -176,9 +178,12 @@ pub(super) fn both<L, R>(
 /// Reduces the values with `choose`.
 pub(super) fn fold<T: CellScalar>(values: Vec<CompiledOperand<T>>, choose: fn(T, T) -> T) -> Code<T> {
     Arc::new(move |row| {
-        let mut values = values.iter().map(|value| value.evaluate(row));
-        let first = values.next().unwrap_or(Err(AbsenceReason::Null));
-        values.fold(first, |chosen, value| both(chosen, value).map(|(chosen, value)| choose(chosen, value)))
+        let mut results = values.iter().map(|operand| operand.evaluate(row));
+        let mut chosen = results.next().unwrap_or(Err(AbsenceReason::Null));
+        for result in results {
+            chosen = both(chosen, result).map(|(left, right)| choose(left, right));
+        }
+        chosen
     })
 }
 
@@ -192,7 +197,8 @@ pub(super) fn bucket<T: CellScalar + PartialOrd>(
             let value = value.evaluate(row)?;
             Ok(bounds.iter().filter(|bound| **bound <= value).count() as i128)
         }),
-        Err(absent) => Arc::new(move |row| value.evaluate(row).and(Err(absent))),
+        // With an absent bound, the result is always absent. If `value` is absent too, its reason takes precedence.
+        Err(reason) => Arc::new(move |row| value.evaluate(row).and(Err(reason))),
     }
 }
 

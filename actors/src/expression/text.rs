@@ -117,7 +117,7 @@ fn of_list(expression: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
 /// Compiles a function that [`text_edits`] implements. Returns `None` for any other function.
 fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut ExpressionInputs) -> Option<TextCode> {
     let whole = compile(arguments.first()?, inputs);
-    let valid = |text: Option<String>| text.ok_or(AbsenceReason::Bad);
+    let owned_or_bad = |text: Option<String>| text.ok_or(AbsenceReason::Bad);
     let literal = |argument: &Expression| {
         if let ExpressionKind::Literal(ExpressionLiteral::Text(text)) = &argument.kind {
             Some(text.clone())
@@ -130,22 +130,25 @@ fn edit(function: &ExpressionFunction, arguments: &[Expression], inputs: &mut Ex
         (ExpressionFunction::Substring, bounds) => {
             let bounds = operands(bounds, inputs, exact::compile);
             Arc::new(move |row| {
-                let end = bounds.get(1).map_or(Ok(i128::MAX), |end| end.evaluate(row));
-                let (whole, (start, end)) = both(whole(row), both(bounds[0].evaluate(row), end))?;
-                valid(text_edits::substring(&whole, start, end).map(str::to_owned)).map(Cow::Owned)
+                // Without a second bound, the substring extends to the end of the text.
+                let end = bounds.get(1).map_or(Ok(i128::MAX), |bound| bound.evaluate(row));
+                let (text, (start, end)) = both(whole(row), both(bounds[0].evaluate(row), end))?;
+                owned_or_bad(text_edits::substring(&text, start, end).map(str::to_owned)).map(Cow::Owned)
             })
         }
         (ExpressionFunction::Replace, [old, new]) => {
-            let [old, new] = [old, new].map(|argument| compile(argument, inputs));
+            let [old_code, new_code] = [old, new].map(|argument| compile(argument, inputs));
             Arc::new(move |row| {
-                let (whole, (old, new)) = both(whole(row), both(old(row), new(row)))?;
-                valid(text_edits::replace(&whole, &old, &new)).map(Cow::Owned)
+                let (text, (old_text, new_text)) = both(whole(row), both(old_code(row), new_code(row)))?;
+                owned_or_bad(text_edits::replace(&text, &old_text, &new_text)).map(Cow::Owned)
             })
         }
         (ExpressionFunction::ReplaceMatches, [matched, new]) => {
-            let matched = character_pattern(&literal(matched)?).ok()?;
-            let new = literal(new)?;
-            Arc::new(move |row| valid(text_edits::replace_matches(&whole(row)?, &matched, &new)).map(Cow::Owned))
+            let regex = character_pattern(&literal(matched)?).ok()?;
+            let replacement = literal(new)?;
+            Arc::new(move |row| {
+                owned_or_bad(text_edits::replace_matches(&whole(row)?, &regex, &replacement)).map(Cow::Owned)
+            })
         }
         _ => return None,
     })
@@ -194,24 +197,24 @@ fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
     let owned = |text: String| Cow::Owned(text);
     match value.of {
         ValueType::Bool => {
-            let value = logic::compile(value, inputs);
-            Arc::new(move |row| value(row).map(|value| Cow::Borrowed(if value { "true" } else { "false" })))
+            let code = logic::compile(value, inputs);
+            Arc::new(move |row| code(row).map(|truth| Cow::Borrowed(if truth { "true" } else { "false" })))
         }
         ValueType::Int | ValueType::Decimal(_) => {
             let scale = value.of.scale().unwrap_or(0);
-            let value = exact::compile(value, inputs);
+            let code = exact::compile(value, inputs);
             Arc::new(move |row| {
-                let value = value(row).map_err(|_| AbsenceReason::Null)?;
-                Ok(owned(Value::Decimal { unscaled: value, scale }.to_string()))
+                let unscaled = code(row).map_err(|_| AbsenceReason::Null)?;
+                Ok(owned(Value::Decimal { unscaled, scale }.to_string()))
             })
         }
         ValueType::Float => {
-            let value = float::compile(value, inputs);
-            Arc::new(move |row| value(row).map(|value| owned(value.to_string())).map_err(|_| AbsenceReason::Null))
+            let code = float::compile(value, inputs);
+            Arc::new(move |row| code(row).map(|number| owned(number.to_string())).map_err(|_| AbsenceReason::Null))
         }
         ValueType::Timestamp => {
-            let value = timestamp::compile(value, inputs);
-            Arc::new(move |row| value(row).map(|value| owned(value.to_string())))
+            let code = timestamp::compile(value, inputs);
+            Arc::new(move |row| code(row).map(|time| owned(time.to_string())))
         }
         ValueType::Text => compile(value, inputs),
     }

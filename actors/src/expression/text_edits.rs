@@ -10,13 +10,14 @@ fn bounded(text: &str) -> Option<&str> {
 
 /// The characters at the indexes `start..end`, clamped to the length of the text.
 pub(super) fn substring(text: &str, start: i128, end: i128) -> Option<&str> {
-    let offset = |index: i128| {
-        usize::try_from(index)
-            .ok()
-            .and_then(|index| text.char_indices().nth(index))
-            .map_or(text.len(), |(offset, _)| offset)
+    if start < 0 || start > end {
+        return None;
+    }
+    let byte_offset = |char_index: i128| {
+        let Ok(char_index) = usize::try_from(char_index) else { return text.len() };
+        text.char_indices().nth(char_index).map_or(text.len(), |(offset, _)| offset)
     };
-    (0..=end).contains(&start).then(|| &text[offset(start)..offset(end)]).and_then(bounded)
+    bounded(&text[byte_offset(start)..byte_offset(end)])
 }
 
 pub(super) fn split<'t>(text: &'t str, separator: &str) -> Option<Vec<&'t str>> {
@@ -29,26 +30,28 @@ pub(super) fn split<'t>(text: &'t str, separator: &str) -> Option<Vec<&'t str>> 
 
 pub(super) fn replace(text: &str, old: &str, new: &str) -> Option<String> {
     let count = bounded(text)?.matches(old).count();
-    (text.len() - count * old.len() + count * new.len() <= COMPUTED_TEXT_BYTES_MAX).then(|| text.replace(old, new))
+    let result_len = text.len() - count * old.len() + count * new.len();
+    (result_len <= COMPUTED_TEXT_BYTES_MAX).then(|| text.replace(old, new))
 }
 
 pub(super) fn replace_matches(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
-    let whole = bounded(text)?;
-    let text = whole.as_bytes();
+    let bytes = bounded(text)?.as_bytes();
     let mut replaced = Vec::new();
     let mut copied = 0;
-    for groups in pattern.captures_iter(text) {
-        // Stop as soon as the output is too long.
-        let matched = groups.get(0).filter(|_| replaced.len() <= COMPUTED_TEXT_BYTES_MAX)?;
+    for groups in pattern.captures_iter(bytes) {
+        if replaced.len() > COMPUTED_TEXT_BYTES_MAX {
+            return None;
+        }
+        let matched = groups.get(0)?;
         // An empty match can lie inside a character.
-        if !whole.is_char_boundary(matched.start()) {
+        if !text.is_char_boundary(matched.start()) {
             continue;
         }
-        replaced.extend_from_slice(&text[copied..matched.start()]);
+        replaced.extend_from_slice(&bytes[copied..matched.start()]);
         groups.expand(replacement.as_bytes(), &mut replaced);
         copied = matched.end();
     }
 
-    replaced.extend_from_slice(&text[copied..]);
+    replaced.extend_from_slice(&bytes[copied..]);
     String::from_utf8(replaced).ok().filter(|replaced| bounded(replaced).is_some())
 }

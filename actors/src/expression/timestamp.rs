@@ -1,4 +1,5 @@
-//! Compiles timestamp expressions.
+//! Compiles timestamp expressions to closures over a row. `unchecked` panics, and marks the cases that the type checker
+//! rules out.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use super::shared::unchecked;
 use super::{Code, ExpressionInputs, shared, text};
 
 pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<Timestamp> {
+    // Inputs, nulls and conditionals are compiled alike for all types.
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }

@@ -1,13 +1,13 @@
-//! The decisions of a backfill (PROTOCOLS G). The server and the simulator do the I/O.
+//! The decisions of a backfill (`docs/internals/protocols.md`, section G). The server and the simulator do the I/O.
 //!
-//! A backfill computes new features from past events. The state is built in hidden *prepared views*, between two
-//! entries of the control log: entry k begins the backfill, and entry m switches reads to the new state.
+//! A backfill computes new features from past events, in three steps:
 //!
-//! ```text
-//! entry k   live frames  -> served views, as before
-//!           import, event history, log -> backfill frames -> prepared views, until live frames take over
-//! entry m   the prepared ladders answer
-//! ```
+//! 1. An entry in the control log (the numbered changes of the definitions) begins the backfill.
+//! 2. Hidden *prepared views* are built from imported files, the event history and the topic, until they catch up with
+//!    live ingest. Meanwhile, the existing views serve reads as before.
+//! 3. A second entry, the *switch*, moves reads to the prepared views.
+//!
+//! The modules:
 //!
 //! - `seam` checks that no events are missing between an import and the topic.
 //! - `start` finds the offset from which each partition is read.

@@ -1,5 +1,5 @@
 //! The logic that coordinates an erasure, which removes the data of some keys from everything that a cluster stores
-//! (PROTOCOLS X). Shards and decoders do their part elsewhere.
+//! (`docs/internals/protocols.md`, section X). Shards and decoders do their part elsewhere.
 //!
 //! - `keys` validates a request.
 //! - `state` determines which step is due and which erasures are complete.

@@ -98,8 +98,10 @@ pub struct EntityReplay {
     shard: Shard,
     /// Deduplicates imported events, because a shard tracks their ids only during a backfill.
     imported_ids: KnownIds,
+    /// The event times to list.
     listed: Range<Timestamp>,
     listing: EventListing,
+    /// How far the shard has advanced in each partition.
     reached: BTreeMap<PartitionId, LogCursor>,
     /// An upper bound on the times of the events that an approximate lookup may have assigned to the wrong entity.
     doubtful_until: Timestamp,
@@ -150,6 +152,7 @@ impl EntityReplay {
         // views as backfilled, which skips the replay.
         let backfilled =
             Some(ViewBackfill { since: self.plan.index, ids: view.id, intervals: vec![(partition, 0..Offset::MAX)] });
+        // A probe is a copy of the view that evaluates filters but no value.
         let probe = |filter, measure: &Measure| ViewPlan {
             filter,
             measures: vec![Measure { value: None, rank: None, marks: None, ..measure.clone() }].into(),
@@ -216,42 +219,38 @@ impl EntityReplay {
         self.advance(partition, LogCursor { next: decoder.position().next, max: decoder.position().max }, None);
     }
 
+    /// Applies and lists one event. `rows` has at most one row for each of the three views.
     fn take_event(&mut self, partition: PartitionId, rows: &[Row<'_>], lookups: &RecordLookups, row_key: &[u8]) {
         let head = rows[0].head;
-        let of_view = |view| rows.iter().find(|row| row.head.view == view);
+        let own_row = rows.iter().find(|row| row.head.view == OWN_VIEW);
+        let filters_row = rows.iter().find(|row| row.head.view == FILTERS_VIEW);
         let plan = Arc::clone(&self.plan);
         let view = &plan.views[0];
 
         // The shard reveals a duplicate only by incrementing this counter.
-        let duplicates = self.shard.statistics().rows(view.id).duplicate;
+        let duplicates_before = self.shard.statistics().rows(view.id).duplicate;
         let rules = plan.source_of(view).id_rules(partition);
-        let is_imported_again = match of_view(OWN_VIEW) {
+        let is_imported_again = match own_row {
             Some(row) if partition.is_import() => !self.imported_ids.admit(partition, view.id, row, rules),
             _ => false,
         };
-        let applied = of_view(OWN_VIEW).filter(|_| !is_imported_again);
+        let applied = if is_imported_again { None } else { own_row };
         self.advance(partition, LogCursor { next: head.place.offset() + 1, max: head.ts }, applied);
+
         let is_retraction = !row_key.is_empty() && head.place.is_retraction();
         if !self.listed.contains(&head.ts) || is_retraction {
             return;
         }
 
-        let has_bit = |bits: u64| bits >> self.measure & 1 == 1;
-        let outcome = match (of_view(OWN_VIEW), of_view(FILTERS_VIEW)) {
-            _ if plan.source_of(view).is_replaced(partition, head.place.offset(), head.ts) => EventOutcome::Replaced,
-            (None, None) => EventOutcome::Filtered,
-            (None, Some(_)) => EventOutcome::Rejected,
-            _ if is_imported_again || self.shard.statistics().rows(view.id).duplicate > duplicates => {
-                EventOutcome::Duplicate
-            }
-            (Some(row), _) if has_bit(row.head.present & !row.head.bad) => EventOutcome::Counted,
-            // The view's filter holds, but the feature's filter does not.
-            (Some(row), Some(filters)) if filters.head.present == 0 && !has_bit(row.head.bad) => EventOutcome::Filtered,
-            (Some(_), _) => EventOutcome::NoValue,
+        let outcome = if plan.source_of(view).is_replaced(partition, head.place.offset(), head.ts) {
+            EventOutcome::Replaced
+        } else {
+            let is_duplicate = is_imported_again || self.shard.statistics().rows(view.id).duplicate > duplicates_before;
+            self.classify(own_row, filters_row, is_duplicate)
         };
 
         let field = self.query.result.and_then(|result| view.features.get(result)?.field.as_ref());
-        let value = of_view(OWN_VIEW).and_then(|row| row_value(view, self.measure, field, row));
+        let value = own_row.and_then(|row| row_value(view, self.measure, field, row));
         let lookups = ListedLookup::all(plan.source_of(view), lookups.of_row(head.place.row().unwrap_or(0) as usize));
         self.listing.count += 1;
         let place = (head.ts, partition, head.place);
@@ -264,11 +263,35 @@ impl EntityReplay {
         }
     }
 
+    /// Determines the outcome of an event from its rows in the entity's view and in the view with only the filters.
+    fn classify(&self, own_row: Option<&Row<'_>>, filters_row: Option<&Row<'_>>, is_duplicate: bool) -> EventOutcome {
+        let Some(row) = own_row else {
+            // If the event passes the view's filter, then the view must have rejected the event.
+            return if filters_row.is_some() { EventOutcome::Rejected } else { EventOutcome::Filtered };
+        };
+
+        let is_present = (row.head.present >> self.measure) & 1 == 1;
+        let is_bad = (row.head.bad >> self.measure) & 1 == 1;
+        let fails_feature_filter = filters_row.is_some_and(|filters| filters.head.present == 0);
+        if is_duplicate {
+            EventOutcome::Duplicate
+        } else if is_bad {
+            EventOutcome::NoValue
+        } else if is_present {
+            EventOutcome::Counted
+        } else if fails_feature_filter {
+            EventOutcome::Filtered
+        } else {
+            EventOutcome::NoValue
+        }
+    }
+
     /// Sends the shard a frame that advances `partition` to `to`, and contains `row` if there is one.
     fn advance(&mut self, partition: PartitionId, to: LogCursor, row: Option<&Row<'_>>) {
         let reached = self.reached.entry(partition).or_insert(to);
-        let before =
-            std::mem::replace(reached, LogCursor { next: reached.next.max(to.next), max: reached.max.max(to.max) });
+        let before = *reached;
+        reached.next = before.next.max(to.next);
+        reached.max = before.max.max(to.max);
 
         let mut rows = RowBatch::default();
         if let Some(row) = row {

@@ -1,4 +1,5 @@
-//! Determines how a backfill affects derived sources, and what to warn the user about (PROTOCOLS L R11 and R13).
+//! Determines how a backfill affects derived sources, and what to warn the user about (`docs/internals/protocols.md`,
+//! section L, rules R11 and R13).
 //!
 //! A derived source enriches the events of its parent with values that are looked up in tables or views. A *fill* is
 //! the first stage of a backfill, and computes these values for past events. Throughout this file, `served` is the plan
@@ -33,15 +34,16 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
         else {
             return false;
         };
-        // `from` is the oldest event time that the view's windows need, given the source's maximum event time.
+        // The source's maximum event time determines the oldest event that the view's windows need.
         let clock = request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock);
-        let from = needed_from(target.source_of(view), view.ladders.iter(), clock);
+        let oldest_needed = needed_from(target.source_of(view), view.ladders.iter(), clock);
         let is_replaced = |input: &LookupInput| {
-            let times = fills.get(&view.source).and_then(|fill| fill.recomputed.get(&input.id));
+            let recomputed_times = fills.get(&view.source).and_then(|fill| fill.recomputed.get(&input.id));
+            let is_recomputed =
+                before.has_input(input.id) && recomputed_times.is_some_and(|times| oldest_needed < times.end);
             // A repair is an automatic backfill that corrects approximate lookups.
-            let reads_repaired_view =
-                !request.fill.repair.is_empty() && request.rebuild.contains(&derived.lookups[input.lookup].view);
-            let is_recomputed = before.has_input(input.id) && times.is_some_and(|times| from < times.end);
+            let is_repair = !request.fill.repair.is_empty();
+            let reads_repaired_view = is_repair && request.rebuild.contains(&derived.lookups[input.lookup].view);
             is_recomputed || reads_repaired_view
         };
         derived.inputs_of_view(view).any(is_replaced)
@@ -54,14 +56,18 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
 /// already flagged as partial, no flag would reveal the loss.
 #[must_use]
 pub fn loses_events(served: &Plan, target: &Plan, view: &ViewPlan, now: Timestamp) -> bool {
-    let missing = target.feature_coverage().newest_missing(view.source, target.index);
-    view.uses_lookups()
-        && view.features.iter().any(|feature| {
-            let since = view.ladders[feature.ladder].columns[feature.column].since;
-            // The rebuilt feature would lack newer events than the served one, and its window has not yet moved past
-            // them.
-            missing > served.feature_coverage().newest_missing(view.source, since) && feature.whole_after(missing) > now
-        })
+    if !view.uses_lookups() {
+        return false;
+    }
+
+    // Compare the time of the newest event that a feature lacks, with and without the rebuild.
+    let missing_if_rebuilt = target.feature_coverage().newest_missing(view.source, target.index);
+    view.features.iter().any(|feature| {
+        let since = view.ladders[feature.ladder].columns[feature.column].since;
+        let missing_as_served = served.feature_coverage().newest_missing(view.source, since);
+        // `whole_after` is the time at which the window has moved past the missing events.
+        missing_if_rebuilt > missing_as_served && feature.whole_after(missing_if_rebuilt) > now
+    })
 }
 
 /// Whether an import can change the lookups of events that views have already aggregated. `clock` returns the maximum
@@ -98,23 +104,25 @@ pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
 /// Finds a new table without past rows that replaces a table which a derived source has looked up, as after a rename.
 #[must_use]
 pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPlan> {
+    let in_target = target.derivations().derived_sources();
+    let is_new_without_past = |view: &&ViewPlan| {
+        let lacks_past = is_undated(target, view) || target.sources.has_row_key(view.source);
+        lacks_past && served.table_of(view.source).is_none()
+    };
     served
         .derivations()
         .derived_sources()
         .into_iter()
-        .filter(|id| target.derivations().derived_sources().contains(id))
-        .find_map(|id| {
-            let is_dropped =
-                |view: &&ViewPlan| target.derivations().looked_up(id).all(|other| other.source != view.source);
-            // Continue only if the source has stopped looking up some table.
-            served
-                .derivations()
-                .looked_up(id)
-                .filter(is_dropped)
-                .find(|view| served.sources.has_table_log(view.source))?;
-            let lacks_past = |view: &&ViewPlan| is_undated(target, view) || target.sources.has_row_key(view.source);
-            target.derivations().looked_up(id).filter(lacks_past).find(|view| served.table_of(view.source).is_none())
-        })
+        .filter(|id| in_target.contains(id) && drops_table_lookup(served, target, *id))
+        .find_map(|id| target.derivations().looked_up(id).find(is_new_without_past))
+}
+
+/// Whether the derived source `id` stops looking up a table, or a source whose rows change.
+fn drops_table_lookup(served: &Plan, target: &Plan, id: SourceId) -> bool {
+    served.derivations().looked_up(id).any(|view| {
+        let is_dropped = target.derivations().looked_up(id).all(|other| other.source != view.source);
+        is_dropped && served.sources.has_table_log(view.source)
+    })
 }
 
 /// Whether a view's state differs from a replay of its history: a column was added without a backfill and lacks earlier
@@ -128,8 +136,9 @@ fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
             && target.feature_coverage().newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
     };
 
-    let mut starts = view.ladders.iter().flat_map(|ladder| &ladder.columns).map(|column| column.since);
-    view.table.is_none() && starts.any(|since| since < target.index && (has_other_ids || lacks_past(since)))
+    let columns = view.ladders.iter().flat_map(|ladder| &ladder.columns);
+    let mut existing_columns = columns.filter(|column| column.since < target.index);
+    view.table.is_none() && existing_columns.any(|column| has_other_ids || lacks_past(column.since))
 }
 
 fn is_undated(plan: &Plan, view: &ViewPlan) -> bool {
@@ -147,12 +156,12 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
         let added = target.derivations().looked_up(id).filter(|view| {
             is_new || served.derivations().looked_up(id).all(|known| known.id != view.id || known.source != view.source)
         });
-        let (changing, added): (Vec<_>, Vec<_>) = added.partition(|view| target.sources.has_row_key(view.source));
+        let (changing, others): (Vec<_>, Vec<_>) = added.partition(|view| target.sources.has_row_key(view.source));
         lines.extend(changing.iter().map(|view| format!(
             "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that",
             view.name
         )));
-        lines.extend(added.iter().filter(|view| is_undated(target, view)).map(|table| format!(
+        lines.extend(others.iter().filter(|view| is_undated(target, view)).map(|table| format!(
             "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
             table.name
         )));

@@ -5,7 +5,7 @@
 //! and then continues with live ingest.
 
 use featuregrid_protocol::codec::StoredRecord;
-use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::BACKFILL_TAIL_OFFSETS_MAX;
 use featuregrid_protocol::plan::BackfillPlan;
 use featuregrid_protocol::position::PartitionPositions;
@@ -43,7 +43,7 @@ impl StoredRecord for BackfillProgress {
 impl BackfillProgress {
     /// Computes the progress from replica positions and snapshots. The display-only fields keep their defaults.
     pub(super) fn measure(backfill: &BackfillPlan, node: &BackfillEnvironment<'_>) -> Self {
-        let BackfillEnvironment { replicas, positions, owned, log_ends, .. } = node;
+        let BackfillEnvironment { replicas, positions, owned, .. } = node;
         let mut progress = Self {
             index: backfill.index,
             is_complete: replicas.iter().all(|range| positions.get(&range).is_some_and(|at| backfill.is_complete(at))),
@@ -54,7 +54,13 @@ impl BackfillProgress {
                 .collect(),
             ..Self::default()
         };
+        progress.add_past_records(backfill, node);
+        progress.add_new_sources(backfill, node);
+        progress
+    }
 
+    /// Adds the progress in the partitions whose past the backfill reads.
+    fn add_past_records(&mut self, backfill: &BackfillPlan, node: &BackfillEnvironment<'_>) {
         for (partition, read) in &backfill.partitions {
             let left_and_done = |at: &PartitionPositions| {
                 // `end` is `None` until live ingest reaches the offset at which the backfill began (`backfill.at`).
@@ -63,23 +69,26 @@ impl BackfillProgress {
                 let next = backfill.cursor(*partition, at).map_or(end, |cursor| cursor.next);
                 (end.saturating_sub(next), next.saturating_sub(read.start.next))
             };
-            let (left, done) = positions.values().map(left_and_done).max().unwrap_or_default();
-            progress.left += left;
-            progress.done += done;
+            // The replica with the most offsets left is the furthest behind.
+            let (left, done) = node.positions.values().map(left_and_done).max().unwrap_or_default();
+            self.left += left;
+            self.done += done;
         }
+    }
 
-        // Partitions of new sources are read by live ingest, which must reach their ends at the time of the request,
-        // and be close to their current ends.
-        let live =
-            |partition: &PartitionId, at: &PartitionPositions| at.get(partition).map_or(0, |position| position.next);
+    /// Adds the progress in the partitions of new sources, which live ingest reads. Such a partition is complete when
+    /// ingest has reached the end offset from the time of the request, and is close to the current end.
+    fn add_new_sources(&mut self, backfill: &BackfillPlan, node: &BackfillEnvironment<'_>) {
         for (partition, planned_end) in &backfill.request.ends.0 {
-            let next = positions.values().map(|at| live(partition, at)).min().unwrap_or(0);
-            let left = log_ends.get(*partition).max(*planned_end).saturating_sub(next);
-            progress.left += left;
-            progress.done += next;
-            let is_read = log_ends.0.contains_key(partition) && next >= *planned_end;
-            progress.is_complete &= is_read && left <= BACKFILL_TAIL_OFFSETS_MAX;
+            let next_offset = |at: &PartitionPositions| at.get(partition).map_or(0, |position| position.next);
+            let slowest_next = node.positions.values().map(next_offset).min().unwrap_or(0);
+            let current_end = node.log_ends.get(*partition).max(*planned_end);
+            let left = current_end.saturating_sub(slowest_next);
+            self.left += left;
+            self.done += slowest_next;
+
+            let is_end_known = node.log_ends.0.contains_key(partition);
+            self.is_complete &= is_end_known && slowest_next >= *planned_end && left <= BACKFILL_TAIL_OFFSETS_MAX;
         }
-        progress
     }
 }

@@ -5,6 +5,9 @@
 //! the topic in up to two passes, gives each event time to `ImportSeam::observe`, and then asks for the gap or the
 //! refusal.
 //!
+//! For example, if `until` is 12:00, the files end at 11:00 and the topic has an event at 11:30, that event would be
+//! lost. The import is refused unless the user allows the *gap*.
+//!
 //! A *full* import replaces all earlier imports. Any other import replaces only its own interval. `Span::TICK` is one
 //! microsecond, and converts between inclusive and exclusive bounds.
 
@@ -68,9 +71,10 @@ pub struct ImportSeam {
     /// The end of the earlier imports that remain, or `Timestamp::MIN` if none does. Topic events are currently in use
     /// from this time on.
     replaces_from: Timestamp,
-    /// The start of the comparison. The files must also cover the gaps that earlier imports left in the interval, which
-    /// lie between `compared_from` and `gaps_end`.
+    /// The start of the compared interval, which ends at `until`. Usually equal to `replaces_from`, but earlier if the
+    /// import overlaps gaps that earlier imports left.
     compared_from: Timestamp,
+    /// The end of the last such gap, or `Timestamp::MIN` if there is none.
     gaps_end: Timestamp,
     /// An upper bound on the times of the events that neither the topic nor the event history retains.
     pub newest_missing: Timestamp,
@@ -87,7 +91,7 @@ pub struct ImportSeam {
 impl ImportSeam {
     #[must_use]
     pub fn new(proposal: ImportProposal, earlier: Option<&ImportedPast>, newest_missing: Timestamp) -> Self {
-        let remaining_imports = earlier.filter(|_| !proposal.replaces_all());
+        let remaining_imports = if proposal.replaces_all() { None } else { earlier };
         let replaces_from = remaining_imports.map_or(Timestamp::MIN, ImportedPast::until);
         let gaps = remaining_imports
             .into_iter()
@@ -179,21 +183,21 @@ impl ImportSeam {
     #[must_use]
     pub fn missing_before(&self, earlier: Option<&ImportedPast>) -> Timestamp {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
-        // Whether the topic (for a first import) or the earlier imports have events from before these files.
-        let drops_older = earlier.map_or(self.newest_before_files.is_some(), |earlier| {
-            earlier.oldest.is_some_and(|earlier_oldest| earlier_oldest < oldest)
-        });
-        let missing = earlier.map_or(self.newest_missing, |earlier| earlier.missing_before);
-
         if is_complete {
-            Timestamp::MIN
-        } else if !self.proposal.replaces_all() {
-            missing
-        } else if drops_older {
-            oldest - Span::TICK
-        } else {
-            missing.min(oldest - Span::TICK)
+            return Timestamp::MIN;
         }
+        let missing_so_far = earlier.map_or(self.newest_missing, |past| past.missing_before);
+        if !self.proposal.replaces_all() {
+            return missing_so_far;
+        }
+
+        // A full import drops any older events of the earlier imports or, if there are no imports, of the topic.
+        let drops_older = match earlier {
+            Some(past) => past.oldest.is_some_and(|earlier_oldest| earlier_oldest < oldest),
+            None => self.newest_before_files.is_some(),
+        };
+        let before_import = oldest - Span::TICK;
+        if drops_older { before_import } else { missing_so_far.min(before_import) }
     }
 
     /// The error message if the import would leave a gap. The message names the gap and how to close it.

@@ -113,21 +113,21 @@ impl PartitionPast {
 
         let first_needed = files.iter().rposition(|file| file.from.max < skip_before);
         let files = &files[first_needed.unwrap_or(0)..];
-        let (Some(oldest), Some(newest)) = (files.first(), files.last()) else { return log_only };
+        let (Some(first_file), Some(last_file)) = (files.first(), files.last()) else { return log_only };
 
         // Events can be missing before the first file, in gaps of the history, and between the history and the log.
         let gap_ends = files.iter().filter(|file| file.is_missing).map(|file| file.to.max);
-        let missing_in_history = gap_ends.fold(oldest.from.max, Timestamp::max);
-        let newest_missing = missing_in_history.max(log.newest_deleted_from(newest.to.next));
+        let missing_in_history = gap_ends.fold(first_file.from.max, Timestamp::max);
+        let newest_missing = missing_in_history.max(log.newest_deleted_from(last_file.to.next));
 
         // If the history does not reach back far enough, the log alone may cover more.
-        let log_covers_more = log_start < oldest.from.next && log_only.newest_missing <= newest_missing;
+        let log_covers_more = log_start < first_file.from.next && log_only.newest_missing <= newest_missing;
         if first_needed.is_none() && log_covers_more {
             return log_only;
         }
 
-        let start = LogCursor { next: oldest.from.next, max: oldest.from.max };
-        let history_end = newest.to.next;
+        let start = LogCursor { next: first_file.from.next, max: first_file.from.max };
+        let history_end = last_file.to.next;
         Self { read: PartitionBackfill { start, history_end, log_start: log_start.max(history_end) }, newest_missing }
     }
 }

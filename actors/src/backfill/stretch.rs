@@ -22,6 +22,7 @@ pub enum StretchOrigin {
     Import,
     /// The history file that contains the stretch's first offset. All records are admitted, however late.
     History,
+    /// The topic itself.
     Log,
 }
 
@@ -30,6 +31,7 @@ pub enum StretchOrigin {
 pub struct BackfillStretch {
     pub partition: PartitionId,
     pub origin: StretchOrigin,
+    /// The first offset, and the maximum event time before that offset.
     from: LogCursor,
     /// The exclusive end offset. The file that is being read may end earlier.
     pub until: Offset,
@@ -44,17 +46,18 @@ impl BackfillStretch {
         // A range has no cursor when it has finished, and no end while its live ingest is before the start of the
         // backfill.
         let unread = ranges.values().filter_map(|at| backfill.cursor(partition, at).zip(backfill.end(partition, at)));
-        let (from, end) = unread.min()?;
+        let (from, live_offset) = unread.min()?;
 
         let (origin, until) = if partition.is_import() {
-            (StretchOrigin::Import, end)
-        } else if from.next < read.history_end.min(end) {
+            (StretchOrigin::Import, live_offset)
+        } else if from.next < read.history_end.min(live_offset) {
             (StretchOrigin::History, read.history_end)
         } else {
             let first = from.next.max(read.log_start);
             let next_plan_change = history.next_switch(partition, first).map_or(Offset::MAX, |(at, _)| at);
             // Stop at the range's live offset, at a change of definitions, or at the size limit of one stretch.
-            (StretchOrigin::Log, end.min(next_plan_change).min(first + BACKFILL_TURN_OFFSETS_MAX).max(first))
+            let limit = live_offset.min(next_plan_change).min(first + BACKFILL_TURN_OFFSETS_MAX);
+            (StretchOrigin::Log, limit.max(first))
         };
         Some(Self { partition, origin, from, until })
     }
@@ -90,15 +93,19 @@ impl BackfillStretch {
             ),
             StretchOrigin::Log => {
                 let log_start = backfill.partitions.get(&partition).map_or(0, |read| read.log_start);
+                // Skip the offsets that the log has deleted, or that precede the cluster's first offset.
                 let first = from.next.max(log_start).max(begin.min(until));
                 let in_force = Arc::clone(history.plan_at(partition, first));
                 let mut records = RecordDecoder::without_views(in_force, partition, from.into()).of_log();
                 records.enable_backfill(backfill);
 
-                // If the log has deleted records, the maximum event time may still be too low at the offset where live
-                // frames can take over. So use the maximum that was recorded when the backfill began.
-                let known = backfill.at.maxima.get(&partition).filter(|_| first >= backfill.at.offsets.get(partition));
-                records.skip_to(LogCursor { next: first, max: known.copied().unwrap_or(from.max) });
+                // The event times of skipped records are unknown, so `from.max` may be too low. From the offset at
+                // which the backfill began, the maximum that was recorded there can be used.
+                let max = match backfill.at.maxima.get(&partition) {
+                    Some(recorded_max) if first >= backfill.at.offsets.get(partition) => *recorded_max,
+                    _ => from.max,
+                };
+                records.skip_to(LogCursor { next: first, max });
                 records
             }
         };
@@ -129,8 +136,10 @@ impl BackfillDecoder {
         let decoded = self.records.cut();
         let to = self.next_offset();
         let max_after = self.records.position().max;
-        let (from, max_before, rows) =
-            decoded.map_or((to, max_after, RowBatch::default()), |chunk| (chunk.from, chunk.max_before, chunk.rows));
+        let (from, max_before, rows) = match decoded {
+            Some(chunk) => (chunk.from, chunk.max_before, chunk.rows),
+            None => (to, max_after, RowBatch::default()),
+        };
 
         let chunk = DecodedChunk {
             index: self.index,

@@ -1,5 +1,6 @@
-//! Decides when a backfill may *switch*, that is, when the views that it has built start to serve reads (PROTOCOLS G
-//! R4). Each node tracks its own progress, and one coordinator decides from the progress of all nodes.
+//! Decides when a backfill may *switch*, that is, when the views that it has built start to serve reads
+//! (`docs/internals/protocols.md`, section G, rule R4). Each node tracks its own progress, and one coordinator decides
+//! from the progress of all nodes.
 //!
 //! A node is ready when its replicas have read all past events and staged loads, and its snapshots include them. A
 //! *staged load* reloads a table under the new definitions.
@@ -27,6 +28,7 @@ const SNAPSHOT_REQUEST_INTERVAL: Span = Span::seconds(1);
 /// The state of the node that is the input to a tick of [`BackfillTracker`].
 pub struct BackfillEnvironment<'a> {
     pub now: MonotonicTime,
+    /// The plan in force.
     pub served: &'a Plan,
     /// Whether the node has restored its first replicas. Logs are read only after that.
     pub has_started: bool,
@@ -38,6 +40,7 @@ pub struct BackfillEnvironment<'a> {
     pub owned: Vec<&'a Manifest>,
     /// The end offsets of the partitions that the node reads.
     pub log_ends: &'a OffsetVector,
+    /// The partitions whose ingest has stopped.
     pub halted: Vec<PartitionId>,
     /// Returns the offset after the staged load of a table, or `None` until that load has finished.
     pub load_end: &'a dyn Fn(&ViewPlan) -> Option<Offset>,
@@ -71,20 +74,21 @@ impl Default for BackfillTracker {
 }
 
 impl BackfillTracker {
+    /// Measures the node's progress, and decides whether to request snapshots.
     pub fn tick(&mut self, backfill: &BackfillPlan, node: BackfillEnvironment<'_>) -> BackfillTick {
         let mut progress = BackfillProgress::measure(backfill, &node);
         self.has_read |= progress.is_complete;
         let loading = loading_table(backfill, &node);
-        progress.is_complete &= loading.is_none();
+        let has_all_data = progress.is_complete && loading.is_none();
 
         let is_durable = progress.durable.len() == node.owned.len();
-        let wants_snapshots = progress.is_complete && !is_durable && self.next_snapshot_request <= node.now;
+        let wants_snapshots = has_all_data && !is_durable && self.next_snapshot_request <= node.now;
         if wants_snapshots {
             self.next_snapshot_request = node.now + SNAPSHOT_REQUEST_INTERVAL;
         }
 
         let halted = node.halted.iter().find(|partition| backfill.reads(partition.source()));
-        progress.is_complete &= halted.is_none() && node.has_started;
+        progress.is_complete = has_all_data && halted.is_none() && node.has_started;
         progress.waiting_for = match (halted, loading) {
             (Some(partition), _) => format!("{}, which is halted", node.served.sources.partition_name(*partition)),
             (_, Some(table)) if self.has_read => {
@@ -105,9 +109,11 @@ impl BackfillTracker {
 
     /// Estimates the remaining time from the average speed so far. Returns `None` until there is any progress.
     fn seconds_left(&mut self, now: MonotonicTime, progress: &BackfillProgress) -> Option<u64> {
-        let (since, done) = *self.first.get_or_insert((now, progress.done));
-        let micros = u128::from((now - since).0.unsigned_abs()) * u128::from(progress.left);
-        micros.checked_div(progress.done.saturating_sub(done).into()).map(|micros| (micros / 1_000_000) as u64)
+        let (since, done_at_start) = *self.first.get_or_insert((now, progress.done));
+        let elapsed_micros = u128::from((now - since).0.unsigned_abs());
+        let done_since = u128::from(progress.done.saturating_sub(done_at_start));
+        let micros_left = (elapsed_micros * u128::from(progress.left)).checked_div(done_since)?;
+        Some((micros_left / 1_000_000) as u64)
     }
 }
 
@@ -131,7 +137,8 @@ pub fn is_coordinator(view: &ReplicaView, now: MonotonicTime) -> bool {
 
 /// Whether the backfill of entry `index` may end with its switch. `members` has the progress of every live node.
 ///
-/// Only the snapshots are needed for safety. A replica that is not complete would have to be restored.
+/// The snapshots of all ranges must include the backfill, for safety. Waiting for every replica too only avoids having
+/// to restore the incomplete ones.
 #[must_use]
 pub fn may_switch(index: ControlIndex, members: &[BackfillProgress], ranges: usize) -> bool {
     let durable: RangeSet = members.iter().flat_map(|member| member.durable.iter()).collect();

@@ -46,8 +46,8 @@ impl EventIdList {
         self.known.push_back(id);
         let known = &self.known;
         let first = self.first;
-        self.index
-            .insert_unique(index_hash(&id), number, |number| index_hash(&known[number.wrapping_sub(first) as usize]));
+        let rehash = |entry: &u32| index_hash(&known[entry.wrapping_sub(first) as usize]);
+        self.index.insert_unique(index_hash(&id), number, rehash);
     }
 
     /// Pops ids outside `horizon` from the front. Returns whether any was removed.

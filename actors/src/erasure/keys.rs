@@ -1,4 +1,5 @@
-//! Validates and normalizes the keys of an erasure request. No error or warning contains the value of a key.
+//! Validates and normalizes the keys of an erasure request. A key such as `user_id=7` consists of a *join key* (the
+//! name that identifies an entity) and a value. No error or warning contains the value of a key.
 
 use std::collections::BTreeSet;
 
@@ -69,8 +70,11 @@ impl CheckedKeys {
             if spellings.len() > 1 {
                 ambiguous.insert(key.join_key.as_str());
             }
-            let common = spellings.first().filter(|_| spellings.len() == 1);
-            keys.insert(ErasureKey { join_key, value: common.map_or_else(|| key.value.clone(), ToString::to_string) });
+            let value = match spellings.first() {
+                Some(spelling) if spellings.len() == 1 => spelling.to_string(),
+                _ => key.value.clone(),
+            };
+            keys.insert(ErasureKey { join_key, value });
         }
 
         let warnings = ambiguous.into_iter().map(spelling_warning).collect();

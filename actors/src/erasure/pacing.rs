@@ -11,8 +11,8 @@ const RETRY_MIN: Span = Span::seconds(1);
 /// The longest pause is a day, because a damaged file needs manual repair and each attempt reads the whole history.
 const RETRY_MAX: Span = Span::seconds(86_400);
 
-/// The pause before the next poll of the object store. Polling thus delays a step by about an eighth, whether the step
-/// takes seconds or minutes.
+/// The pause before the next poll of the object store: an eighth of the time since the erasure last made progress, so
+/// the delay that polling adds is proportional to the duration of a step.
 #[must_use]
 pub fn poll_pause(since_last_step: Span) -> Span {
     Span(since_last_step.0 / 8).clamp(POLL_MIN, POLL_MAX)
@@ -22,8 +22,10 @@ pub fn poll_pause(since_last_step: Span) -> Span {
 /// resets the backoff.
 #[derive(Debug, Default)]
 pub struct ErasureRetries {
+    /// The erasure of the last attempt. A newer erasure has a larger index.
     erasure: ControlIndex,
     pause: Span,
+    /// The earliest time for the next attempt.
     due: MonotonicTime,
 }
 

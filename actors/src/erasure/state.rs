@@ -1,4 +1,5 @@
-//! Determines which step of an erasure is due, and which steps are pending (PROTOCOLS X R3, R5 and R6).
+//! Determines which step of an erasure is due, and which steps are pending (`docs/internals/protocols.md`, section X,
+//! rules R3, R5 and R6).
 //!
 //! An erasure removes all data of some keys, and is identified by its control index, an increasing number. For each
 //! milestone, the store records the latest erasure to reach it:
@@ -66,14 +67,18 @@ impl ErasureState {
     pub fn due_rewrite(&self) -> Option<ControlIndex> {
         let passed = self.live.iter().map(|node| node.progress.passed).min()?;
         let wanted = self.store.checkpoint().map_or(self.store.archived, |checkpoint| checkpoint.erasure);
-        Some(wanted.min(passed)).filter(|due| *due > self.store.rewritten)
+        let due = wanted.min(passed);
+        (due > self.store.rewritten).then_some(due)
     }
 
-    /// The erasure for which this node, with the progress `own`, should clean its data folder now. Any earlier, the
-    /// embedded log would still be needed, and a restore could put an old snapshot part back into the cache.
+    /// The erasure for which this node, with the progress `own`, should clean its data folder now.
+    ///
+    /// Cleaning must wait for all three milestones. Before them, the log in the data folder is still needed, and a
+    /// restore could put an old snapshot part back into the cache.
     #[must_use]
     pub fn due_cleaning(&self, own: &NodeErasureProgress) -> Option<ControlIndex> {
-        Some(own.passed.min(self.store.archived).min(self.store.rebased)).filter(|due| *due > own.cleaned)
+        let due = own.passed.min(self.store.archived).min(self.store.rebased);
+        (due > own.cleaned).then_some(due)
     }
 
     /// The names of the unfinished steps. Empty if the erasure is complete.

@@ -1,4 +1,7 @@
 //! Warnings about definitions under which an erasure also removes events of other entities, or erased data can return.
+//!
+//! An erasure removes every record in which a *join key*, such as `user_id`, has an erased value. A source with
+//! `explode` turns each item of a list into an event, so one record can contain the events of several entities.
 
 use std::collections::BTreeSet;
 
@@ -16,22 +19,27 @@ pub fn lost_key_warning(join_key: &str) -> String {
 /// One warning for each source in which a record with one of these join keys may also contain events of other entities.
 #[must_use]
 pub fn shared_record_warnings(plan: &Plan, join_keys: &BTreeSet<String>) -> Vec<String> {
-    let warnings = plan.sources.iter().filter(|source| !source.past.is_pending).filter_map(|source| {
-        let mut keys = source.past.keys.declared.iter().filter(|key| join_keys.contains(&key.join_key));
-        let cause = keys.find_map(|key| why_shared(source, key))?;
-        let effect = "whole records are erased, so other entities lose these events in training sets and rebuilds";
-        Some(format!("source `{}` {cause}; {effect}", source.name))
-    });
-    warnings.collect()
+    let mut warnings = Vec::new();
+    for source in plan.sources.iter().filter(|source| !source.past.is_pending) {
+        let mut erased_keys = source.past.keys.declared.iter().filter(|key| join_keys.contains(&key.join_key));
+        if let Some(cause) = erased_keys.find_map(|key| why_shared(source, key)) {
+            let effect = "whole records are erased, so other entities lose these events in training sets and rebuilds";
+            warnings.push(format!("source `{}` {cause}; {effect}", source.name));
+        }
+    }
+    warnings
 }
 
+/// Why a record with this key may also contain events of other entities, or `None` if it cannot.
 fn why_shared(source: &SourcePlan, key: &NamedKey) -> Option<String> {
     let name = &key.join_key;
-    if !source.past.keys.declared.contains(&NamedKey { lookup: None, ..key.clone() }) {
+    let is_declared_without_lookup = source.past.keys.declared.contains(&NamedKey { lookup: None, ..key.clone() });
+    if !is_declared_without_lookup {
         return Some(format!("looks up `{name}` by another field than the record's own key"));
     }
 
-    // Each step on the way to the list may be a list too.
+    // In an `explode` path such as `orders.items`, `orders` may be a list too. So every field under the first step
+    // counts as inside.
     let outermost = source.explode.as_ref()?.get(..1).unwrap_or_default();
     let is_inside =
         key.fields(source).any(|field| field.from == RecordPart::Payload && field.path.starts_with(outermost));

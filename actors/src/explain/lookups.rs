@@ -1,5 +1,8 @@
 //! Lists the values that were looked up for the events of a derived source, and explains why a result has the flag
-//! `inexact_input`. A *mark* on a looked-up value records that the value is approximate or was found late.
+//! `inexact_input`.
+//!
+//! A *derived source* enriches events with values from tables or views. A *mark* on such a value records that the value
+//! is approximate or was found late. A *result* is the index of a feature in its view.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +23,8 @@ pub struct ListedLookup {
 impl ListedLookup {
     /// One entry for each lookup result that the source uses. `recorded` may have been written under other definitions.
     pub(super) fn all(source: &SourcePlan, recorded: &[LookupValue]) -> Vec<Self> {
-        let listed = source.derived().into_iter().flat_map(|derived| &derived.inputs).map(|input| {
+        let Some(derived) = source.derived() else { return Vec::new() };
+        let listed = derived.inputs.iter().map(|input| {
             let found = recorded.iter().find(|value| value.id == input.id).cloned();
             let LookupValue { value, mark, .. } = found.unwrap_or_else(|| LookupValue::unfilled(input.id));
             Self { name: source.fields[input.slot].name.clone(), value, mark }
@@ -69,6 +73,7 @@ pub fn inexact_reason(
     Some(causes.join(", or "))
 }
 
+/// Describes how often each `used` value has a mark that causes the flag. Returns `None` if no listed event has one.
 fn listed_marks(listing: &EventListing, used: &BTreeSet<&str>) -> Option<String> {
     let events = listing.events.values();
     let applied = events.filter(|event| ![EventOutcome::Duplicate, EventOutcome::Replaced].contains(&event.outcome));

@@ -127,6 +127,7 @@ impl SlotAllocator {
         is_tracked.then(|| self.reserve())
     }
 }
+
 impl CellLayout {
     pub(super) fn new(specs: &[CellSpec], form: CellForm) -> Self {
         // Count the statistics of each kind.

@@ -4,6 +4,9 @@
 //! record --parse--> fields --check time--> late? dead letter? --project--> rows of every view --cut--> chunk
 //! ```
 //!
+//! A *row* is what one event contributes to one feature view, and a *chunk* is a batch of rows from consecutive
+//! records. A *dead letter* is a refused record. The *plan* is the compiled form of the definitions.
+//!
 //! A [`RecordDecoder`] processes one partition in offset order. Live reads and replays produce the same rows, because
 //! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). `formats`
 //! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, `explain`

@@ -58,11 +58,11 @@ impl ConnectDecimals {
             return;
         };
 
-        let (last, scales) = &mut *self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if last != text {
+        let (last_schema, scales) = &mut *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_schema != text {
             let schema: Value = serde_json::from_str(text).unwrap_or_default();
             *scales = self.slots.iter().map(|(_, path)| scale(&schema, path)).collect();
-            *last = text.to_string();
+            *last_schema = text.to_string();
         }
 
         for ((slot, _), scale) in self.slots.iter().zip(scales) {
@@ -92,7 +92,10 @@ fn scale(schema: &Value, path: &[PathStep]) -> Option<i32> {
         }
         (_, []) if schema["name"] == "org.apache.kafka.connect.data.Decimal" => {
             let scale = &schema["parameters"]["scale"];
-            scale.as_str().map_or_else(|| scale.as_i64()?.try_into().ok(), |text| text.parse().ok())
+            match scale.as_str() {
+                Some(text) => text.parse().ok(),
+                None => scale.as_i64()?.try_into().ok(),
+            }
         }
         _ => None,
     }

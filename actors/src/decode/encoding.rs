@@ -38,8 +38,8 @@ pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<Deco
         // A value that JSON encodes as base64 arrives as raw bytes in Avro and Protobuf.
         DecodedField::Bytes(bytes) if !bytes.is_empty() => Cow::Borrowed(*bytes),
         DecodedField::Composite(json) if field.scale().is_some() && json.starts_with('{') => {
-            let VariableScaleDecimal { scale, value } = serde_json::from_str(json).ok()?;
-            let digits = decimal_text(&bytes_of(&value, encoding)?, 0);
+            let VariableScaleDecimal { scale, value: unscaled } = serde_json::from_str(json).ok()?;
+            let digits = decimal_text(&bytes_of(&unscaled, encoding)?, 0);
             return Some(DecodedField::Number(format!("{digits}e{}", -i32::from(scale)).into()));
         }
         _ => return None,
@@ -59,22 +59,23 @@ fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'sta
     // The path is empty for a whole key, and is only the name for a whole header.
     // A whole key or header is raw bytes, which arrive as text if they happen to be valid UTF-8.
     let is_raw = matches!((field.from, field.path.len()), (RecordPart::Key, 0) | (RecordPart::Headers, 1));
-    let bytes = match value {
+    let uuid_bytes = match value {
         DecodedField::Missing | DecodedField::Null | DecodedField::Invalid(_) => return None,
         DecodedField::Bytes(bytes) => (*bytes).try_into().ok(),
         // The schema id parser is reused because it reads the text form of a UUID.
         DecodedField::Text(text) => match SchemaId::parse(text) {
             Some(SchemaId::Guid(bytes)) => Some(bytes),
-            _ => text.as_bytes().try_into().ok().filter(|_| is_raw),
+            _ if is_raw => text.as_bytes().try_into().ok(),
+            _ => None,
         },
         _ => None,
     };
 
-    let invalid = || match value {
-        DecodedField::Bytes(bytes) => DecodedField::invalid(bytes),
-        other => DecodedField::invalid(other.text().unwrap_or_default().as_bytes()),
-    };
-    Some(bytes.map_or_else(invalid, |bytes| DecodedField::Text(uuid_text(bytes).into())))
+    Some(match (uuid_bytes, value) {
+        (Some(bytes), _) => DecodedField::Text(uuid_text(bytes).into()),
+        (None, DecodedField::Bytes(bytes)) => DecodedField::invalid(bytes),
+        (None, other) => DecodedField::invalid(other.text().unwrap_or_default().as_bytes()),
+    })
 }
 
 pub(super) fn bytes_of(text: &str, encoding: FieldEncoding) -> Option<Cow<'_, [u8]>> {

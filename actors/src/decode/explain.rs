@@ -198,22 +198,25 @@ impl RecordExplainer<'_> {
     /// If the event time is implausible, suggests a field declaration that would read the same number as a plausible
     /// time.
     pub(crate) fn plausible_time_field(&self) -> Option<String> {
-        let time = self.implausibility().map(|_| self.event_time)?;
+        self.implausibility()?;
         let field = &self.reader.source_plan().event_timestamp;
-        // Recover the number in the record by converting the time back to a unit. A nanosecond is shorter than the
-        // resolution of a timestamp, which makes the divisor zero.
-        let count_in = |unit: TimeUnit| {
-            let [zero, one] = [0, 1].map(|count| unit.timestamp(count).unwrap_or_default());
-            (time - zero).0.checked_div((one - zero).0).unwrap_or(time.0.saturating_mul(1_000))
+        let fixed_unit = match field.rules.unit {
+            None if field.rules.reading == ReadingVersion::One => Some(TimeUnit::Millis),
+            declared => declared,
         };
 
-        // Find the unit that the decoder applied: the declared one, milliseconds with `reading: 1`, or else the one
-        // inferred from the number's size.
-        let fixed_unit = field.rules.unit.or((field.rules.reading == ReadingVersion::One).then_some(TimeUnit::Millis));
-        let was_used = |unit: &TimeUnit| *unit == fixed_unit.unwrap_or(TimeUnit::of_size(count_in(*unit).into()));
-
-        let settings = TimeUnit::ALL.into_iter().filter(was_used).map(count_in).find_map(epoch::plausible_settings)?;
-        Some(format!("{{ {}, {settings} }}", field.place_settings()))
+        // Only the decoded time is available, so try each unit to recover the number that the record contained.
+        for unit in TimeUnit::ALL {
+            let number = count_since_epoch(self.event_time, unit);
+            // Without a fixed unit, the decoder infers one from the number's size.
+            let decoder_unit = fixed_unit.unwrap_or(TimeUnit::of_size(number.into()));
+            if unit == decoder_unit
+                && let Some(settings) = epoch::plausible_settings(number)
+            {
+                return Some(format!("{{ {}, {settings} }}", field.place_settings()));
+            }
+        }
+        None
     }
 
     /// Describes why the event time is implausible, if it is. Tables without a timestamp field are exempt, because
@@ -234,6 +237,15 @@ impl RecordExplainer<'_> {
     }
 }
 
+/// Converts a time back to a number of `unit`s.
+fn count_since_epoch(time: Timestamp, unit: TimeUnit) -> i64 {
+    let [start, after_one_unit] = [0, 1].map(|count| unit.timestamp(count).unwrap_or_default());
+    let micros_per_unit = (after_one_unit - start).0;
+    // The divisor is zero for nanoseconds, which are below the resolution of a timestamp.
+    (time - start).0.checked_div(micros_per_unit).unwrap_or(time.0.saturating_mul(1_000))
+}
+
+/// Describes why the JSON decoder refused `payload`.
 fn undecodable_json(payload: &[u8]) -> String {
     // Whether the lenient parser (`reading: 2`) would accept the payload.
     let is_repairable = JsonDecoder::new([], ReadingVersion::Two).decode(payload, &mut Vec::new());

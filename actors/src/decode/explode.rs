@@ -1,11 +1,11 @@
 //! Splits a JSON payload into the rows that `explode` names.
 //!
-//! Each value on the `explode` path may be a list, and forms a *level*, unless the next step is an index. A field is
-//! read from the elements of the deepest level that its path passes through. All rows below an element share its
-//! values.
-//!
 //! For example, `explode: orders.items` yields one row per item. `orders.items.price` is read from each item, and
-//! `orders.id` is shared by the items of an order. A *slot* is the index of a field among those of its source.
+//! `orders.id` is shared by the items of an order.
+//!
+//! Each of the nested lists, here `orders` and `items`, is a *level*. A list from which the path selects one element,
+//! as in `orders[0].items`, is not a level. A field is read from the elements of the deepest level on its path. A
+//! *slot* is the index of a field among those of its source.
 
 use std::borrow::Cow;
 
@@ -24,6 +24,7 @@ pub(super) struct ExplodedRows<'a> {
     values: Vec<DecodedField<'a>>,
     /// For each row and slot, an index into `values`.
     cells: Vec<usize>,
+    /// The number of slots in a row.
     slots: usize,
 }
 
@@ -54,6 +55,7 @@ impl<'a> ExplodedRows<'a> {
 pub(super) struct JsonExploder {
     /// Outermost first. Level 0 has the whole payload as its only element, and the elements of the last are the rows.
     levels: Vec<ListLevel>,
+    /// The number of slots in a row.
     slots: usize,
     /// Parses JSON that is embedded in a string. Present only with the lenient setting `reading: 2`.
     inner_text: Option<JsonDecoder>,
@@ -61,6 +63,7 @@ pub(super) struct JsonExploder {
 
 #[derive(Debug)]
 struct ListLevel {
+    /// The fields that are read from each element of this level.
     slots: Vec<FieldSlot>,
     /// Extracts `slots` from an element, and then the list of the next level as one extra field.
     decoder: JsonDecoder,
@@ -75,11 +78,13 @@ impl JsonExploder {
         let lists = (0..=path.len()).filter(|depth| !matches!(path.get(*depth), Some(PathStep::Index(_))));
         let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(lists).map(|depth| &path[..depth]).collect();
 
+        let level_of = |path: &[PathStep]| prefixes.iter().rposition(|prefix| path.starts_with(prefix));
         let levels = prefixes.iter().enumerate().map(|(level, prefix)| {
-            let level_fields = source.extracted_fields().enumerate().filter(|(_, field)| {
-                let deepest = prefixes.iter().rposition(|prefix| field.path.starts_with(prefix));
-                field.from == RecordPart::Payload && deepest == Some(level)
-            });
+            let level_fields = source
+                .extracted_fields()
+                .enumerate()
+                .filter(|(_, field)| field.from == RecordPart::Payload && level_of(&field.path) == Some(level));
+            // The decoder's paths are relative to an element of this level.
             let (slots, mut paths): (Vec<_>, Vec<_>) =
                 level_fields.map(|(slot, field)| (slot, Some(&field.path[prefix.len()..]))).unzip();
             paths.push(prefixes.get(level + 1).map(|next| &next[prefix.len()..]));
@@ -104,8 +109,8 @@ impl JsonExploder {
         Some(rows)
     }
 
-    /// Adds the rows of an element, from what the decoder of its level has `found`. `keep` makes a value outlive the
-    /// text that it was found in.
+    /// Adds the rows of one element of `level`. `found` is the output of the level's decoder. `keep` converts a value
+    /// for storage in `rows`: it copies a value that borrows from a temporary string rather than from the payload.
     fn add_element<'t, 'a>(
         &self,
         level: usize,
@@ -114,22 +119,22 @@ impl JsonExploder {
         rows: &mut ExplodedRows<'a>,
     ) {
         let slots = &self.levels[level].slots;
-        let first = rows.cells.len();
+        let first_new_cell = rows.cells.len();
         // The extra field after the slots is the list of the next level.
         match self.json_of(std::mem::take(&mut found[slots.len()])) {
             // An element of the last level is a row. All its cells start at index 0, which is `Missing`.
-            _ if level + 1 == self.levels.len() => rows.cells.resize(first + self.slots, 0),
+            _ if level + 1 == self.levels.len() => rows.cells.resize(first_new_cell + self.slots, 0),
             Some(Cow::Borrowed(list)) => self.add_list(level + 1, list, keep, rows),
             Some(Cow::Owned(list)) => self.add_list(level + 1, &list, |field| field.into_owned(), rows),
             None => {}
         }
 
         // Share this element's values with the rows that were just added, if any.
-        if rows.cells.len() == first {
+        if rows.cells.len() == first_new_cell {
             return;
         }
         for (slot, value) in slots.iter().zip(found) {
-            for row in rows.cells[first..].chunks_mut(self.slots) {
+            for row in rows.cells[first_new_cell..].chunks_mut(self.slots) {
                 row[*slot] = rows.values.len();
             }
             rows.values.push(keep(std::mem::take(value)));
@@ -145,8 +150,9 @@ impl JsonExploder {
         rows: &mut ExplodedRows<'a>,
     ) {
         let ListLevel { slots, decoder } = &self.levels[level];
-        let elements: Option<Vec<&RawValue>> = list.starts_with('[').then(|| serde_json::from_str(list).ok()).flatten();
-        let single = elements.is_none().then_some(list);
+        let elements: Option<Vec<&RawValue>> =
+            if list.starts_with('[') { serde_json::from_str(list).ok() } else { None };
+        let single = if elements.is_none() { Some(list) } else { None };
 
         let mut found = vec![DecodedField::Missing; slots.len() + 1];
         for element in elements.into_iter().flatten().map(RawValue::get).chain(single) {
@@ -165,6 +171,7 @@ impl JsonExploder {
             DecodedField::Composite(json) | DecodedField::Number(json) => Some(json),
             DecodedField::Bool(truth) => Some(truth.to_string().into()),
             DecodedField::Text(text) | DecodedField::Invalid(text) => {
+                // A string that holds a JSON list or object is unwrapped. Any other string is quoted again.
                 let mut inner = [DecodedField::Missing];
                 let is_json = self.inner_text.as_ref().is_some_and(|decoder| decoder.decode_value(&text, &mut inner));
                 match &inner {

@@ -21,10 +21,11 @@ pub struct FieldExtractor {
     exploder: Option<JsonExploder>,
     /// Replaces `payload` and `exploder` if the payloads are not JSON.
     pub(super) format: Option<FormatDecoder>,
+    /// The number of slots.
     pub(super) slots: usize,
     /// The slots that are not in the payload.
     outside: Vec<(FieldSlot, OutsideValue)>,
-    /// The slots whose values may have to be rewritten before expressions can borrow them.
+    /// The slots that `rewrite` converts: fields with an `encoding`, and numbers or times that may be used as text.
     rewritten: Vec<(FieldSlot, FieldPlan)>,
     /// The slots of the fields that declare `nulls`, a list of values to read as null.
     with_nulls: Vec<(FieldSlot, FieldPlan)>,
@@ -121,7 +122,9 @@ impl FieldExtractor {
         }
 
         if self.rewrites() {
-            if let Some((decimals, key)) = self.key_decimals.as_ref().zip(record.key) {
+            if let Some(decimals) = &self.key_decimals
+                && let Some(key) = record.key
+            {
                 decimals.for_each(key, |slot, scale| apply_scale(&mut fields[slot], scale));
             }
             self.rewrite(fields);

@@ -9,6 +9,7 @@ use super::rounding::RoundingTally;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldFault {
+    /// The index of the field among those of its source.
     pub slot: FieldSlot,
     pub(super) kind: FaultKind,
     /// The faulty value, shortened to the length that a message shows.
@@ -19,11 +20,15 @@ pub struct FieldFault {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum FaultKind {
+    /// An event time that is not a valid timestamp.
     EventTime,
+    /// An event id that is not a text or number.
     EventId,
+    /// A join key that is too long, or is not a text or number.
     Key,
     /// An input of a computed key that is null or too long.
     ComputedKey,
+    /// A value that cannot be converted to this type.
     WrongType(ValueType),
     OutOfRange(ValueType),
     /// A number without a declared type lost digits.
@@ -37,6 +42,7 @@ pub(super) enum FaultKind {
     ListItem(u32),
     /// A join key that is not of its declared type.
     KeyType,
+    /// A text that exceeds the size limit of tables.
     LongText,
     /// The value that makes the row exceed its size limit.
     LargeRow,

@@ -130,12 +130,12 @@ impl<'a> DecodedField<'a> {
         })
     }
 
-    /// Whether the field's `nulls` setting lists this value. The flag of `lists_as_null` also matches other spellings
-    /// of a number, such as `-1.0` for `-1`.
+    /// Whether the field's `nulls` setting lists this value.
     pub(super) fn is_listed_as_null(&self, field: &FieldPlan) -> bool {
         let FieldPlan { rules, kind, .. } = field;
         // Most lists have only words, and printing a number costs more than the rest of its decoding.
         let has_numbers = || rules.nulls.iter().any(|null| null.ends_with(|last: char| last.is_ascii_digit()));
+        // With `true`, `lists_as_null` also matches other spellings of a number, such as `-1.0` for `-1`.
         match self {
             Self::Text(text) => {
                 let is_number = field.scale().is_some() || *kind == Some(FieldKind::Float);
@@ -206,7 +206,11 @@ impl<'a> DecodedField<'a> {
             return Some(*truth);
         }
 
-        let text = self.text().filter(|_| rules.reading == ReadingVersion::Two)?;
+        if rules.reading != ReadingVersion::Two {
+            return None;
+        }
+
+        let text = self.text()?;
         // Normalize numbers, so that `1.0` matches `1`.
         let text = rules.reading.number_key(&text);
         let is_among = |words: [&str; 5]| words.iter().any(|word| word.eq_ignore_ascii_case(&text));
@@ -249,14 +253,18 @@ impl<'a> DecodedField<'a> {
     /// identically.
     #[inline]
     fn time_at_level(&self, rules: &FieldRules, has_unit: bool, level: FormatLevel) -> Option<Timestamp> {
-        let time = self.time(rules, has_unit).or_else(|| self.exported_time(rules, level));
-        time.filter(|time| *time <= Timestamp::LATEST_OF_LEVEL_THREE || level >= FormatLevel::LATEST_TIMESTAMPS)
+        let time = self.time(rules, has_unit).or_else(|| self.exported_time(rules, level))?;
+        let is_allowed = time <= Timestamp::LATEST_OF_LEVEL_THREE || level >= FormatLevel::LATEST_TIMESTAMPS;
+        is_allowed.then_some(time)
     }
 
     /// Parses a time with a space before its zone, as data warehouses export it.
     #[cold]
     fn exported_time(&self, rules: &FieldRules, level: FormatLevel) -> Option<Timestamp> {
-        civil::parse_exported(&self.text().filter(|_| level >= FormatLevel::EXPORTED_TIMES && rules.pattern.is_none())?)
+        if level < FormatLevel::EXPORTED_TIMES || rules.pattern.is_some() {
+            return None;
+        }
+        civil::parse_exported(&self.text()?)
     }
 
     /// Parses the value as a time. `has_unit` is set if the unit of a number is declared or may be inferred from its
@@ -312,10 +320,10 @@ pub(super) fn excerpt(bytes: &[u8]) -> String {
 /// Formats a big-endian two's complement number. A number of more than 256 bits fits no type, and becomes `Infinity`.
 pub(super) fn decimal_text(unscaled: &[u8], scale: u8) -> String {
     let is_negative = unscaled.first().is_some_and(|first| *first >= 0x80);
-    // Starting from -1 sign-extends a negative number.
-    let number = unscaled.iter().try_fold(-I256::from(u8::from(is_negative)), |high, byte| {
-        high.checked_mul(I256::new(256))?.checked_add(I256::from(*byte))
-    });
+    let sign_extension = I256::new(if is_negative { -1 } else { 0 });
+    let number = unscaled
+        .iter()
+        .try_fold(sign_extension, |high, byte| high.checked_mul(I256::new(256))?.checked_add(I256::from(*byte)));
     let Some(number) = number else { return "Infinity".to_owned() };
 
     let scale = usize::from(scale);

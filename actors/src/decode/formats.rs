@@ -98,10 +98,12 @@ impl TextDecoder {
         // Resolve the declared paths against the column names.
         tree.bind(csv.as_ref().map_or(&[RecordFormat::TEXT_PATH.to_owned()], |csv| csv.columns.as_slice()));
 
-        // The slot after the declared fields is the event timestamp.
-        let kinds = source.fields.iter().map(|field| field.kind).chain([Some(FieldKind::Timestamp)]);
-        let kinds = kinds.enumerate().filter_map(|(slot, kind)| Some((slot, kind?)));
-        let retyped = kinds.filter(|_| source.reading == ReadingVersion::One).collect();
+        let mut retyped = Vec::new();
+        if source.reading == ReadingVersion::One {
+            // The slot after the declared fields is the event timestamp.
+            let kinds = source.fields.iter().map(|field| field.kind).chain([Some(FieldKind::Timestamp)]);
+            retyped.extend(kinds.enumerate().filter_map(|(slot, kind)| Some((slot, kind?))));
+        }
         Self { tree, csv, retyped }
     }
 
@@ -114,9 +116,9 @@ impl TextDecoder {
 
         for (slot, kind) in &self.retyped {
             let DecodedField::Text(text) = &fields[*slot] else { continue };
-            fields[*slot] = match (kind, text.parse()) {
-                (FieldKind::Bool, Ok(truth)) => DecodedField::Bool(truth),
-                (FieldKind::Timestamp, _) if text.parse::<i64>().is_ok() => DecodedField::Number(text.clone()),
+            fields[*slot] = match kind {
+                FieldKind::Bool if let Ok(truth) = text.parse::<bool>() => DecodedField::Bool(truth),
+                FieldKind::Timestamp if text.parse::<i64>().is_ok() => DecodedField::Number(text.clone()),
                 _ => continue,
             };
         }

@@ -38,8 +38,8 @@ impl<'a> RecordHeaders<'a> {
     /// `LogAppendTime` overwrites the record's timestamp. In a table log, the header holds the time to which the first
     /// load backdated a row.
     pub const FIRST_TIMESTAMP: &'static str = "featuregrid-timestamp";
-    /// The offset at which the views rejected a replayed dead letter. Unlike other dead letters, that record is in the
-    /// event history, so a training set with corrected definitions would count both.
+    /// On a replayed dead letter, the offset of the original record, if the views rejected it. A rejected record stays
+    /// in the event history, so without this header a training set could count both the original and the replay.
     pub const REJECTED_OFFSET: &'static str = "featuregrid-rejected-offset";
     /// In a table log, the canonical key of a row that is deleted because the source no longer has it. With `row_key`,
     /// every record carries its key in this header, and an empty key marks a dead letter that changes no row.

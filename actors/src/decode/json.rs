@@ -67,8 +67,8 @@ impl JsonDecoder {
         Self { root, slots, mode: ParseMode { is_lenient, texts_left, has_escapes: true, is_slow: false } }
     }
 
-    /// Fills `fields`, one per slot. Returns whether the payload is exactly one JSON object; `reading: 2` also takes a
-    /// list, a text that holds either, and what `lenient` repairs.
+    /// Fills `fields`, one per slot. Returns whether the payload is exactly one JSON object. `reading: 2` also accepts
+    /// a list, an object or list inside a JSON string, and the deviations that the `lenient` module repairs.
     pub fn decode<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> bool {
         fields.clear();
         fields.resize_with(self.slots, DecodedField::default);
@@ -135,11 +135,13 @@ impl PathNode {
     fn retry<'a>(&self, text: &'a str, fields: &mut [DecodedField<'a>], mode: ParseMode) -> bool {
         // `is_slow` reads each value as raw text first, so numbers are never parsed. The repair may add escapes.
         let mode = ParseMode { is_slow: true, has_escapes: true, ..mode };
-        let Some(repaired) = mode.is_lenient.then(|| lenient::quote_non_finite(text)).flatten() else {
+        let repaired = if mode.is_lenient { lenient::quote_non_finite(text) } else { None };
+        let Some(repaired) = repaired else {
             self.clear_below(fields);
             return PathVisitor { node: self, fields, mode }.document(text);
         };
 
+        // The repaired text is temporary, so the values must be copied out of it.
         let mut found = vec![DecodedField::Missing; fields.len()];
         let is_valid = PathVisitor { node: self, fields: &mut found, mode }.document(&repaired);
         for slot in self.below.iter().chain(&self.leaves) {

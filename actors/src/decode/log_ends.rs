@@ -1,7 +1,8 @@
 //! Samples of the log's end offsets over time, which bound the staleness of a state.
 //!
-//! A state that covers the offsets of a sample contains every record appended before the sample began. Its staleness is
-//! therefore at most the age of the newest such sample. Dropped or missing samples can only overestimate staleness.
+//! A state *covers* a sample if it has reached all of the sample's offsets, and so contains every record appended
+//! before the sample began. The state's staleness is at most the age of the newest sample that it covers. Dropped or
+//! missing samples can only overestimate staleness.
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::LOG_END_SAMPLES_MAX;
@@ -31,7 +32,8 @@ impl LogEndHistory {
     /// Adds a sample, which must be newer than all previous ones.
     pub fn push(&mut self, mut sample: LogEndSample) {
         for (partition, end) in &mut sample.ends.0 {
-            // The log was truncated or re-created, so no state is known to cover it.
+            // An end that moves backwards means that the log was truncated or re-created. `Offset::MAX` ensures that no
+            // state covers such a sample.
             if *end < self.furthest.get(*partition) {
                 *end = Offset::MAX;
             }
@@ -52,11 +54,11 @@ impl LogEndHistory {
     /// geometric series, so staleness is overestimated by a bounded factor, however large it is.
     fn drop_least_useful(&mut self) {
         let Some(newest) = self.samples.last().map(|sample| sample.at) else { return };
-        let age = |at: usize| i128::from((newest - self.samples[at].at).0.max(1));
+        let age = |index: usize| i128::from((newest - self.samples[index].at).0.max(1));
         // Minimize the ratio of the neighbours' ages, computed with 32 fractional bits.
-        let least_useful = (1..self.samples.len() - 1).min_by_key(|at| (age(at - 1) << 32) / age(at + 1));
-        if let Some(at) = least_useful {
-            self.samples.remove(at);
+        let least_useful = (1..self.samples.len() - 1).min_by_key(|index| (age(index - 1) << 32) / age(index + 1));
+        if let Some(index) = least_useful {
+            self.samples.remove(index);
         }
     }
 

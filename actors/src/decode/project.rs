@@ -53,6 +53,7 @@ pub(super) enum ProjectionOutcome {
 pub(super) struct WrongType(pub(super) ErrorPolicy);
 
 impl WrongType {
+    /// The error that makes the view reject the record.
     pub(super) const REJECTS: Self = Self(ErrorPolicy::Reject);
 
     pub(super) fn ignore_if_allowed(self) -> Result<(), Self> {
@@ -67,6 +68,7 @@ pub(super) struct ProjectionInput<'a> {
     /// The record's field values, indexed by slot.
     pub(super) fields: &'a [DecodedField<'a>],
     pub(super) ts: Timestamp,
+    /// The position of the event in the log.
     pub(super) place: RowPlace,
     pub(super) id: Result<Option<EventId>, WrongType>,
 }
@@ -74,6 +76,7 @@ pub(super) struct ProjectionInput<'a> {
 /// A compiled view.
 #[derive(Clone, Debug)]
 pub(super) struct ViewProjector {
+    /// The view's index in the plan.
     pub(super) index: u16,
     id: ViewId,
     /// Which offsets the view's latest backfill has read, if it had one.
@@ -119,6 +122,16 @@ struct CompiledMeasure {
     /// Whether the value packs several fields of an event, for a sequence feature. Such a value is bad if any of its
     /// fields has the wrong type, which would otherwise look like null.
     is_record: bool,
+}
+
+/// The result of evaluating a measure for one event.
+#[derive(Clone, Copy)]
+enum MeasureOutcome {
+    Null,
+    /// The value is invalid, for example a number that overflows or a text that is too long.
+    Bad,
+    /// The value was appended to the row.
+    Appended,
 }
 
 impl CompiledKeyPart {
@@ -186,10 +199,6 @@ impl ViewProjector {
 
         let filters = distinct_filters.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
         let table = view.table.as_ref().map(|row| CompiledRow::new(row, &mut inputs)).unwrap_or_default();
-        let key = Vec::new();
-        let filter_results = Vec::new();
-        let row = Vec::new();
-        let texts = TextBuffer::default();
         Self {
             index,
             id: view.id,
@@ -200,10 +209,10 @@ impl ViewProjector {
             filters,
             measures,
             table,
-            key,
-            filter_results,
-            row,
-            texts,
+            key: Vec::new(),
+            filter_results: Vec::new(),
+            row: Vec::new(),
+            texts: TextBuffer::default(),
         }
     }
 
@@ -267,11 +276,11 @@ impl ViewProjector {
                         Ok(answer) => answer,
                         Err(wrong) => {
                             wrong.ignore_if_allowed()?;
-                            // The event may belong to the measure, so mark it as bad. A measure without a value cannot
-                            // record that.
-                            let bit = u64::from(measure.value.is_some()) << at;
-                            present |= bit;
-                            bad |= bit;
+                            // The event might have passed the filter, so mark the measure's value, if any, as bad.
+                            if measure.value.is_some() {
+                                present |= 1 << at;
+                                bad |= 1 << at;
+                            }
                             continue;
                         }
                     },
@@ -286,69 +295,82 @@ impl ViewProjector {
                 present |= 1 << at;
                 continue;
             };
-            let mut lacks_input = is_ignored(cells.load(needs, &self.inputs, event))?;
-            let is_bad_record = lacks_input && measure.is_record;
+            let mut has_mistyped_input = is_ignored(cells.load(needs, &self.inputs, event))?;
+            let is_bad_record = has_mistyped_input && measure.is_record;
             if let Some((needs, _)) = &measure.rank {
-                lacks_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
+                has_mistyped_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
             }
 
             let row = &mut self.row;
             let texts = &mut self.texts;
-            // `None` means null, `Some(false)` an invalid value, and `Some(true)` that the value was appended.
-            let is_good = match &measure.rank {
-                // `lacks_input` is set, so the measure is marked as bad below.
-                _ if is_bad_record => None,
-                None => program.run(&cells.row(event.ts), |cell| match cell {
-                    ExpressionCell::Number(number) => {
-                        let Ok(number) = i64::try_from(number) else { return Some(false) };
-                        row.push(number);
-                        Some(true)
-                    }
-                    ExpressionCell::Bool(truth) => {
-                        row.push(truth.into());
-                        Some(true)
-                    }
-                    ExpressionCell::Text(text) if text.len() <= measure.text_bytes_max => {
-                        row.push(text_word(text));
-                        texts.push(text);
-                        Some(true)
-                    }
-                    ExpressionCell::Text(_) | ExpressionCell::Bad => Some(false),
-                    ExpressionCell::Null
-                    | ExpressionCell::Float(_)
-                    | ExpressionCell::Timestamp(_)
-                    | ExpressionCell::Collection(_) => None,
-                }),
-                Some((_, rank)) => {
-                    let cells = cells.row(event.ts);
-                    // As in `label`, `None` is null and `Some(None)` is a bad value.
-                    let rank = rank.run(&cells, |cell| match cell {
-                        ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
-                        ExpressionCell::Bad => Some(None),
-                        _ => None,
-                    });
-                    rank.and_then(|rank| {
-                        program.run(&cells, |cell| {
-                            let label = label(cell, measure.text_bytes_max)?;
-                            let Some((rank, label)) = rank.zip(label) else { return Some(false) };
-                            row.push(rank);
-                            texts.push(&label);
-                            Some(true)
-                        })
-                    })
+            let outcome = if is_bad_record {
+                MeasureOutcome::Bad
+            } else if let Some((_, rank_program)) = &measure.rank {
+                let arguments = cells.row(event.ts);
+                // As in `label`, `None` is null and `Some(None)` is a bad value.
+                let rank = rank_program.run(&arguments, |cell| match cell {
+                    ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
+                    ExpressionCell::Bad => Some(None),
+                    _ => None,
+                });
+                match rank {
+                    Some(rank) => program.run(&arguments, |cell| measure.append_ranked(rank, cell, row, texts)),
+                    None => MeasureOutcome::Null,
                 }
+            } else {
+                program.run(&cells.row(event.ts), |cell| measure.append(cell, row, texts))
             };
 
-            match is_good {
+            match outcome {
                 // The null may stem from an input of the wrong type, so it is counted as bad.
-                None if lacks_input => bad |= 1 << at,
-                None => continue,
-                Some(true) => {}
-                Some(false) => bad |= 1 << at,
+                MeasureOutcome::Null if has_mistyped_input => bad |= 1 << at,
+                MeasureOutcome::Null => continue,
+                MeasureOutcome::Bad => bad |= 1 << at,
+                MeasureOutcome::Appended => {}
             }
             present |= 1 << at;
         }
         Ok((present, bad))
+    }
+}
+
+impl CompiledMeasure {
+    /// Appends the measure's value, unless it is null or bad.
+    #[inline(always)]
+    fn append(&self, cell: ExpressionCell<'_>, row: &mut Vec<i64>, texts: &mut TextBuffer) -> MeasureOutcome {
+        match cell {
+            ExpressionCell::Number(number) => {
+                let Ok(number) = i64::try_from(number) else { return MeasureOutcome::Bad };
+                row.push(number);
+            }
+            ExpressionCell::Bool(truth) => row.push(truth.into()),
+            ExpressionCell::Text(text) if text.len() <= self.text_bytes_max => {
+                row.push(text_word(text));
+                texts.push(text);
+            }
+            ExpressionCell::Text(_) | ExpressionCell::Bad => return MeasureOutcome::Bad,
+            ExpressionCell::Null
+            | ExpressionCell::Float(_)
+            | ExpressionCell::Timestamp(_)
+            | ExpressionCell::Collection(_) => return MeasureOutcome::Null,
+        }
+        MeasureOutcome::Appended
+    }
+
+    /// Appends a rank, with `cell` as its label. `rank` is `None` if it is bad.
+    #[inline]
+    fn append_ranked(
+        &self,
+        rank: Option<i64>,
+        cell: ExpressionCell<'_>,
+        row: &mut Vec<i64>,
+        texts: &mut TextBuffer,
+    ) -> MeasureOutcome {
+        let Some(label) = label(cell, self.text_bytes_max) else { return MeasureOutcome::Null };
+        let Some((rank, label)) = rank.zip(label) else { return MeasureOutcome::Bad };
+        row.push(rank);
+        texts.push(&label);
+        MeasureOutcome::Appended
     }
 }
 
@@ -409,7 +431,10 @@ fn encode_key<'r>(
 /// Whether an input had the wrong type and its field allows that.
 #[inline]
 fn is_ignored(loaded: Result<(), WrongType>) -> Result<bool, WrongType> {
-    loaded.or_else(WrongType::ignore_if_allowed).map(|()| loaded.is_err())
+    match loaded {
+        Ok(()) => Ok(false),
+        Err(wrong) => wrong.ignore_if_allowed().map(|()| true),
+    }
 }
 
 /// The label stored with a rank: text, or the digits of an integer. `None` for null, `Some(None)` for a bad value.

@@ -23,7 +23,10 @@ pub struct SchemaComparison {
 impl SchemaComparison {
     /// Adds the schema of the record that `decoder` processed last.
     pub fn add(&mut self, decoder: &RecordDecoder) {
-        let Some((id, schema)) = decoder.new_schema().filter(|_| self.first.len() < SCHEMAS_CACHED_MAX) else { return };
+        let Some((id, schema)) = decoder.new_schema() else { return };
+        if self.first.len() >= SCHEMAS_CACHED_MAX {
+            return;
+        }
         let source = decoder.partition().source();
         let fields: Vec<&FieldPlan> =
             decoder.source_plan().slots().filter(|field| field.from == RecordPart::Payload).collect();
@@ -31,9 +34,14 @@ impl SchemaComparison {
 
         // `has_path[i]` is whether this record type contains `paths[i]`.
         for (record, has_path) in schema.paths_by_record(&paths) {
-            let (first, first_has) = self.first.entry((source, record.clone())).or_insert((id, has_path.clone()));
-            for (at, field) in fields.iter().enumerate().filter(|(at, _)| has_path[*at] != first_has[*at]) {
-                let (with, without) = if has_path[at] { (id, *first) } else { (*first, id) };
+            let (first_id, first_has_path) =
+                self.first.entry((source, record.clone())).or_insert((id, has_path.clone()));
+            for (at, field) in fields.iter().enumerate() {
+                let (with, without) = match (has_path[at], first_has_path[at]) {
+                    (true, false) => (id, *first_id),
+                    (false, true) => (*first_id, id),
+                    _ => continue,
+                };
                 self.warnings.entry((source, field.name.clone())).or_insert_with(|| format!(
                     "{}: {} has {} in schema {with}, but not in schema {without}, whose records have null; if it was renamed, declare both names and use coalesce",
                     field.name, super::one_line(&record), field.location()

@@ -44,6 +44,7 @@ pub struct InputReport {
 #[derive(Debug, Serialize, Deserialize)]
 struct RepeatedProblem {
     kind: ProblemKind,
+    /// The location and explanation of the first occurrence.
     first: String,
     count: u64,
 }
@@ -72,34 +73,62 @@ impl InputReport {
         if is_repeat && !outcome.is_accepted() {
             return;
         }
-        self.records += u64::from(!is_repeat);
-        if decoder.erased().is_some() {
-            self.unmatched += u64::from(!is_repeat);
+        let is_erased = decoder.erased().is_some();
+        if !is_repeat {
+            self.records += 1;
+            self.unmatched += u64::from(is_erased);
+        }
+        if is_erased {
             return;
         }
 
+        self.add_faults(decoder, record, outcome, &place);
+        if !is_repeat {
+            self.add_outcome(decoder, record, outcome, &place);
+            self.schemas.add(decoder);
+            self.update_unseen(decoder, record, outcome);
+        } else if matches!(outcome, RecordOutcome::Routed(_)) && decoder.explainer().implausibility().is_none() {
+            // The derived source's views may be the only ones that use the record, which `failure` must see.
+            self.routed += 1;
+        }
+    }
+
+    /// Counts a problem for each faulty field, or one for the whole record if it was refused for another reason.
+    fn add_faults(
+        &mut self,
+        decoder: &RecordDecoder,
+        record: &RawRecord<'_>,
+        outcome: RecordOutcome,
+        place: impl Fn() -> String,
+    ) {
         let source = decoder.partition().source();
         let explainer = decoder.explainer();
         let refusal = outcome.refusal();
         for fault @ FieldFault { slot, kind, value, .. } in decoder.faults() {
             let effect = refusal.unwrap_or(if *kind == FaultKind::Rounded { "rounded" } else { "partly used" });
             let class = Xxh3Builder::new().hash_one((kind, discriminant(value)));
-            let kind = ProblemKind { source, effect: effect.into(), fault: Some((*slot, class)) };
-            self.count(kind, &place, || Some(explainer.explain_fault(record, fault)));
+            let problem = ProblemKind { source, effect: effect.into(), fault: Some((*slot, class)) };
+            self.count(problem, &place, || Some(explainer.explain_fault(record, fault)));
         }
-        if let Some(effect) = refusal.filter(|_| decoder.faults().is_empty()) {
+        if let Some(effect) = refusal
+            && decoder.faults().is_empty()
+        {
             self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
                 explainer.explain_outcome(record, outcome)
             });
         }
+    }
 
-        if is_repeat {
-            // The derived source's views may be the only ones that use the record, which `failure` must see.
-            self.routed +=
-                u64::from(matches!(outcome, RecordOutcome::Routed(_)) && explainer.implausibility().is_none());
-            return;
-        }
-
+    /// Counts the outcome, and notes a missing `explode` list, an implausible time or a tombstone.
+    fn add_outcome(
+        &mut self,
+        decoder: &RecordDecoder,
+        record: &RawRecord<'_>,
+        outcome: RecordOutcome,
+        place: impl Fn() -> String,
+    ) {
+        let source = decoder.partition().source();
+        let explainer = decoder.explainer();
         if explainer.finds_no_rows(outcome) {
             let explain = || format!("{}: {}", place(), explainer.explain_outcome(record, outcome).unwrap_or_default());
             self.without_rows.entry(source).or_insert_with(explain);
@@ -119,15 +148,21 @@ impl InputReport {
             let explain = || explainer.explain_tombstone().map(|text| format!("{}: {text}", place()));
             self.tombstones.entry(source).or_insert_with(explain);
         }
+    }
 
-        self.schemas.add(decoder);
-        // The time is `Timestamp::MIN` until the source has had an event.
-        if outcome.is_accepted() && decoder.last_event_time() > Timestamp::MIN {
-            let slots = decoder.unseen_slots();
-            let explain_all =
-                || slots.iter().map(|slot| (*slot, explainer.explain_unseen(record, *slot).reveal())).collect();
-            self.unseen.entry(source).or_insert_with(explain_all).retain(|(slot, _)| slots.contains(slot));
+    /// Lists the paths that a source's first event lacks, and removes each path when a later event contains it.
+    fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>, outcome: RecordOutcome) {
+        let has_had_event = decoder.last_event_time() > Timestamp::MIN;
+        if !outcome.is_accepted() || !has_had_event {
+            return;
         }
+
+        let slots = decoder.unseen_slots();
+        let unseen = self.unseen.entry(decoder.partition().source()).or_insert_with(|| {
+            let explainer = decoder.explainer();
+            slots.iter().map(|slot| (*slot, explainer.explain_unseen(record, *slot).reveal())).collect()
+        });
+        unseen.retain(|(slot, _)| slots.contains(slot));
     }
 
     /// Like [`Self::record`], for a record that was read from columns.
@@ -157,6 +192,7 @@ impl InputReport {
             }
         }
 
+        // A path remains unseen only if the later records lack it too.
         for (source, unseen) in later.unseen {
             let is_unseen = |(slot, _): &(FieldSlot, String)| unseen.iter().any(|(other, _)| other == slot);
             self.unseen.entry(source).or_insert_with(|| unseen.clone()).retain(is_unseen);

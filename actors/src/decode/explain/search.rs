@@ -33,12 +33,12 @@ impl ExistingPath {
     fn drop_exploded_indexes(&mut self, explode: &[PathStep]) {
         let is_index = |step: Option<&PathStep>| matches!(step, Some(PathStep::Index(_)));
         for depth in 0..=explode.len() {
-            if self.steps.starts_with(&explode[..depth])
-                && is_index(self.steps.get(depth))
-                && !is_index(explode.get(depth))
-            {
+            let is_on_explode_path = self.steps.starts_with(&explode[..depth]);
+            // An index in `explode` itself selects one element, so that list is not split.
+            let is_split = is_on_explode_path && !is_index(explode.get(depth));
+            if is_split && is_index(self.steps.get(depth)) {
                 self.steps.remove(depth);
-                self.text_at = self.text_at.map(|at| at - usize::from(at > depth));
+                self.text_at = self.text_at.map(|at| if at > depth { at - 1 } else { at });
             }
         }
     }
@@ -47,11 +47,8 @@ impl ExistingPath {
     /// wanted `items.price`, the result is `items`.
     fn list_on<'w>(&self, wanted: &'w [PathStep]) -> Option<&'w [PathStep]> {
         let steps_after_index = self.steps.iter().rev().position(|step| step.name().is_none())?;
-        self.steps
-            .iter()
-            .filter(|step| step.name().is_some())
-            .eq(wanted)
-            .then(|| &wanted[..wanted.len() - steps_after_index])
+        let names = self.steps.iter().filter(|step| step.name().is_some());
+        names.eq(wanted).then(|| &wanted[..wanted.len() - steps_after_index])
     }
 }
 
@@ -68,12 +65,16 @@ pub(super) fn advice(field: &FieldPlan, explode: Option<&[PathStep]>, record: &R
         }
         RecordPart::Record | RecordPart::Schema | RecordPart::Lookups => None,
     };
-    let document = document.filter(|bytes| bytes.len() <= DOCUMENT_BYTES_MAX).map(lenient::without_prefix);
-    if let Some(value) = document.and_then(|bytes| serde_json::from_slice(bytes).ok()) {
+    if let Some(bytes) = document
+        && bytes.len() <= DOCUMENT_BYTES_MAX
+        && let Ok(value) = serde_json::from_slice::<Value>(lenient::without_prefix(bytes))
+    {
         collect(&value, ExistingPath::default(), &mut paths);
     }
 
-    if let Some(explode) = explode.filter(|_| field.from == RecordPart::Payload) {
+    if let Some(explode) = explode
+        && field.from == RecordPart::Payload
+    {
         for path in &mut paths {
             path.drop_exploded_indexes(explode);
         }
@@ -94,12 +95,12 @@ fn compare(field: &FieldPlan, paths: &[ExistingPath]) -> Option<String> {
 
     if let Some(same) = find(&|spelling| spelling == wanted) {
         // `reading: 1` does not follow paths into strings that contain JSON.
-        return Some(match same.text_at.filter(|_| field.rules.reading == ReadingVersion::One) {
-            Some(at) => {
+        return Some(match same.text_at {
+            Some(at) if field.rules.reading == ReadingVersion::One => {
                 format!("`{}` is a text that holds JSON; reading: 2 looks inside", PathStep::join(&same.steps[..at]))
             }
-            None if same.steps == field.path => return None,
-            None => format!("the record has it as path: {}", PathStep::join(&same.steps)),
+            _ if same.steps == field.path => return None,
+            _ => format!("the record has it as path: {}", PathStep::join(&same.steps)),
         });
     }
 
@@ -144,11 +145,13 @@ fn collect(value: &Value, at: ExistingPath, paths: &mut Vec<ExistingPath>) {
                 collect(element, below(PathStep::Index(index)), paths);
             }
         }
-        _ => match value.as_str().filter(|text| text.starts_with(['{', '['])).map(serde_json::from_str::<Value>) {
-            Some(Ok(inner)) => {
-                collect(&inner, ExistingPath { text_at: at.text_at.or(Some(at.steps.len())), ..at }, paths)
+        Value::String(text) if text.starts_with(['{', '[']) => match serde_json::from_str::<Value>(text) {
+            Ok(embedded) => {
+                let text_at = at.text_at.or(Some(at.steps.len()));
+                collect(&embedded, ExistingPath { text_at, ..at }, paths);
             }
-            _ => paths.push(at),
+            Err(_) => paths.push(at),
         },
+        _ => paths.push(at),
     }
 }

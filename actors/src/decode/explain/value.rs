@@ -25,17 +25,7 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
     let value = &fault.value;
     let declared = || field.kind.map_or_else(String::new, |kind| ResultType::from(kind).to_string());
     let problem = match (fault.kind, value) {
-        (_, DecodedField::Invalid(text)) => match field.rules.encoding {
-            _ if text == UNAVAILABLE => UNAVAILABLE_ADVICE.to_owned(),
-            Some(FieldEncoding::Uuid) => "is not the 16 bytes of a UUID".to_owned(),
-            _ if fault.may_be_uuid => "is not UTF-8; the 16 bytes of a UUID need type: text, encoding: uuid".to_owned(),
-            _ if text.contains(char::REPLACEMENT_CHARACTER) => {
-                "is not UTF-8; a big-endian number needs type: int, encoding: binary".to_owned()
-            }
-            Some(encoding) => format!("is not valid {}", encoding.name()),
-            None if text.parse::<f64>().is_ok() => format!("is no JSON object, so {} cannot be read", field.location()),
-            None => format!("is not valid JSON, so {} cannot be read", field.location()),
-        },
+        (_, DecodedField::Invalid(text)) => describe_invalid(field, fault, text),
         (FaultKind::Key, _) => {
             format!("is no join key, which is a text or number of at most {KEY_PART_BYTES_MAX} bytes")
         }
@@ -71,6 +61,29 @@ pub(super) fn describe(field: &FieldPlan, fault: &FieldFault) -> String {
         }
     };
     format!("{} {problem}", show(value))
+}
+
+/// States why a value could not be decoded at all. `text` is an excerpt of the value, in which bytes that are not UTF-8
+/// appear as the replacement character.
+fn describe_invalid(field: &FieldPlan, fault: &FieldFault, text: &str) -> String {
+    if text == UNAVAILABLE {
+        return UNAVAILABLE_ADVICE.to_owned();
+    }
+    if field.rules.encoding == Some(FieldEncoding::Uuid) {
+        return "is not the 16 bytes of a UUID".to_owned();
+    }
+    if fault.may_be_uuid {
+        return "is not UTF-8; the 16 bytes of a UUID need type: text, encoding: uuid".to_owned();
+    }
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        return "is not UTF-8; a big-endian number needs type: int, encoding: binary".to_owned();
+    }
+
+    match field.rules.encoding {
+        Some(encoding) => format!("is not valid {}", encoding.name()),
+        None if text.parse::<f64>().is_ok() => format!("is no JSON object, so {} cannot be read", field.location()),
+        None => format!("is not valid JSON, so {} cannot be read", field.location()),
+    }
 }
 
 /// Describes what is lost through a value of the wrong type, and the settings that prevent the loss. The result begins
@@ -112,20 +125,20 @@ fn show(value: &DecodedField<'_>) -> String {
     }
 }
 
-fn type_name(field: &FieldPlan, of: ValueType) -> String {
-    match of {
+fn type_name(field: &FieldPlan, wanted: ValueType) -> String {
+    match wanted {
         ValueType::Decimal(scale) if field.is_wide() => format!("decimal(38, {scale})"),
         ValueType::Bool => "bool".to_owned(),
         ValueType::Int => "int".to_owned(),
         ValueType::Timestamp => "timestamp".to_owned(),
-        _ => of.to_string(),
+        _ => wanted.to_string(),
     }
 }
 
-fn advice(value: &DecodedField<'_>, of: ValueType, rules: &FieldRules) -> Option<String> {
+fn advice(value: &DecodedField<'_>, wanted: ValueType, rules: &FieldRules) -> Option<String> {
     const DEBEZIUM: &str = "Debezium's decimals need encoding: base64";
     let lenient = FieldRules::of(ReadingVersion::Two);
-    let advice = match (of, value) {
+    let advice = match (wanted, value) {
         _ if value.is_null(&lenient) => "reading: 2 takes it as null",
         (ValueType::Timestamp, _) => return time_advice(value, rules),
         (ValueType::Decimal(_), DecodedField::Composite(json)) if json.contains("\"scale\"") => DEBEZIUM,
@@ -164,7 +177,9 @@ fn time_advice(value: &DecodedField<'_>, rules: &FieldRules) -> Option<String> {
 
     let text = value.text().filter(|text| !text.is_empty())?;
     // The newest format level (the cluster-wide version) accepts slightly later times than level 3.
-    Some(if value.timestamp(rules, FormatLevel::NEWEST).is_some_and(|time| time > Timestamp::LATEST_OF_LEVEL_THREE) {
+    let needs_upgrade =
+        value.timestamp(rules, FormatLevel::NEWEST).is_some_and(|time| time > Timestamp::LATEST_OF_LEVEL_THREE);
+    Some(if needs_upgrade {
         "the last day of 9999 needs `featuregrid upgrade`".to_owned()
     } else if text.strip_suffix("us").is_some_and(|micros| micros.parse::<i64>().is_ok()) {
         "it lies outside of the years up to 9999, as `infinity` does; export null or 9999-12-31 instead".to_owned()

@@ -13,9 +13,9 @@ use crate::decode::DecodedField;
 
 /// A value in an Avro payload. The type is never a union, because the union's branch has already been read.
 pub(super) struct AvroValue<'s, 'a> {
-    of: &'s AvroType,
-    /// The index of the value's type in the schema.
-    index: usize,
+    avro_type: &'s AvroType,
+    /// The index of `avro_type` in the schema.
+    type_index: usize,
     /// Points at the first byte of the value.
     cursor: Cursor<'s, 'a>,
 }
@@ -32,7 +32,7 @@ impl<'s, 'a> AvroValue<'s, 'a> {
     fn read(&self) -> Option<DecodedField<'a>> {
         let mut cursor = self.cursor;
         let input = &mut cursor.input;
-        Some(match self.of {
+        Some(match self.avro_type {
             AvroType::Null => DecodedField::Null,
             AvroType::Boolean => DecodedField::Bool(*input.first()? == 1),
             AvroType::Integer(None) => DecodedField::Int(signed(input)?),
@@ -50,9 +50,14 @@ impl<'s, 'a> AvroValue<'s, 'a> {
                 // A byte string that wraps the unscaled value (length-prefixed) and then the scale.
                 let whole = cursor.bytes(None)?;
                 let mut inner = Cursor { input: whole, ..cursor };
-                let parts = inner.bytes(None).and_then(|unscaled| Some((unscaled, signed(&mut inner.input)?)));
-                let parts = parts.filter(|_| inner.input.is_empty());
-                parts.map_or_else(|| DecodedField::invalid(whole), |(unscaled, scale)| decimal(unscaled, scale))
+                if let Some(unscaled) = inner.bytes(None)
+                    && let Some(scale) = signed(&mut inner.input)
+                    && inner.input.is_empty()
+                {
+                    decimal(unscaled, scale)
+                } else {
+                    DecodedField::invalid(whole)
+                }
             }
             AvroType::Uuid => DecodedField::Text(uuid_text(*input.first_chunk()?).into()),
             AvroType::Enum(symbols) => DecodedField::Text(symbols.get(index(input)?)?.clone().into()),
@@ -67,18 +72,18 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
     }
 
     fn name(&self) -> DecodedField<'a> {
-        match self.of {
+        match self.avro_type {
             AvroType::Null => DecodedField::Null,
-            _ => DecodedField::Text(self.cursor.schema.type_name(self.index).to_owned().into()),
+            _ => DecodedField::Text(self.cursor.schema.type_name(self.type_index).to_owned().into()),
         }
     }
 
     fn is_list(&self) -> bool {
-        matches!(self.of, AvroType::Array(_))
+        matches!(self.avro_type, AvroType::Array(_))
     }
 
     fn items(&self, visit: &mut dyn FnMut(&Self)) {
-        let AvroType::Array(of) = *self.of else { return };
+        let AvroType::Array(of) = *self.avro_type else { return };
         let mut cursor = self.cursor;
         cursor.blocks(|cursor| {
             visit(&cursor.value(of)?);
@@ -89,16 +94,20 @@ impl<'a> EncodedValue<'a> for AvroValue<'_, 'a> {
     /// Visits the members for which `node`, a tree of the wanted paths, has a child.
     fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
         let mut cursor = self.cursor;
-        match self.of {
+        match self.avro_type {
             AvroType::Record(fields) => {
-                // Fields are skipped only on the way to a wanted one.
-                let mut passed = 0;
+                // The cursor points at `fields[cursor_at]`, and advances only when a later field is wanted.
+                let mut cursor_at = 0;
                 for (at, field) in fields.iter().enumerate() {
                     // `names` covers the field's name and its aliases.
                     for child in field.names.clone().filter_map(|name| node.child_of_field(name)) {
-                        let skipped = fields[passed..at].iter().try_for_each(|field| cursor.skip(field.of, 0));
-                        let Some(value) = skipped.and_then(|()| cursor.value(field.of)) else { return };
-                        passed = at;
+                        for earlier in &fields[cursor_at..at] {
+                            if cursor.skip(earlier.of, 0).is_none() {
+                                return;
+                            }
+                        }
+                        cursor_at = at;
+                        let Some(value) = cursor.value(field.of) else { return };
                         visit(child, &value);
                     }
                 }
@@ -126,10 +135,11 @@ struct Cursor<'s, 'a> {
 }
 
 impl<'s, 'a> Cursor<'s, 'a> {
+    /// The value at the cursor. The cursor is copied, so the caller's does not advance.
     #[inline]
     fn value(mut self, of: usize) -> Option<AvroValue<'s, 'a>> {
-        let index = self.branch(of)?;
-        Some(AvroValue { of: &self.schema.types[index], index, cursor: self })
+        let type_index = self.branch(of)?;
+        Some(AvroValue { avro_type: &self.schema.types[type_index], type_index, cursor: self })
     }
 
     /// Resolves a type index: reads the branch if the type is a union, and otherwise returns the index unchanged.

@@ -17,6 +17,7 @@ pub(super) fn varint(input: &mut &[u8]) -> Option<u64> {
     None
 }
 
+/// Decodes the zigzag encoding, in which 0, 1, 2, 3 represent 0, -1, 1, -2.
 #[inline]
 pub(super) fn unzigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
@@ -43,6 +44,7 @@ pub(in crate::decode) fn decimal(unscaled: &[u8], scale: i64) -> DecodedField<'_
     if let Ok(scale) = scale.try_into() {
         return DecodedField::Decimal { unscaled, scale };
     }
+    // The scale does not fit into a `u8`, so use scientific notation, such as `1e3`.
     match (DecodedField::Decimal { unscaled, scale: 0 }).text() {
         Some(digits) => DecodedField::Number(format!("{digits}e{}", scale.saturating_neg()).into()),
         None => DecodedField::invalid(unscaled),

@@ -62,6 +62,7 @@ struct BoundSchema {
     declared_message: Option<usize>,
     payload: PathTree,
     key: PathTree,
+    /// Whether a payload has referred to this schema by its id.
     is_used: AtomicBool,
 }
 
@@ -97,6 +98,7 @@ impl SchemaDecoder {
     }
 
     fn bind(&self, schema: Arc<ParsedSchema>) -> BoundSchema {
+        // Below that format level, schemas must be interpreted as they were at level 2.
         let schema = if self.level < FormatLevel::CORRECTED_SCHEMAS { Arc::new(schema.at_level_two()) } else { schema };
         let (names, default_message) = match &*schema {
             ParsedSchema::Avro(avro) => (&avro.field_names[..], None),
@@ -117,7 +119,10 @@ impl SchemaDecoder {
     }
 
     fn framed_key<'a>(&self, record: &RawRecord<'a>) -> Option<(SchemaId, FramedBytes<'a>)> {
-        FramedBytes::split(record.key.filter(|_| !self.key_slots.is_empty())?, record.headers, OF_KEY, self.prefix_id)
+        if self.key_slots.is_empty() {
+            return None;
+        }
+        FramedBytes::split(record.key?, record.headers, OF_KEY, self.prefix_id)
     }
 
     fn framed_payload<'a>(&self, payload: &'a [u8], headers: RecordHeaders<'a>) -> Option<(SchemaId, FramedBytes<'a>)> {
@@ -136,14 +141,22 @@ impl SchemaDecoder {
 
     /// The id of a schema that the record needs but that is not loaded, and whether it is the key's schema.
     pub(in crate::decode) fn missing(&self, record: &RawRecord<'_>) -> Option<(SchemaId, bool)> {
-        let if_missing = |id, is_key| self.find(id).is_none().then_some((id, is_key));
-        if self.is_table && record.payload.is_none() {
-            return if_missing(self.framed_key(record)?.0, true);
+        match record.payload {
+            // An oversized payload is not decoded, and a fixed schema needs no loading.
+            Some(payload) if payload.len() > RECORD_BYTES_MAX || self.fixed.is_some() => return None,
+            Some(payload) => {
+                let (payload_id, _) = self.framed_payload(payload, record.headers)?;
+                if self.find(payload_id).is_none() {
+                    return Some((payload_id, false));
+                }
+            }
+            // Only a table decodes the key of a tombstone.
+            None if self.is_table => {}
+            None => return None,
         }
 
-        let payload = record.payload.filter(|payload| payload.len() <= RECORD_BYTES_MAX && self.fixed.is_none())?;
-        let (id, _) = self.framed_payload(payload, record.headers)?;
-        if_missing(id, false).or_else(|| if_missing(self.framed_key(record)?.0, true))
+        let (key_id, _) = self.framed_key(record)?;
+        self.find(key_id).is_none().then_some((key_id, true))
     }
 
     pub(in crate::decode) fn load(&mut self, id: SchemaId, schema: Arc<ParsedSchema>) {
@@ -151,6 +164,17 @@ impl SchemaDecoder {
             self.loaded.clear();
         }
         self.loaded.insert(id, self.bind(schema));
+    }
+
+    /// Records for `new_schema` whether the current payload is the first to use this schema.
+    #[inline]
+    fn note_use(&self, id: SchemaId, bound: &BoundSchema) {
+        let is_new = !bound.is_used.load(Relaxed);
+        self.is_new.store(is_new, Relaxed);
+        if is_new && let Ok(mut new_id) = self.new_id.lock() {
+            bound.is_used.store(true, Relaxed);
+            *new_id = Some(id);
+        }
     }
 
     /// Fills the payload's slots. If `explode` splits the record into rows, returns an index into `fields` for each row
@@ -166,12 +190,7 @@ impl SchemaDecoder {
             None => {
                 let (id, framed) = self.framed_payload(payload, headers).ok_or(DeadReason::Undecodable)?;
                 let bound = self.find(id).ok_or(DeadReason::UnknownSchema)?;
-                let is_new = !bound.is_used.load(Relaxed);
-                self.is_new.store(is_new, Relaxed);
-                if is_new && let Ok(mut new_id) = self.new_id.lock() {
-                    bound.is_used.store(true, Relaxed);
-                    *new_id = Some(id);
-                }
+                self.note_use(id, bound);
                 (bound, framed)
             }
         };

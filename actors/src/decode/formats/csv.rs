@@ -26,18 +26,23 @@ impl<'a> CsvValue<'a> {
             if column > 0 {
                 rest = rest.strip_prefix(delimiter)?;
             }
-            let cell;
-            (cell, rest) = match rest.strip_prefix('"').filter(|_| format.has_quotes) {
-                Some(inside) => quoted(inside)?,
-                None => match rest.split_at(cell_length(rest.as_bytes(), delimiter.as_bytes())) {
-                    ("", after) => (DecodedField::Null, after),
-                    (text, after) => (DecodedField::Text(text.into()), after),
-                },
+            let (cell, after_cell) = match rest.strip_prefix('"') {
+                Some(inside) if format.has_quotes => quoted(inside)?,
+                _ => unquoted(rest, delimiter),
             };
+            rest = after_cell;
             cells.push(Self::Cell(cell));
         }
         rest.is_empty().then_some(Self::Row(cells))
     }
+}
+
+/// Parses a cell without quotes, which is null if it is empty. Returns the cell and the input after it.
+#[inline]
+fn unquoted<'a>(input: &'a str, delimiter: &str) -> (DecodedField<'a>, &'a str) {
+    let (text, after) = input.split_at(cell_length(input.as_bytes(), delimiter.as_bytes()));
+    let cell = if text.is_empty() { DecodedField::Null } else { DecodedField::Text(text.into()) };
+    (cell, after)
 }
 
 /// The number of bytes before the next delimiter or line feed.
@@ -50,13 +55,14 @@ fn cell_length(input: &[u8], delimiter: &[u8]) -> usize {
 
 /// Parses a quoted cell from after its opening quote. Returns the cell and the input after its closing quote.
 fn quoted(input: &str) -> Option<(DecodedField<'_>, &str)> {
-    let first = input.find('"')?;
-    let mut end = first;
+    let first_quote = input.find('"')?;
+    let mut end = first_quote;
     // A doubled quote is an escaped quote, and does not end the cell.
     while let Some(after) = input[end..].strip_prefix("\"\"") {
         end += 2 + after.find('"')?;
     }
-    let text = if end == first { Cow::Borrowed(&input[..end]) } else { input[..end].replace("\"\"", "\"").into() };
+    let text =
+        if end == first_quote { Cow::Borrowed(&input[..end]) } else { input[..end].replace("\"\"", "\"").into() };
     Some((DecodedField::Text(text), &input[end + 1..]))
 }
 

@@ -27,7 +27,9 @@ enum MessageIndexes<'a> {
     Unframed,
     /// The record has a schema id, but no message indexes.
     Absent,
+    /// The indexes are the first bytes of `body`.
     BeforeBody,
+    /// The indexes follow the schema id in its header.
     InHeader(&'a [u8]),
 }
 
@@ -48,12 +50,6 @@ impl<'a> FramedBytes<'a> {
         names: IdHeaders,
         prefix_id: Option<SchemaIdKind>,
     ) -> Option<(SchemaId, Self)> {
-        // An id is a big-endian number of four or eight bytes.
-        let number = |value: &[u8]| match *value {
-            [a, b, c, d] => Some(u32::from_be_bytes([a, b, c, d]).into()),
-            _ => value.try_into().ok().map(u64::from_be_bytes),
-        };
-
         let mut found = [None; 3];
         headers.for_each(|name, value| {
             if let Some(at) = names.iter().position(|wanted| wanted.as_bytes() == name) {
@@ -65,7 +61,7 @@ impl<'a> FramedBytes<'a> {
         if let Some(header) = confluent {
             // The first byte selects a 4-byte number or a 16-byte GUID.
             let (id, rest) = match header.split_first()? {
-                (0, rest) => (SchemaId::Number(number(rest.get(..4)?)?), &rest[4..]),
+                (0, rest) => (SchemaId::Number(parse_id(rest.get(..4)?)?), &rest[4..]),
                 (1, rest) => (SchemaId::Guid(*rest.first_chunk()?), &rest[16..]),
                 _ => return None,
             };
@@ -73,25 +69,29 @@ impl<'a> FramedBytes<'a> {
             return Some((id, Self { body: bytes, indexes }));
         }
         if let Some(header) = content_id {
-            return Some((SchemaId::Number(number(header)?), Self::without_indexes(bytes)));
+            return Some((SchemaId::Number(parse_id(header)?), Self::without_indexes(bytes)));
         }
         if let Some(header) = global_id {
-            return Some((SchemaId::Global(number(header)?), Self::without_indexes(bytes)));
+            return Some((SchemaId::Global(parse_id(header)?), Self::without_indexes(bytes)));
         }
 
-        // Without a header, the id follows a leading zero byte.
+        Self::split_prefix(bytes, prefix_id)
+    }
+
+    /// Splits off a prefix, which is a zero byte followed by an id of four or eight bytes.
+    #[inline]
+    fn split_prefix(bytes: &'a [u8], prefix_id: Option<SchemaIdKind>) -> Option<(SchemaId, Self)> {
         let rest = bytes.strip_prefix(&[0])?;
-        Some(match number(rest.get(..4)?)? {
-            // No registry assigns the id 0: this is the upper half of Apicurio 2's eight bytes.
-            0 => (
-                prefix_id.unwrap_or(SchemaIdKind::Global).id(number(rest.get(..8)?)?),
-                Self::without_indexes(&rest[8..]),
-            ),
-            id => (
-                prefix_id.unwrap_or(SchemaIdKind::Content).id(id),
-                Self { body: &rest[4..], indexes: MessageIndexes::BeforeBody },
-            ),
-        })
+        let short_id = parse_id(rest.get(..4)?)?;
+        if short_id != 0 {
+            let id = prefix_id.unwrap_or(SchemaIdKind::Content).id(short_id);
+            return Some((id, Self { body: &rest[4..], indexes: MessageIndexes::BeforeBody }));
+        }
+
+        // No registry assigns the id 0, so the four bytes are the upper half of an Apicurio 2 id.
+        let long_id = parse_id(rest.get(..8)?)?;
+        let id = prefix_id.unwrap_or(SchemaIdKind::Global).id(long_id);
+        Some((id, Self::without_indexes(&rest[8..])))
     }
 
     /// Determines the Protobuf message type, and consumes the bytes that name it. `declared` is the type in the
@@ -125,12 +125,24 @@ impl<'a> FramedBytes<'a> {
     #[inline]
     fn named_message(&mut self, schema: &ProtobufSchema, declared: Option<usize>) -> Option<MessageChoice> {
         let mut input = self.body;
-        let length = usize::try_from(varint(&mut input)?).ok()?;
-        let mut name = input.split_off(..length)?.strip_prefix(&[0x0a])?;
-        // The name's own length prefix must cover exactly the rest of the reference.
-        varint(&mut name).filter(|length| *length == name.len() as u64)?;
-        let named = schema.message_named(str::from_utf8(name).ok()?, declared)?;
+        let reference_length = usize::try_from(varint(&mut input)?).ok()?;
+        let mut rest = input.split_off(..reference_length)?.strip_prefix(&[0x0a])?;
+        let name_length = varint(&mut rest)?;
+        if name_length != rest.len() as u64 {
+            return None;
+        }
+
+        let named = schema.message_named(str::from_utf8(rest).ok()?, declared)?;
         self.body = input;
         Some(named)
+    }
+}
+
+/// Parses a big-endian number of four or eight bytes.
+#[inline]
+fn parse_id(bytes: &[u8]) -> Option<u64> {
+    match *bytes {
+        [a, b, c, d] => Some(u32::from_be_bytes([a, b, c, d]).into()),
+        _ => bytes.try_into().ok().map(u64::from_be_bytes),
     }
 }

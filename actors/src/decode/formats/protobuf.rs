@@ -21,11 +21,13 @@ pub(super) struct ProtobufValue<'s, 'a> {
     schema: &'s ProtobufSchema,
     of: ProtobufType,
     is_repeated: bool,
+    /// Whether the field tracks presence and is absent. Other absent fields have their default value.
     is_null: bool,
     /// `Some` if this value represents a whole `oneof`. The inner option is the member that is set.
     oneof: Option<Option<&'s ProtobufField>>,
     /// All occurrences but the last. Empty unless the field is repeated, or messages were concatenated.
     earlier: Vec<WireValue<'a>>,
+    /// The last occurrence of the field in the encoded message, or `None` if the field is absent.
     last: Option<WireValue<'a>>,
 }
 
@@ -95,6 +97,25 @@ impl<'s, 'a> ProtobufValue<'s, 'a> {
         Some(Self { is_null: false, ..self.member(message, field_of(message, number)?, &found) })
     }
 
+    /// Visits the values of a map whose keys `node` has a child for. A map is encoded as a repeated entry with the key
+    /// in field 1 and the value in field 2.
+    fn map_values(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
+        self.items(&mut |entry| {
+            let child = entry.numbered(1).and_then(|key| match key.field() {
+                // Clusters at the older format level 2 do not match boolean keys, and all nodes must decode alike.
+                DecodedField::Bool(truth) if !self.schema.is_level_two => {
+                    node.child_named(truth.to_string().as_bytes())
+                }
+                other => node.child_named(other.text()?.as_bytes()),
+            });
+            if let Some(child) = child
+                && let Some(value) = entry.numbered(2)
+            {
+                visit(child, &value);
+            }
+        });
+    }
+
     /// Converts a well-known message (wrapper, decimal or timestamp) to a scalar.
     fn well_known(&self) -> Option<DecodedField<'a>> {
         let part = |number| Some(self.numbered(number)?.last.unwrap_or_default());
@@ -143,12 +164,19 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
 
     /// The name of the member that is set in a `oneof`, or else of the message type.
     fn name(&self) -> DecodedField<'a> {
-        let name = match (self.oneof, self.message()) {
-            (Some(member), _) => member.map(|member| &self.schema.field_names[member.name]),
-            (None, Some(message)) if !self.is_repeated => Some(&message.full_name).filter(|_| !self.is_null),
-            _ => return DecodedField::Missing,
-        };
-        name.map_or(DecodedField::Null, |name| DecodedField::Text(name.clone().into()))
+        let text = |name: &str| DecodedField::Text(name.to_owned().into());
+        match (self.oneof, self.message()) {
+            (Some(Some(member)), _) => text(&self.schema.field_names[member.name]),
+            (Some(None), _) => DecodedField::Null,
+            (None, Some(message)) if !self.is_repeated => {
+                if self.is_null {
+                    DecodedField::Null
+                } else {
+                    text(&message.full_name)
+                }
+            }
+            (None, _) => DecodedField::Missing,
+        }
     }
 
     fn is_list(&self) -> bool {
@@ -163,23 +191,12 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
 
     /// Visits the members for which `node`, a tree of the wanted paths, has a child.
     fn members(&self, node: &PathTree, visit: &mut dyn FnMut(&PathTree, &Self)) {
-        let Some(message) = self.message().filter(|_| !self.is_null) else { return };
+        let Some(message) = self.message() else { return };
+        if self.is_null {
+            return;
+        }
         if self.is_repeated {
-            // A map is a repeated entry with the key in field 1 and the value in field 2.
-            return self.items(&mut |entry| {
-                let child = entry.numbered(1).and_then(|key| match key.field() {
-                    // Clusters at the older format level 2 do not match boolean keys, and all nodes must decode alike.
-                    DecodedField::Bool(truth) if !self.schema.is_level_two => {
-                        node.child_named(truth.to_string().as_bytes())
-                    }
-                    key => node.child_named(key.text()?.as_bytes()),
-                });
-                if let Some(child) = child
-                    && let Some(value) = entry.numbered(2)
-                {
-                    visit(child, &value);
-                }
-            });
+            return self.map_values(node, visit);
         }
 
         // Every `oneof` member matters, because it can clear a wanted one.
@@ -192,6 +209,7 @@ impl<'a> EncodedValue<'a> for ProtobufValue<'_, 'a> {
             }
         }
 
+        // A path may also name a whole `oneof`. The member that is set is the last one to occur.
         for (oneof, name) in (0..).zip(&message.oneofs) {
             if let Some(child) = node.child_of_field(*name) {
                 let set = found

@@ -74,8 +74,10 @@ impl PathTree {
                 _ => end.leaves.push(slot),
             }
 
-            for length in (0..path.len()).filter(|_| follows_json && !is_name) {
-                root.node_at(&path[..length]).in_json.push((slot, path[length..].to_vec()));
+            if follows_json && !is_name {
+                for length in 0..path.len() {
+                    root.node_at(&path[..length]).in_json.push((slot, path[length..].to_vec()));
+                }
             }
 
             // The field belongs to the deepest exploded list on its path, or else to the whole record.
@@ -114,7 +116,9 @@ impl PathTree {
 
     #[inline]
     pub(super) fn child_of_field(&self, field: usize) -> Option<&Self> {
-        Some(&self.children[usize::from((*self.by_field.get(field)?)?)].1)
+        let at = self.by_field.get(field).copied().flatten()?;
+        let (_, child) = &self.children[usize::from(at)];
+        Some(child)
     }
 
     pub(super) fn child_named(&self, name: &[u8]) -> Option<&Self> {
@@ -136,6 +140,8 @@ impl PathTree {
 struct Extraction<'f, 'a> {
     /// The number of slots.
     width: usize,
+    /// The first `width` entries receive the values as they are read. With `explode`, `share` then moves each value to
+    /// the end of the list, which frees its slot for the next element.
     fields: &'f mut Vec<DecodedField<'a>>,
     /// For each row and slot, an index into `fields`. Slots without a value point at `fields[0]`, which is `Missing`
     /// when the extraction ends.
@@ -154,28 +160,29 @@ impl<'a> Extraction<'_, 'a> {
         }
     }
 
+    /// Extracts `slots` from one element of an exploded list, and shares the values with the element's rows.
     fn element(&mut self, node: &PathTree, slots: &[FieldSlot], value: &impl EncodedValue<'a>) {
         let width = self.width;
-        let first = self.cells.len();
+        let first_cell = self.cells.len();
         // One row too many is enough to refuse the record.
-        if first > RECORD_ROWS_MAX * width {
+        if first_cell > RECORD_ROWS_MAX * width {
             return;
         }
 
         self.value(node, value);
         if node.is_row {
             // Start a row whose slots have no values yet.
-            self.cells.resize(first + width, 0);
+            self.cells.resize(first_cell + width, 0);
         }
-        self.share(slots, first);
+        self.share(slots, first_cell);
     }
 
-    /// Moves the values of these slots to the rows whose cells begin at `first`.
-    fn share(&mut self, slots: &[FieldSlot], first: usize) {
+    /// Moves the values of these slots to all rows from `first_cell` on, and leaves the slots `Missing`.
+    fn share(&mut self, slots: &[FieldSlot], first_cell: usize) {
         for slot in slots {
             let field = std::mem::take(&mut self.fields[*slot]);
-            if self.cells.len() > first {
-                for row in self.cells[first..].chunks_mut(self.width) {
+            if self.cells.len() > first_cell {
+                for row in self.cells[first_cell..].chunks_mut(self.width) {
                     row[*slot] = self.fields.len();
                 }
                 self.fields.push(field);
@@ -212,7 +219,7 @@ impl<'a> Extraction<'_, 'a> {
 
     /// Follows the path steps that select a list item by index. A negative index counts from the end.
     fn indexed_items(&mut self, node: &PathTree, list: &impl EncodedValue<'a>) {
-        // A record has far fewer than 2^31 values.
+        // Counting in `i32` cannot overflow, because a record has far fewer than 2^31 values.
         let mut length = 0;
         list.items(&mut |_| length += 1);
 

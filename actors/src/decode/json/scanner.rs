@@ -31,12 +31,16 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
     /// slots.
     pub(super) fn read(root: &PathNode, text: &'a str, fields: &'f mut [DecodedField<'a>], mode: ParseMode) -> bool {
         let mut scanner = Self { text, fields, mode: ParseMode { has_escapes: false, ..mode } };
-        let Some((at, b'{')) = scanner.token(0).filter(|_| root.leaves.is_empty()) else { return false };
+        // A path that selects the whole document is left to the fallback.
+        if !root.leaves.is_empty() {
+            return false;
+        }
+        let Some((at, b'{')) = scanner.token(0) else { return false };
         scanner.object(at, &root.children, DEPTH_MAX).is_some_and(|end| scanner.token(end).is_none())
     }
 
-    fn object(&mut self, at: usize, children: &[(String, PathNode)], depth: u8) -> Option<usize> {
-        let depth = depth.checked_sub(1)?;
+    fn object(&mut self, at: usize, children: &[(String, PathNode)], depth_left: u8) -> Option<usize> {
+        let depth_left = depth_left.checked_sub(1)?;
         let (mut at, mut byte) = self.token(at + 1)?;
         if byte == b'}' {
             return Some(at + 1);
@@ -51,10 +55,10 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
             }
 
             let (colon, b':') = self.token(name_end)? else { return None };
-            let (start, first) = self.token(colon + 1)?;
+            let (start, first_byte) = self.token(colon + 1)?;
             let end = match children.iter().find(|(known, _)| known.as_bytes() == name) {
-                Some((_, node)) => self.member(start, first, node, depth)?,
-                None => self.value(start, first, depth)?,
+                Some((_, node)) => self.member(start, first_byte, node, depth_left)?,
+                None => self.value(start, first_byte, depth_left)?,
             };
 
             match self.token(end)? {
@@ -68,24 +72,24 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
 
     /// Scans and extracts a value that lies on a declared path.
     #[inline]
-    fn member(&mut self, at: usize, first: u8, node: &PathNode, depth: u8) -> Option<usize> {
+    fn member(&mut self, at: usize, first_byte: u8, node: &PathNode, depth_left: u8) -> Option<usize> {
         // If a name is repeated, the last value wins.
         node.clear_below(self.fields);
-        if first == b'{' && node.leaves.is_empty() {
-            return self.object(at, &node.children, depth);
+        if first_byte == b'{' && node.leaves.is_empty() {
+            return self.object(at, &node.children, depth_left);
         }
-        let end = self.value(at, first, depth)?;
+        let end = self.value(at, first_byte, depth_left)?;
         PathVisitor { node, fields: self.fields, mode: self.mode }.take(&self.text[at..end]).ok()?;
         Some(end)
     }
 
     #[inline(always)]
-    fn value(&mut self, at: usize, first: u8, depth: u8) -> Option<usize> {
+    fn value(&mut self, at: usize, first_byte: u8, depth_left: u8) -> Option<usize> {
         let word = |word: &[u8]| self.text.as_bytes()[at..].starts_with(word).then_some(at + word.len());
-        match first {
+        match first_byte {
             b'"' => self.string(at),
-            b'{' => self.object(at, &[], depth),
-            b'[' => self.list(at, depth),
+            b'{' => self.object(at, &[], depth_left),
+            b'[' => self.list(at, depth_left),
             b't' => word(b"true"),
             b'f' => word(b"false"),
             b'n' => word(b"null"),
@@ -93,17 +97,17 @@ impl<'f, 'a> JsonScanner<'f, 'a> {
         }
     }
 
-    fn list(&mut self, at: usize, depth: u8) -> Option<usize> {
-        let depth = depth.checked_sub(1)?;
-        let (mut at, mut first) = self.token(at + 1)?;
-        if first == b']' {
+    fn list(&mut self, at: usize, depth_left: u8) -> Option<usize> {
+        let depth_left = depth_left.checked_sub(1)?;
+        let (mut at, mut first_byte) = self.token(at + 1)?;
+        if first_byte == b']' {
             return Some(at + 1);
         }
 
         loop {
-            let end = self.value(at, first, depth)?;
+            let end = self.value(at, first_byte, depth_left)?;
             match self.token(end)? {
-                (comma, b',') => (at, first) = self.token(comma + 1)?,
+                (comma, b',') => (at, first_byte) = self.token(comma + 1)?,
                 (bracket, b']') => return Some(bracket + 1),
                 _ => return None,
             }
@@ -144,6 +148,7 @@ fn next_special(bytes: &[u8], mut at: usize) -> Option<usize> {
     while let Some(chunk) = bytes.get(at..)?.first_chunk::<LANES>() {
         let chunk = u8x16::from_array(*chunk);
         let is = |byte| chunk.simd_eq(u8x16::splat(byte));
+        // `min(byte, 0x1f) == byte` tests for `byte <= 0x1f`.
         let is_control = chunk.min(u8x16::splat(0x1f)).simd_eq(chunk);
         let found = (is(b'"') | is(b'\\') | is_control).to_bitmask();
         if found != 0 {
@@ -175,7 +180,8 @@ fn number(bytes: &[u8], mut at: usize) -> Option<usize> {
         at = digits(at + 1)?;
     }
     if let Some(b'e' | b'E') = bytes.get(at) {
-        at = digits(at + 1 + usize::from(matches!(bytes.get(at + 1)?, b'+' | b'-')))?;
+        let has_sign = matches!(bytes.get(at + 1)?, b'+' | b'-');
+        at = digits(at + 1 + usize::from(has_sign))?;
     }
     Some(at)
 }

@@ -54,7 +54,7 @@ impl<'n, 'a> PathVisitor<'n, '_, 'a> {
         self.deserialize(&mut json).is_ok() && json.end().is_ok()
     }
 
-    fn at(&mut self, node: &'n PathNode) -> PathVisitor<'n, '_, 'a> {
+    fn for_child(&mut self, node: &'n PathNode) -> PathVisitor<'n, '_, 'a> {
         PathVisitor { node, fields: self.fields, mode: self.mode }
     }
 
@@ -91,13 +91,13 @@ impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
     }
 
     fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
-        while let Some(at) = map.next_key_seed(ChildName(self.node))? {
-            match at {
-                Some(at) => {
-                    let node = &self.node.children[at].1;
+        while let Some(child_index) = map.next_key_seed(ChildName(self.node))? {
+            match child_index {
+                Some(child_index) => {
+                    let node = &self.node.children[child_index].1;
                     // If a key is repeated, the last value wins.
                     node.clear_below(self.fields);
-                    map.next_value_seed(self.at(node))?;
+                    map.next_value_seed(self.for_child(node))?;
                 }
                 None => {
                     map.next_value::<IgnoredAny>()?;
@@ -119,7 +119,7 @@ impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
         let mut next = 0;
         while let Some(raw) = seq.next_element::<&RawValue>()? {
             if let Some((_, node)) = elements.iter().find(|(index, _)| *index == next) {
-                self.at(node).take(raw.get()).map_err(A::Error::custom)?;
+                self.for_child(node).take(raw.get()).map_err(A::Error::custom)?;
             }
             next += 1;
             tail.push_front(raw);
@@ -128,7 +128,7 @@ impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
 
         for (distance, node) in from_end {
             if let Some(raw) = tail.get(distance - 1) {
-                self.at(node).take(raw.get()).map_err(A::Error::custom)?;
+                self.for_child(node).take(raw.get()).map_err(A::Error::custom)?;
             }
         }
         Ok(())

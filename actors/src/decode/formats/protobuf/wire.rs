@@ -51,7 +51,8 @@ impl<'a> WireValue<'a> {
     /// Visits the items in this occurrence of a repeated field: one, or any number if they are packed.
     pub(super) fn unpack(self, of: ProtobufType, mut visit: impl FnMut(Self)) -> Option<()> {
         let expected = wire_type(of);
-        if self.wire_type != DELIMITED || expected == DELIMITED {
+        let is_packed = self.wire_type == DELIMITED && expected != DELIMITED;
+        if !is_packed {
             visit(self);
             return Some(());
         }
@@ -104,14 +105,23 @@ fn wire_type(of: ProtobufType) -> u8 {
 #[inline]
 pub(super) fn field_of(message: &ProtobufMessage, number: u32) -> Option<&ProtobufField> {
     // Most messages number their fields from 1 without gaps.
-    let direct = message.fields.get(number as usize - 1).filter(|field| field.number == number);
-    direct.or_else(|| message.fields.get(message.fields.binary_search_by_key(&number, |field| field.number).ok()?))
+    if let Some(field) = message.fields.get(number as usize - 1)
+        && field.number == number
+    {
+        return Some(field);
+    }
+    let at = message.fields.binary_search_by_key(&number, |field| field.number).ok()?;
+    message.fields.get(at)
 }
 
-/// Returns `None` if `input` is not a valid `message`. Unknown fields are valid. A known field with the wrong wire type
-/// is not, because it would silently be read as its default.
-pub(super) fn validate(schema: &ProtobufSchema, message: usize, mut input: &[u8], depth: usize) -> Option<()> {
-    let message = schema.messages.get(message).filter(|_| depth < RECORD_DEPTH_MAX)?;
+/// Returns `None` if `input` is not a valid message of the type at `message_index`. Unknown fields are valid. A known
+/// field with the wrong wire type is not, because it would silently be read as its default.
+pub(super) fn validate(schema: &ProtobufSchema, message_index: usize, mut input: &[u8], depth: usize) -> Option<()> {
+    if depth >= RECORD_DEPTH_MAX {
+        return None;
+    }
+
+    let message = schema.messages.get(message_index)?;
     while !input.is_empty() {
         let value = WireValue::read(&mut input)?;
         let Some(field) = field_of(message, value.number) else { continue };

@@ -79,12 +79,7 @@ impl LocalChange<'_> {
     fn affected_tables(&self) -> Vec<&ViewPlan> {
         let changed = new_or_changed_tables(self.served, &self.target);
         let with_topic = self.target.tables().filter(|table| self.target.source_of(table).files().is_none());
-        let affected = with_topic.filter(|table| {
-            changed.contains(table)
-                || self.former_holder(table).is_some()
-                || !self.has_same_key(table, self.served, table.source)
-        });
-        affected.collect()
+        with_topic.filter(|table| changed.contains(table) || !self.was_checked(table)).collect()
     }
 
     fn describe(&self, table: &ViewPlan) -> String {

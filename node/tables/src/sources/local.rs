@@ -77,7 +77,7 @@ impl LocalTopics {
     #[must_use]
     pub fn unshared(&self, plan: &Plan) -> BTreeSet<String> {
         let mut sources = Vec::from_iter(plan.sources.with_ids());
-        // A pending source belongs to a change of definitions that is not served yet.
+        // A source is pending if it was removed, or if the change that adds it is not served yet.
         sources.retain(|(_, source)| source.has_topic() && !source.past.is_pending);
 
         let mut warnings = BTreeSet::new();

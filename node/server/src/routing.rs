@@ -140,6 +140,13 @@ struct ShardItems {
     items: Arc<[ShardReadItem]>,
 }
 
+/// An entity of a read, with the shard that holds its key.
+struct PlacedEntity {
+    shard: usize,
+    hash: KeyHash,
+    /// The index in `RoutedRead::entities`.
+    entity: usize,
+}
 /// The requirement that a read places on a shard's state.
 #[derive(Clone, Copy)]
 enum ReadConsistency {
@@ -173,6 +180,7 @@ pub struct ReadRouter {
     recovery: Arc<RecoveryTracker>,
     visible: Arc<VisibleState>,
     admission: Arc<ReadAdmission>,
+    /// For each table, the remaining rows of a transfer to another node that takes several replies.
     unsent_keys: Mutex<BTreeMap<ViewId, tables::UnsentKeys>>,
 }
 
@@ -249,8 +257,9 @@ impl ReadRouter {
     /// Reads from serving replicas. If the node started without brokers and a range has none, the read falls back to
     /// state within `serve.outage_staleness`.
     pub async fn read(&self, read: RoutedRead) -> Result<ReadAnswers, ReadError> {
-        let Some(outage) = self.progress.outage().filter(|_| self.lacks_serving_replica(&read)) else {
-            return self.read_from(read, ReadConsistency::Monotonic).await;
+        let outage = match self.progress.outage() {
+            Some(outage) if self.lacks_serving_replica(&read) => outage,
+            _ => return self.read_from(read, ReadConsistency::Monotonic).await,
         };
 
         let no_log = || ReadError::NoLog { brokers: outage.brokers.clone() };
@@ -361,25 +370,26 @@ impl ReadRouter {
         let views = read.selections.len();
         let place = |(entity, EntityLookup { key, .. }): (usize, &EntityLookup)| {
             let hash = KeyHash::of(key);
-            (self.assignment.shard_of(self.assignment.range_of(hash)), hash, entity)
+            PlacedEntity { shard: self.assignment.shard_of(self.assignment.range_of(hash)), hash, entity }
         };
-        let mut order: Vec<(usize, KeyHash, usize)> = read.entities.iter().enumerate().map(place).collect();
-        // The sort key is one integer, which sorts without branches. The high bits of a hash determine its range.
-        order.sort_unstable_by_key(|(shard, hash, _)| (*shard as u64) << 32 | hash.0 >> 32);
+        let mut order: Vec<PlacedEntity> = read.entities.iter().enumerate().map(place).collect();
+        // Sort by shard, then by the high bits of the hash, which determine the range. Both are packed into one
+        // integer, which sorts without branches.
+        order.sort_unstable_by_key(|placed| ((placed.shard as u64) << 32) | (placed.hash.0 >> 32));
 
-        let of_shard = |group: &[(usize, KeyHash, usize)]| {
+        let of_shard = |group: &[PlacedEntity]| {
             // Items are ordered by entity and then by view. If all entities have the same key, they are ordered by view
             // first, because a shard reuses its windows between consecutive items with the same key and view.
-            let has_one_key = group[0].1 == group[group.len() - 1].1;
+            let has_one_key = group[0].hash == group[group.len() - 1].hash;
             let item = |at: usize| {
                 let [row, selection] =
                     if has_one_key { [at % group.len(), at / group.len()] } else { [at / views, at % views] };
-                let (_, hash, entity) = group[row];
+                let PlacedEntity { hash, entity, .. } = group[row];
                 ShardReadItem { entity, selection, hash }
             };
-            ShardItems { shard: group[0].0, items: (0..group.len() * views).map(item).collect() }
+            ShardItems { shard: group[0].shard, items: (0..group.len() * views).map(item).collect() }
         };
-        order.chunk_by(|one, next| one.0 == next.0).map(of_shard).collect()
+        order.chunk_by(|one, next| one.shard == next.shard).map(of_shard).collect()
     }
 
     /// Queries the shards concurrently. Returns the items to retry, and whether some replica does not serve yet.
@@ -387,7 +397,7 @@ impl ReadRouter {
         &self,
         read: &RoutedRead,
         consistency: ReadConsistency,
-        items: Vec<ShardItems>,
+        groups: Vec<ShardItems>,
         answers: &mut ReadAnswers,
     ) -> Result<(Vec<ShardItems>, bool), ReadError> {
         let at_least = Arc::new(read.at_least.clone());
@@ -407,11 +417,11 @@ impl ReadRouter {
             };
             async move { (replicas, handle.read(request).await) }
         };
-        let replies = join_all(items.iter().map(ask)).await;
+        let replies = join_all(groups.iter().map(ask)).await;
 
         let mut retries = Vec::new();
         let mut is_rebuilding = false;
-        for (ShardItems { shard, items }, (replicas, reply)) in items.into_iter().zip(replies) {
+        for (ShardItems { shard, items }, (replicas, reply)) in groups.into_iter().zip(replies) {
             // The shard has stopped, and will be restarted.
             let Ok(ShardReadReply { outcomes, answers: table, charge }) = reply else {
                 is_rebuilding = true;

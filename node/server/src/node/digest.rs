@@ -50,12 +50,12 @@ async fn attempt(node: &Node) -> Option<NodeDigest> {
     let ranges = RangeId::split_evenly(node.router.ranges());
 
     let mut builder = DigestBuilder::default();
-    let mut v: Option<OffsetVector> = None;
+    let mut common_offsets: Option<OffsetVector> = None;
     for view in views {
         for range in &ranges {
             let range_pages = node.router.pages(view, *range).await?;
             let at = offsets(&range_pages.positions);
-            let first = v.get_or_insert_with(|| at.clone());
+            let first = common_offsets.get_or_insert_with(|| at.clone());
             // Mutual `covers` is equality that ignores partitions without records. Only some replicas may list such a
             // partition, for example that of a table before its first load.
             if !(first.covers(&at) && at.covers(first)) {
@@ -71,5 +71,5 @@ async fn attempt(node: &Node) -> Option<NodeDigest> {
     }
 
     let digest = builder.finish();
-    Some(NodeDigest { sha256: digest.to_string(), pages: digest.pages, v: v? })
+    Some(NodeDigest { sha256: digest.to_string(), pages: digest.pages, v: common_offsets? })
 }

@@ -15,7 +15,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{ObjectScope, Plan};
 
 use crate::cluster::ownership::{ApplyError, LastStart, apply_advice};
-use crate::planning::{ChangePlanner, ChangeRequest};
+use crate::planning::{ChangePlanner, ChangeRequest, PlannedChange};
 use crate::services::{DEFAULT_ACTIVATION, NodeServices};
 
 /// After this time the node starts with the earlier definitions, and the backfill continues.
@@ -26,8 +26,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Applies `files` in a background task. Returns when the new definitions are served or refused, or after
 /// [`START_DELAY_MAX`]. `record` is the path of [`LastStart`], the file by which the next start detects edits.
 pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, record: PathBuf) -> TaskHandle {
-    // The rebuild begins as soon as the brokers have answered.
-    let has_log = services.progress.rebuild.has_begun();
+    // The node begins to rebuild its state from the log as soon as the brokers have answered.
+    let have_brokers_answered = services.progress.rebuild.has_begun();
     let state = (services, Arc::new(files), record);
     let mut task = tasks::spawn(TaskKind::EditedFile, state, async |(services, files, record)| {
         services.progress.rebuild.begun().await;
@@ -40,7 +40,7 @@ pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, rec
         }
     });
 
-    if has_log && tokio::time::timeout(START_DELAY_MAX, task.ended()).await.is_err() {
+    if have_brokers_answered && tokio::time::timeout(START_DELAY_MAX, task.ended()).await.is_err() {
         tracing::info!("the earlier definitions answer until the backfill is complete; see `featuregrid status`");
     }
     task
@@ -51,37 +51,19 @@ pub(super) async fn start(services: Arc<NodeServices>, files: DefinitionSet, rec
 async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Option<ControlIndex>, ApplyError> {
     let plans = &services.plans;
     let mut served = plans.latest();
-    let scope = files.owner().map(ObjectScope::of_owner);
-    // Whether an import is running, or a backfill that involves the objects of another owner.
-    let must_wait = |served: &Plan| {
-        served.imports().running_import().is_some()
-            || scope.as_ref().is_some_and(|scope| !is_backfill_within(served, &plans.text(served.index), scope))
-    };
-    // If the files name an owner, changes to the objects of other owners are ignored.
-    let text_of = |served: &Plan| {
-        let text = plans.text(served.index);
-        scope.as_ref().map_or_else(|| text.to_string(), |scope| visible_text(&text, scope))
-    };
+    let edit = PendingEdit { services, files, scope: files.owner().map(ObjectScope::of_owner) };
 
-    if must_wait(&served) {
+    if edit.must_wait(&served) {
         let awaited = if served.imports().running_import().is_some() { "import" } else { "backfill" };
         tracing::info!(file = files.name(), "the changed definitions wait for the running {awaited}");
         served = Arc::clone(&plans.wait_for(ControlIndex(served.index.0 + 1)).await.latest().plan);
     }
 
     let first_index = served.index;
-    let earlier_text = text_of(&served);
+    let first_text = edit.text_in_scope(&served);
     tracing::info!(file = files.name(), "activating changed definitions");
-    let error = loop {
-        let planned = async {
-            if must_wait(&served) {
-                return Err(ClassifiedError::aborted("another backfill is running"));
-            }
-            let request =
-                ChangeRequest { definitions: files.applied_to(&plans.text(served.index))?, ..ChangeRequest::default() };
-            ChangePlanner::new(services).plan(Arc::clone(&served), &request).await
-        };
-        let error = match planned.await {
+    loop {
+        let error = match edit.plan_change(&served).await {
             Ok(planned) => match services.activate(&planned.change, served.revision(), DEFAULT_ACTIVATION).await {
                 Ok(applied) => {
                     for warning in planned.warnings.iter().chain(&planned.losses) {
@@ -90,35 +72,93 @@ async fn begin(services: &Arc<NodeServices>, files: &DefinitionSet) -> Result<Op
                     return Ok(planned.change.starts_backfill().then_some(applied.index));
                 }
                 Err(ApplyError::Ended) => return Err(ApplyError::Ended),
-                Err(error) => error.into(),
+                Err(activation_error) => ClassifiedError::from(activation_error),
             },
-            Err(error) => error,
+            Err(planning_error) => planning_error,
         };
 
-        // Stop if another change has superseded this one, by starting a backfill or by changing the text. A new index
-        // alone proves nothing, because a split or an upgrade adds an entry without changing the definitions.
+        // Compare texts rather than indexes, because some entries, such as an upgrade, change no definitions.
         served = plans.latest();
-        let has_new_backfill = served.backfill().is_some_and(|backfill| backfill.index > first_index);
-        let is_unrelated_backfill = || scope.is_some() && must_wait(&served);
-        let is_replaced = (has_new_backfill && !is_unrelated_backfill()) || text_of(&served) != earlier_text;
-        if error.is_permanent() || is_replaced {
-            break error;
+        let is_superseded =
+            edit.has_competing_backfill(&served, first_index) || edit.text_in_scope(&served) != first_text;
+        if error.is_permanent() || is_superseded {
+            return Ok(edit.abandon(&error));
         }
         tracing::warn!(file = files.name(), %error, "the definitions file is not active yet; trying again");
         tokio::time::sleep(RETRY_DELAY).await;
-    };
-
-    // Nodes that start together all propose the same change, so another node may have applied it.
-    let latest = plans.latest();
-    let backfill = latest.backfill().filter(|backfill| files.is_in(&backfill.request.definitions));
-    if backfill.is_none() && !files.is_in(&plans.text(latest.index)) {
-        tracing::warn!(
-            file = files.name(),
-            index = latest.index.0,
-            reason = %error,
-            advice = apply_advice(files),
-            "the cluster has other definitions than this file; this node uses those of the cluster"
-        );
     }
-    Ok(backfill.map(|backfill| backfill.index))
+}
+
+/// Edited files that are not applied yet. In the methods, `served` is the plan in force.
+struct PendingEdit<'a> {
+    services: &'a Arc<NodeServices>,
+    files: &'a DefinitionSet,
+    /// The objects of the owner that the files name, or `None` if the files replace all definitions.
+    scope: Option<ObjectScope>,
+}
+
+impl PendingEdit<'_> {
+    /// Whether an import is running, or a backfill that involves the objects of another owner.
+    fn must_wait(&self, served: &Plan) -> bool {
+        if served.imports().running_import().is_some() {
+            return true;
+        }
+        let Some(scope) = &self.scope else { return false };
+        !is_backfill_within(served, &self.services.plans.text(served.index), scope)
+    }
+
+    /// The text of the served definitions, without the objects of other owners.
+    fn text_in_scope(&self, served: &Plan) -> String {
+        let text = self.services.plans.text(served.index);
+        match &self.scope {
+            Some(scope) => visible_text(&text, scope),
+            None => text.to_string(),
+        }
+    }
+
+    async fn plan_change(&self, served: &Arc<Plan>) -> Result<PlannedChange, ClassifiedError> {
+        if self.must_wait(served) {
+            return Err(ClassifiedError::aborted("another backfill is running"));
+        }
+        let definitions = self.files.applied_to(&self.services.plans.text(served.index))?;
+        let request = ChangeRequest { definitions, ..ChangeRequest::default() };
+        ChangePlanner::new(self.services).plan(Arc::clone(served), &request).await
+    }
+
+    /// Whether a backfill of the objects that the files replace has begun after the entry `since`.
+    fn has_competing_backfill(&self, served: &Plan, since: ControlIndex) -> bool {
+        let has_new_backfill = served.backfill().is_some_and(|backfill| backfill.index > since);
+        if !has_new_backfill {
+            return false;
+        }
+        match self.scope {
+            // The files replace all objects, so every backfill competes.
+            None => true,
+            // An import, or a backfill of another owner, only delays this change.
+            Some(_) => !self.must_wait(served),
+        }
+    }
+
+    /// Handles the final failure. Nodes that start together all propose the same change, so another node may have
+    /// applied the files. Returns the entry that began that node's backfill, if one is running.
+    fn abandon(&self, error: &ClassifiedError) -> Option<ControlIndex> {
+        let plans = &self.services.plans;
+        let latest = plans.latest();
+        if let Some(backfill) = latest.backfill()
+            && self.files.is_in(&backfill.request.definitions)
+        {
+            return Some(backfill.index);
+        }
+
+        if !self.files.is_in(&plans.text(latest.index)) {
+            tracing::warn!(
+                file = self.files.name(),
+                index = latest.index.0,
+                reason = %error,
+                advice = apply_advice(self.files),
+                "the cluster has other definitions than this file; this node uses those of the cluster"
+            );
+        }
+        None
+    }
 }

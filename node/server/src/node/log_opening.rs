@@ -1,5 +1,8 @@
 //! Opens the log at startup: finds its partitions and their offsets. A node that starts while the brokers are
 //! unreachable takes its partitions from the object store, and connects to the brokers in the background.
+//!
+//! The *rebuild* is the replay of the log up to the end offsets found at startup. A *halted* partition is no longer
+//! read.
 
 use std::sync::Arc;
 
@@ -81,12 +84,12 @@ impl LogOpening {
             log.follow(&request_plan)?;
             Ok((clock::monotonic(), bounds(&*log, &partitions_of(&*log, &request_plan)?)?, log.identities()?))
         };
-        let (inspected_at, (earliest, mut ends), identities) = outage_policy.spawn_request(request).await?;
+        let (inspected_at, (earliest_offsets, mut ends), identities) = outage_policy.spawn_request(request).await?;
 
         let stored = StartOffsets::of(Arc::clone(&self.objects));
         // A partition starts at its offset in the control log, or else at its earliest offset when a node first found
         // it.
-        for (partition, earliest) in earliest.0 {
+        for (partition, earliest) in earliest_offsets.0 {
             let first = match self.v0.0.get(&partition) {
                 Some(first) => *first,
                 None => stored.get_or_record(partition, earliest).await?,
@@ -127,10 +130,10 @@ impl LogOpening {
         };
 
         let recovery = Arc::clone(&parts.recovery);
-        // `inspect` begins the rebuild, so the brokers need to be awaited only if it has not begun.
-        let kafka = kafka.filter(|_| !self.progress.rebuild.has_begun());
+        // `inspect` begins the rebuild, so the brokers have answered if the rebuild has begun.
+        let awaited_kafka = if self.progress.rebuild.has_begun() { None } else { kafka };
         tasks::spawn_once(TaskKind::LogOpening, async move {
-            if let Some(kafka) = kafka
+            if let Some(kafka) = awaited_kafka
                 && let Err(error) = self.await_brokers(&kafka, dead_letters).await
             {
                 // The topics or the settings are wrong, so this is a failed start rather than a failed task.
@@ -193,14 +196,16 @@ async fn require_records(
         listed => listed?,
     };
 
-    let known = snapshots.iter().map(RangeInventory::offsets).chain(samples.iter().map(|sample| sample.ends.clone()));
-    let mut known =
-        known.flat_map(|offsets| offsets.0).filter(|(partition, _)| !plan.sources.has_segments(partition.source()));
-    match known.find(|(partition, needed)| *needed > ends.get(*partition)) {
-        Some((partition, needed)) => {
-            let file = log.name(partition).to_owned();
-            Err(NodeStartError::ShortLog { file, partition, end: ends.get(partition), needed })
+    let snapshot_offsets = snapshots.iter().map(RangeInventory::offsets);
+    let sampled_ends = samples.iter().map(|sample| sample.ends.clone());
+    for offsets in snapshot_offsets.chain(sampled_ends) {
+        for (partition, needed) in offsets.0 {
+            let end = ends.get(partition);
+            if !plan.sources.has_segments(partition.source()) && needed > end {
+                let file = log.name(partition).to_owned();
+                return Err(NodeStartError::ShortLog { file, partition, end, needed });
+            }
         }
-        None => Ok(()),
     }
+    Ok(())
 }

@@ -33,13 +33,14 @@ impl MemoryStatus {
         let sum = |bytes: fn(&ShardStatus) -> usize| shards.iter().map(bytes).sum::<usize>();
         let load = MemoryLoad { limit: memory::limit(), used: memory::used(), budget, state: sum(|shard| shard.bytes) };
         let is_waiting = obstacles::active().iter().any(|obstacle| obstacle.cause == ObstacleCause::Memory);
-        let needed = Some(load.needed_limit()).filter(|needed| is_waiting && *needed > load.limit);
+        let needed_limit = load.needed_limit();
+        let needed = if is_waiting && needed_limit > load.limit { needed_limit } else { 0 };
 
         let index_bytes = sum(|shard| shard.index_bytes);
         let mut uses = [load.state - index_bytes, index_bytes, progress.frame_bytes(), uploads as usize, 0];
         // The last entry is whatever the others do not account for.
         uses[uses.len() - 1] = load.used.saturating_sub(uses.iter().sum());
-        Self { limit: load.limit as u64, needed: needed.unwrap_or(0) as u64, uses: uses.map(|bytes| bytes as u64) }
+        Self { limit: load.limit as u64, needed: needed as u64, uses: uses.map(|bytes| bytes as u64) }
     }
 }
 
@@ -64,16 +65,18 @@ async fn limit_shards(router: Arc<ReadRouter>, budget: usize) {
         }
 
         let load = MemoryLoad { limit: memory::limit(), used: memory::measure(), budget, state: router.bytes() };
-        let allowed = load.state_allowed();
-        // `eviction_threshold` is the usual limit, and `allowed` is less while the process is short of memory. The
-        // lower limit is applied only when the state has reached half of it.
-        let is_lowered = allowed < eviction_threshold(budget) && load.state >= allowed / 2;
+        let usual_limit = eviction_threshold(budget);
+        let affordable_limit = load.state_allowed();
+        let is_memory_scarce = affordable_limit < usual_limit;
+        let is_near_limit = load.state >= affordable_limit / 2;
+        let is_lowered = is_memory_scarce && is_near_limit;
+        // Send a lowered limit at every tick, and the usual limit at the first tick after that.
         if is_lowered || was_lowered {
-            let allowed = if is_lowered { allowed } else { eviction_threshold(budget) };
+            let total_limit = if is_lowered { affordable_limit } else { usual_limit };
             let shards = router.handles();
             // A stopped shard has no state.
             for shard in &shards {
-                let _ = shard.set_limit(allowed / shards.len());
+                let _ = shard.set_limit(total_limit / shards.len());
             }
         }
         was_lowered = is_lowered;

@@ -51,6 +51,7 @@ impl RetentionTask {
     async fn run(self) {
         let LocalRetention { log, dead_letters } = self.retention;
         let Some(shortest) = log.into_iter().chain(dead_letters).min() else { return };
+        // Run ten passes per retention period, and at least one per hour.
         let longest_pause = Duration::from_micros(shortest.0.unsigned_abs() / 10).min(Duration::from_secs(3600));
 
         // The first passes come sooner, so that a node that restarts often still deletes.
@@ -58,7 +59,9 @@ impl RetentionTask {
         let mut marks_due = Instant::now();
         loop {
             tokio::time::sleep(pause).await;
-            pause = pause.max(longest_pause.min(pause * 4));
+            if pause < longest_pause {
+                pause = (pause * 4).min(longest_pause);
+            }
 
             if let Some(keep) = dead_letters
                 && let Err(error) = self.delete_dead_letters(keep).await
@@ -108,6 +111,7 @@ impl RetentionTask {
 
         // The tables that read the embedded log, grouped by their *holder*: the source that stores their records.
         let readers = self.services.table_sources.local_topics(&plan)?.readers(&plan);
+        // A source with segments has its log in the object store.
         let has_only_events = |source| {
             plan.source(source).is_some_and(|source_plan| !source_plan.has_segments()) && !readers.contains_key(&source)
         };

@@ -130,9 +130,8 @@ impl Node {
         let plans = Arc::clone(&started.plans);
         let dead_letter_file =
             Arc::new(DeadLetterFile::open(&settings.data.dead_letters(), move || plans.format_level())?);
-        let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
-        let dead_letters =
-            Arc::new(ErasingLetters::new(dead_letters, Arc::clone(&started.plans), Arc::clone(&objects)));
+        let plain_store = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
+        let dead_letters = Arc::new(ErasingLetters::new(plain_store, Arc::clone(&started.plans), Arc::clone(&objects)));
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
         // Start the shards and the log readers.
@@ -242,9 +241,9 @@ impl Node {
             first_tasks.extend(derived.start());
             first_tasks.extend([erasures.start(), janitor.start()]);
         }
-        let clock = ClockCheck::default();
+        let clock_check = ClockCheck::default();
         tasks.extend([
-            clock.start(Arc::clone(&services)),
+            clock_check.start(Arc::clone(&services)),
             backfills.start(),
             sinks.start(),
             super::memory::start(Arc::clone(router), settings.memory_budget),
@@ -253,6 +252,7 @@ impl Node {
             services.schemas.start_audit(),
         ]);
 
+        // With the event history disabled, a minimal writer still runs for the sources that need a history.
         let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &services));
         let last_start_path = settings.data.definitions_hash();
         let mut node = Self {
@@ -264,7 +264,7 @@ impl Node {
             dead_letters,
             dead_letter_topic: settings.dead_letters.map(|topic| topic.name),
             dead_letter_file,
-            clock,
+            clock: clock_check,
             backfills,
             tables,
             derived,

@@ -146,26 +146,30 @@ pub async fn status(node: &Node) -> NodeStatus {
     let mut partitions = Vec::new();
     let mut totals = PartitionCounters::default();
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
-    // After a range was split, its parts cannot tell how many of the earlier rows were theirs (PROTOCOLS H3).
+    // After a range was split, its parts cannot tell how many of the earlier rows were theirs.
     let mut can_check_views = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
-    let mut first_loads = BTreeMap::new();
+    let mut first_load_rows = BTreeMap::new();
     let ends = plan.derivations().with_derived_ends(node.progress.log_ends());
 
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start_position(partition);
-        let ranges = || shards.iter().flat_map(|shard| shard.ranges.values());
-        let positions = || ranges().map(|at| at.get(&partition).unwrap_or(&start));
-        let mut position = positions().min_by_key(|position| position.next).unwrap_or(&start).clone();
-        can_check_views &= positions().all(|other| *other == position);
+        let positions = || {
+            let ranges = shards.iter().flat_map(|shard| shard.ranges.values());
+            ranges.map(|range_positions| range_positions.get(&partition).unwrap_or(&start))
+        };
+        // Report the position of the range that is furthest behind.
+        let mut position = positions().min_by_key(|candidate| candidate.next).unwrap_or(&start).clone();
+        let are_ranges_aligned = positions().all(|other| *other == position);
+        can_check_views &= are_ranges_aligned;
 
         if plan.sources.has_table_log(partition.source()) {
             // During the first load of a table, its rows are counted as unmatched, because only a hidden view of the
             // backfill receives them. Report them as routed to the table.
             let rows = std::mem::take(&mut position.counters.unmatched);
             position.counters.routed += rows;
-            first_loads.insert(partition.source(), rows);
+            first_load_rows.insert(partition.source(), rows);
         }
 
         totals += &position.counters;
@@ -183,7 +187,10 @@ pub async fn status(node: &Node) -> NodeStatus {
         .map(|view| {
             let counters = totals.views.get(&view.id).copied().unwrap_or_default();
             let of_shards = || shards.iter().filter_map(|shard| shard.rows.get(&view.id));
-            let first_load = first_loads.get(&view.source).filter(|_| view.table.is_some()).copied().unwrap_or(0);
+            let first_load = match first_load_rows.get(&view.source) {
+                Some(rows) if view.table.is_some() => *rows,
+                _ => 0,
+            };
             ViewStatus {
                 name: view.name.clone(),
                 rows: counters.rows + first_load,
@@ -194,7 +201,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         })
         .collect();
 
-    let balanced = partitions.iter().all(|partition| partition.position.counters.balanced());
+    let are_partitions_balanced = partitions.iter().all(|partition| partition.position.counters.balanced());
     let are_views_balanced = views.iter().all(|view| view.rows == view.applied + view.duplicate + view.rejected);
     NodeStatus {
         project: plan.project.clone(),
@@ -224,7 +231,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         durability: node.snapshots.durability(),
         history: node.history_writer.as_ref().map(HistoryWriter::stats),
         recovery: recovery(node),
-        accounting_holds: balanced
+        accounting_holds: are_partitions_balanced
             && (are_views_balanced || !can_check_views)
             && node.sinks.statuses().iter().all(|sink| sink.counts.is_balanced()),
     }

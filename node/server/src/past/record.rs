@@ -61,11 +61,16 @@ impl<'a> PastRecord<'a> {
             }
             RecordContent::Parsed(event) => {
                 let outcome = decoder.event(event);
+                let is_accepted = outcome.is_some_and(|outcome| outcome.is_accepted());
                 // `erased` is `Some` if the record just decoded belongs to an erased key.
-                if outcome.is_some_and(|outcome| outcome.is_accepted()) && decoder.erased().is_none() {
-                    // The events of a derived source also have looked-up fields.
-                    let fields = decoder.source_plan().derived().map(|_| decoder.all_fields(event));
-                    inspect(&ParsedRecord { fields: fields.as_deref().unwrap_or(event.fields), ..*event });
+                if is_accepted && decoder.erased().is_none() {
+                    if decoder.source_plan().derived().is_some() {
+                        // A derived source adds fields to each event, which it looks up in tables.
+                        let fields = decoder.all_fields(event);
+                        inspect(&ParsedRecord { fields: &fields, ..*event });
+                    } else {
+                        inspect(event);
+                    }
                 }
                 outcome
             }

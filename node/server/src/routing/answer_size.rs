@@ -16,18 +16,25 @@ pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s 
     let mut size = ReplySize::default();
     for ResultSelection { view, results } in selections {
         size.fixed += VIEW_BYTES;
+        let mut variable_max = 0;
+        // Each result is one value, and each item of a list is another.
+        let mut value_count = 0;
         for result in results.iter() {
-            size.fixed += size_of::<PackedReading>() + plan.reads().readable(*view).result_type(*result).vector_bytes();
+            let result_type = plan.reads().readable(*view).result_type(*result);
+            size.fixed += size_of::<PackedReading>() + result_type.vector_bytes();
+            variable_max += variable_bytes_max(plan, *view, *result);
+            value_count += 1;
+            if let ResultType::List(list) = result_type {
+                value_count += usize::from(list.max);
+            }
         }
 
-        let variable_max: usize = results.iter().map(|result| variable_bytes_max(plan, *view, *result)).sum();
-        let length = |result_type| if let ResultType::List(list) = result_type { usize::from(list.max) } else { 0 };
-        let values: usize =
-            results.iter().map(|result| 1 + length(plan.reads().readable(*view).result_type(*result))).sum();
         // A table also limits the size of a row as a whole.
-        let is_table = plan.views.get(*view).is_some_and(|view| view.table.is_some());
-        size.variable_max +=
-            if is_table { variable_max.min(TABLE_ROW_BYTES_MAX + values * size_of::<Value>()) } else { variable_max };
+        let is_table = plan.views.get(*view).is_some_and(|view_plan| view_plan.table.is_some());
+        if is_table {
+            variable_max = usize::min(variable_max, TABLE_ROW_BYTES_MAX + value_count * size_of::<Value>());
+        }
+        size.variable_max += variable_max;
     }
     size
 }
@@ -36,17 +43,20 @@ pub(crate) fn answer_size<'s>(plan: &Plan, selections: impl Iterator<Item = &'s 
 pub(crate) fn variable_bytes_max(plan: &Plan, view: usize, result: usize) -> usize {
     // A view's aggregates (`features`) are numbered before its other results.
     let is_aggregate = plan.views.get(view).is_some_and(|view| result < view.features.len());
-    let text = if is_aggregate { TEXT_BYTES_MAX } else { TABLE_TEXT_BYTES_MAX };
+    let text_bytes = if is_aggregate { TEXT_BYTES_MAX } else { TABLE_TEXT_BYTES_MAX };
     let content = match plan.reads().readable(view).result_type(result) {
-        ResultType::Scalar(ValueType::Text) => text,
+        ResultType::Scalar(ValueType::Text) => text_bytes,
         // These types need a `Value`, but no variable content. A vector's numbers are counted in the fixed part.
         ResultType::Scalar(ValueType::Timestamp) | ResultType::Vector(_) => 0,
         ResultType::Scalar(_) => return 0,
         ResultType::List(list) | ResultType::Counts(list) => {
-            // A list that is not native comes from one of the older list operators, so the limit for aggregates
-            // applies.
-            let text = if list.is_native { text } else { TEXT_BYTES_MAX };
-            usize::from(list.max) * (size_of::<(Value, u64)>() + if list.item == ValueType::Text { text } else { 0 })
+            let item_text_bytes = match list.item {
+                ValueType::Text if list.is_native => text_bytes,
+                // The list comes from one of the older list operators, so the limit for aggregates applies.
+                ValueType::Text => TEXT_BYTES_MAX,
+                _ => 0,
+            };
+            usize::from(list.max) * (size_of::<(Value, u64)>() + item_text_bytes)
         }
     };
     size_of::<Value>() + content

@@ -38,17 +38,15 @@ impl ReadRouter {
         };
         self.read(read).await?;
 
-        // `holders` lists the nodes to ask, and is empty if the range is served locally or by no node.
-        let remote = self
-            .remote_reads
-            .as_ref()
-            .map(|peers| (peers, holders(&self.replicas.view(), peers, self.range_of(&query.key))));
-        let Some((remote_reads, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
+        let Some(remote_reads) = &self.remote_reads else { return self.explain_local(index, query).await };
+        let nodes = holders(&self.replicas.view(), remote_reads, self.range_of(&query.key));
+        if nodes.is_empty() {
+            // The key's range is served locally or by no node.
             return self.explain_local(index, query).await;
-        };
+        }
 
         let request = Arc::new(RemoteRequest::Explain { index, query });
-        match send_request(Arc::clone(remote_reads), holders, request, deadline).await? {
+        match send_request(Arc::clone(remote_reads), nodes, request, deadline).await? {
             RemoteReply::Explanation(explanation) => Ok(*explanation),
             _ => Err(ReadError::NoReplica),
         }

@@ -18,6 +18,7 @@ use featuregrid_protocol::client::{HEDGE_AFTER, UnresponsiveNodes, hedged};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
+use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeId;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -32,7 +33,7 @@ use super::{
 
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
-/// The maximum size of the values in one reply (trace T16).
+/// The maximum size of the values in one reply (trace T16 in `docs/internals/protocols.md`).
 const REPLY_BYTES_MAX: usize = OBJECT_BYTES_MAX / 2;
 /// The maximum total size of the replies that one read awaits at a time. Replies are charged to the read's memory only
 /// when they arrive.
@@ -76,6 +77,7 @@ pub(super) async fn send_request(
     request: Arc<RemoteRequest>,
     deadline: Instant,
 ) -> Result<RemoteReply, ReadError> {
+    // A refusal counts as no reply, so that the next node is tried. If no node replies, the last refusal is the error.
     let refusal = Mutex::new(ReadError::NoReplica);
     let send = |node| {
         remote_reads.send_request(node, Arc::clone(&request), deadline).map(|reply| match reply? {
@@ -143,6 +145,44 @@ pub(super) fn holders(replicas: &ReplicaView, remote_reads: &Arc<dyn RemoteReads
     if replicas.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
 }
 
+/// Groups the rows of a read by the nodes to ask. The rows under the empty list are read locally.
+fn rows_by_nodes(
+    remote_reads: &Arc<dyn RemoteReads>,
+    replicas: &ReplicaView,
+    read: &RoutedRead,
+    consistency: ReadConsistency,
+) -> BTreeMap<Vec<NodeId>, Vec<usize>> {
+    let mut by_range: Vec<(RangeId, usize)> = read
+        .entities
+        .iter()
+        .enumerate()
+        .map(|(row, EntityLookup { key, .. })| (replicas.range_of(KeyHash::of(key)), row))
+        .collect();
+    by_range.sort_unstable();
+
+    let tolerates_staleness = consistency.max_staleness().is_some();
+    let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
+    for rows in by_range.chunk_by(|(range, _), (next_range, _)| range == next_range) {
+        let (range, _) = rows[0];
+        let mut nodes = holders(replicas, remote_reads, range);
+        // A read that tolerates staleness can also use a remote replica that does not serve yet.
+        if nodes.is_empty() && tolerates_staleness && replicas.state(range) == ReplicaState::Absent {
+            nodes = remote_reads.placed(range);
+        }
+        groups.entry(nodes).or_default().extend(rows.iter().map(|(_, row)| row));
+    }
+    groups
+}
+
+/// An upper bound of the bytes that one row takes in a request or in its reply; at least 1.
+fn message_bytes_per_row(plan: &Plan, read: &RoutedRead) -> usize {
+    // If the definitions have changed, the selections do not fit `plan`, and are left out of the estimate.
+    let size = answer_size(plan, read.selections.iter().filter(|_| plan.index == read.index));
+    let readings: usize = read.selections.iter().map(|selection| selection.results.len()).sum();
+    let reply_bytes = size.fixed + size.variable_max + readings * READING_BYTES;
+    let request_bytes: usize = read.sent.iter().map(|sent| sent.row_bytes_max()).sum();
+    reply_bytes.max(request_bytes).max(1)
+}
 impl ReadRouter {
     /// Reads local and remote keys concurrently. Ranges may be moving, so a read that finds no replica is repeated
     /// when a heartbeat arrives or the replica table changes, until the deadline.
@@ -190,38 +230,14 @@ impl ReadRouter {
         read: &RoutedRead,
         consistency: ReadConsistency,
     ) -> Result<ReadAnswers, ReadError> {
-        // Group the rows by the nodes to ask. Rows without such nodes are read locally.
-        let mut by_range: Vec<(RangeId, usize)> = read
-            .entities
-            .iter()
-            .enumerate()
-            .map(|(row, EntityLookup { key, .. })| (replicas.range_of(KeyHash::of(key)), row))
-            .collect();
-        by_range.sort_unstable();
-        let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
-        for rows in by_range.chunk_by(|one, other| one.0 == other.0) {
-            let range = rows[0].0;
-            let mut nodes = holders(replicas, remote_reads, range);
-            // A read that tolerates staleness can also use a remote replica that does not serve yet.
-            if nodes.is_empty()
-                && consistency.max_staleness().is_some()
-                && replicas.state(range) == ReplicaState::Absent
-            {
-                nodes = remote_reads.placed(range);
-            }
-            groups.entry(nodes).or_default().extend(rows.iter().map(|(_, row)| row));
-        }
+        let mut groups = rows_by_nodes(remote_reads, replicas, read, consistency);
         let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
 
         // Size the requests so that each message, and all awaited replies together, stay within their limits.
         let plan = self.plan();
-        // If the definitions have changed, the selections do not fit `plan`, and are left out of the estimate.
-        let size = answer_size(&plan, read.selections.iter().filter(|_| plan.index == read.index));
-        let readings: usize = read.selections.iter().map(|selection| selection.results.len()).sum();
-        let sent: usize = read.sent.iter().map(|sent| sent.row_bytes_max()).sum();
-        let row_bytes = (size.fixed + size.variable_max + readings * READING_BYTES).max(sent).max(1);
+        let row_bytes = message_bytes_per_row(&plan, read);
         let batches = batches(groups, (REPLY_BYTES_MAX / row_bytes).clamp(1, ENTITIES_MAX));
-        let largest = batches.iter().map(|(_, rows)| rows.len() * row_bytes).max().unwrap_or(1);
+        let batch_bytes_max = batches.iter().map(|(_, rows)| rows.len() * row_bytes).max().unwrap_or(1);
         let mut in_flight = futures_util::stream::iter(batches)
             .map(|(holders, rows)| {
                 let query = RemoteQuery::of(read, &rows, consistency);
@@ -230,7 +246,7 @@ impl ReadRouter {
                 async move { (rows, answered.await) }
             })
             // The awaited replies may take a 32nd of the memory limit, up to `AWAITED_BYTES_MAX`.
-            .buffer_unordered(memory::share(32, AWAITED_BYTES_MAX).div_ceil(largest));
+            .buffer_unordered(memory::share(32, AWAITED_BYTES_MAX).div_ceil(batch_bytes_max));
 
         let local_read = async {
             let answers = match local_rows.is_empty() {
@@ -301,13 +317,11 @@ impl ReadRouter {
     /// The pages (encoded entity states) of a view in a range, local or remote. `None` if they cannot all be read at
     /// the same offsets.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Option<RangePages> {
-        let holders = self
-            .remote_reads
-            .as_ref()
-            .map(|remote_reads| (remote_reads, holders(&self.replicas.view(), remote_reads, range)));
-        let Some((remote_reads, holders)) = holders.filter(|(_, holders)| !holders.is_empty()) else {
+        let Some(remote_reads) = &self.remote_reads else { return self.shard_of(range).pages(view, range).await.ok()? };
+        let holders = holders(&self.replicas.view(), remote_reads, range);
+        if holders.is_empty() {
             return self.shard_of(range).pages(view, range).await.ok()?;
-        };
+        }
 
         let mut all: Option<RangePages> = None;
         loop {

@@ -49,10 +49,7 @@ pub struct RemoteQuery {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum RemoteRequest {
     /// Views of entities.
-    Read {
-        index: ControlIndex,
-        query: RemoteQuery,
-    },
+    Read { index: ControlIndex, query: RemoteQuery },
     /// The state of one entity in one view.
     Inspect {
         index: ControlIndex,
@@ -71,17 +68,11 @@ pub enum RemoteRequest {
     /// The busiest keys of the node's ranges.
     Busy,
     /// The rows of a table in a range that has reached `end`, after the first `skip`.
-    TableKeys {
-        view: ViewId,
-        range: RangeId,
-        end: Offset,
-        skip: usize,
-    },
+    TableKeys { view: ViewId, range: RangeId, end: Offset, skip: usize },
+    /// A command for the loader of a table, or a question about its progress.
     Table(TableRequest),
-    Explain {
-        index: ControlIndex,
-        query: ExplainQuery,
-    },
+    /// The explanation of one entity's feature values.
+    Explain { index: ControlIndex, query: ExplainQuery },
     /// The stored records of some row keys. Requires format level 4.
     TableRecords(RecordQuery),
 }
@@ -90,6 +81,7 @@ pub enum RemoteRequest {
 pub enum RemoteReply {
     /// The answers, ordered by entity and then by view.
     Readings(AnswerTable),
+    /// The reply to `Inspect`.
     Facts(ActorFacts),
     /// Some pages, and whether there are more.
     Pages(RangePages, bool),
@@ -216,7 +208,7 @@ impl ReadRouter {
             RemoteRequest::TableRecords(query) => {
                 self.local_records(query).await.map(RemoteReply::TableRecords).ok_or(ReadError::Behind)
             }
-            // The router has no loaders.
+            // `PeerService` passes these requests to the table loaders, which the router cannot reach.
             RemoteRequest::Table(_) => Ok(RemoteReply::Table(super::TableReply::Unable)),
         };
         answered.unwrap_or_else(RemoteReply::Refused)
@@ -246,10 +238,10 @@ impl ReadRouter {
     /// Returns as many pages after the first `skip` as fit into one reply.
     async fn some_pages(&self, view: ViewId, range: RangeId, skip: usize) -> Result<RemoteReply, ReadError> {
         let found = self.shard_of(range).pages(view, range).await.map_err(|_| ReadError::Rebuilding)?;
-        let RangePages { positions, pages } = found.ok_or(ReadError::NoReplica)?;
+        let RangePages { positions, pages: all_pages } = found.ok_or(ReadError::NoReplica)?;
 
         let mut bytes = 0;
-        let mut remaining = pages.into_iter().skip(skip).peekable();
+        let mut remaining = all_pages.into_iter().skip(skip).peekable();
         let mut pages: Vec<OwnedPage> = Vec::new();
         while let Some(page) = remaining.next_if(|_| bytes < PAGES_BYTES_MAX) {
             bytes += page.key.len() + page.bytes.len();

@@ -36,8 +36,9 @@ pub(super) struct UnsentKeys {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableRequest {
+    /// Requests the statuses of the loaders that the node runs.
     Statuses,
-    /// Answered when the loader has been at the end of the source, or refuses it.
+    /// Requests a load. Answered when the loader has reached the end of the source, or has refused the source.
     Load(SourceId, LoadMode),
     /// Answered when the node's replicas have reached this offset of the table log.
     Reach(SourceId, Offset),
@@ -102,7 +103,7 @@ impl LoaderStatus {
 
 impl ReadRouter {
     /// Raises `at_least` to the end of the first load of each table in the read, so that no half-loaded table answers
-    /// (PROTOCOLS T R4). Also applies the requested offsets of a parent to its derived sources.
+    /// (`docs/internals/protocols.md`, T R4). Also applies the requested offsets of a parent to its derived sources.
     ///
     /// Fails if a first load has not ended. `Ok(Some(error))` is the error to report instead of `Behind` if the read
     /// does not reach these offsets. There is none if the caller requested offsets too.
@@ -121,7 +122,7 @@ impl ReadRouter {
             }
         }
 
-        let mut behind = None;
+        let mut timeout_error = None;
         for table in views.filter(|view| plan.sources.has_table_log(view.source)) {
             let partition = PartitionId::of_table(table.source);
             let loading = || ReadError::Loading {
@@ -132,24 +133,26 @@ impl ReadRouter {
             let next = read.at_least.0.entry(partition).or_default();
             *next = end.max(*next);
             if !has_requested_offsets {
-                behind = Some(loading());
+                timeout_error = Some(loading());
             }
         }
-        Ok(behind)
+        Ok(timeout_error)
     }
 
     /// The rows of a table in a range, from any replica that has reached `end`.
     pub async fn stored_keys(&self, view: ViewId, range: RangeId, end: Offset) -> Option<Vec<StoredKey>> {
-        // `holders` lists the nodes to ask, and is empty if the range is served locally or by no node.
-        let remote = self.remote_reads.as_ref().map(|remote| (remote, holders(&self.replicas.view(), remote, range)));
-        let Some((remote, holders)) = remote.filter(|(_, holders)| !holders.is_empty()) else {
-            return self.shard_of(range).stored_keys(TableSection { view, range, end }).await.ok()?;
-        };
+        let section = TableSection { view, range, end };
+        let Some(remote) = &self.remote_reads else { return self.shard_of(range).stored_keys(section).await.ok()? };
+        let nodes = holders(&self.replicas.view(), remote, range);
+        if nodes.is_empty() {
+            // The range is served locally or by no node.
+            return self.shard_of(range).stored_keys(section).await.ok()?;
+        }
 
         let mut all = Vec::new();
         loop {
             let request = Arc::new(RemoteRequest::TableKeys { view, range, end, skip: all.len() });
-            let reply = send_request(Arc::clone(remote), holders.clone(), request, Instant::now() + KEYS_TIMEOUT).await;
+            let reply = send_request(Arc::clone(remote), nodes.clone(), request, Instant::now() + KEYS_TIMEOUT).await;
             let Ok(RemoteReply::TableKeys(keys, has_more)) = reply else { return None };
             all.extend(keys);
             if !has_more {
@@ -223,6 +226,7 @@ fn split<P: Ord>(query: &RecordQuery, place: impl Fn(KeyHash) -> P) -> BTreeMap<
     parts
 }
 
+/// Returns the rows of all replies, or `None` if a reply is missing.
 fn concatenate(replies: Vec<Option<Vec<StoredRow>>>) -> Option<Vec<StoredRow>> {
     Some(replies.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten().collect())
 }

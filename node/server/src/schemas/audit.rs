@@ -77,6 +77,7 @@ async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::
         // A deleted schema is harmless until its id is assigned again.
         if current.document.is_some() && !current.is_equivalent(&stored) {
             conflicts.insert(id);
+            // Publish the conflict now, because a later fetch may fail.
             catalog.census.lock().conflicts.insert(id);
             tracing::error!(
                 %id,
@@ -85,6 +86,7 @@ async fn compare(catalog: &SchemaCatalog, registry: &RegistryClient) -> anyhow::
         }
     }
 
+    // Replacing the set drops the conflicts that have been resolved.
     catalog.census.lock().conflicts = conflicts;
     Ok(())
 }

@@ -30,6 +30,7 @@ const CLIENT_LOOKUPS_MAX: usize = 16;
 pub struct SchemaCatalog {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) registry: Option<RegistryClient>,
+    /// The schema ids that this node has seen, for its status.
     pub(super) census: Mutex<SchemaCensus>,
     runtime: Handle,
     state: Mutex<CatalogState>,
@@ -95,7 +96,9 @@ impl SchemaCatalog {
             return Err(pending.clone());
         }
 
-        if !key.is_for_client || state.lookups.keys().filter(|key| key.is_for_client).count() < CLIENT_LOOKUPS_MAX {
+        let client_lookups = || state.lookups.keys().filter(|running| running.is_for_client).count();
+        let may_start = !key.is_for_client || client_lookups() < CLIENT_LOOKUPS_MAX;
+        if may_start {
             state.lookups.insert(key, (PendingSchema::default(), Instant::now()));
             let _context = self.runtime.enter();
             let needed = needed.clone();
@@ -121,6 +124,7 @@ impl SchemaCatalog {
         }
     }
 
+    /// The error for a client whose schema is still missing. `unavailable` means that a retry may succeed.
     pub(crate) fn classify(&self, pending: &PendingSchema) -> ClassifiedError {
         use LookupDelay::*;
         match pending.delay {

@@ -55,22 +55,24 @@ fn views(plan: &Plan, rights: &CallerRights<'_>, request: &v1::GetActorRequest) 
     let fits = |view: &ViewPlan| {
         view.keys.len() == request.keys.len() && view.keys.iter().all(|(name, _)| request.keys.contains_key(name))
     };
-    let keys = |view: &ViewPlan| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+    let key_names = |view: &ViewPlan| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
 
     if !request.view.is_empty() {
         rights.require(ObjectKind::View, &request.view)?;
         let view = find_view(plan, &request.view)
             .map_err(|unknown| Status::not_found(rights.hidden_names().redact(&unknown.to_string())))?;
+        if fits(&plan.views[view]) {
+            return Ok(vec![view]);
+        }
         let name = &request.view;
-        let keys = keys(&plan.views[view]);
-        let wrong = || Status::invalid_argument(format!("the join keys of `{name}` are: {keys}"));
-        return if fits(&plan.views[view]) { Ok(vec![view]) } else { Err(wrong()) };
+        let keys = key_names(&plan.views[view]);
+        return Err(Status::invalid_argument(format!("the join keys of `{name}` are: {keys}")));
     }
 
-    let covered = || plan.views.iter().enumerate().filter(|(_, view)| rights.covers(ObjectKind::View, &view.name));
-    let found: Vec<usize> = covered().filter(|(_, view)| fits(view)).map(|(at, _)| at).collect();
+    let permitted = || plan.views.iter().enumerate().filter(|(_, view)| rights.covers(ObjectKind::View, &view.name));
+    let found: Vec<usize> = permitted().filter(|(_, view)| fits(view)).map(|(at, _)| at).collect();
     if found.is_empty() {
-        let known = covered().map(|(_, view)| format!("{} ({})", view.name, keys(view)));
+        let known = permitted().map(|(_, view)| format!("{} ({})", view.name, key_names(view)));
         let known = known.collect::<Vec<_>>().join(", ");
         return Err(Status::not_found(format!("no feature view has exactly these join keys; available: {known}")));
     }

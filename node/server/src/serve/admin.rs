@@ -340,6 +340,7 @@ impl Admin for AdminService {
                 is_sent && (limit == 0 || shown < limit)
             };
 
+            // With `newest_first`, the scan only collects the newest dead letters, which are sent afterwards.
             let mut newest = BTreeMap::new();
             let newest_max = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
             let mut eraser = DeadLetterEraser::latest(&node.plans, &node.objects);

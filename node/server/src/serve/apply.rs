@@ -59,10 +59,8 @@ pub(super) async fn apply(
         ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
     })?;
 
-    if !request.cancel
-        && !request.backfill
-        && (request.allow_gap || !request.rebuild.is_empty() || !request.refill.is_empty())
-    {
+    let has_backfill_options = request.allow_gap || !request.rebuild.is_empty() || !request.refill.is_empty();
+    if has_backfill_options && !request.backfill && !request.cancel {
         return Err(ClassifiedError::invalid("`refill`, `rebuild` and `allow_gap` need `backfill`"));
     }
 
@@ -82,20 +80,26 @@ pub(super) async fn apply(
             deadline,
         };
 
-        match attempt.run().await {
-            // A competing change came first. With `only`, the files can be merged into the newer definitions.
-            Err(error) if error.code() == Code::Aborted && request.only && began.elapsed() < patience => {
-                let left = patience.saturating_sub(began.elapsed());
-                let _ = tokio::time::timeout(RETRY_DELAY.min(left), node.plans.wait_for_change(served)).await;
-            }
-            // A repair has begun or ended meanwhile, which changes no definitions.
-            Err(error)
-                if error.code() == Code::Aborted && began.elapsed() < patience && has_repaired_since(node, served) => {}
-            Err(error) => return Err(redacted(error, rights)),
+        let error = match attempt.run().await {
             Ok(mut reply) => {
                 rights.restrict_change(&mut reply);
                 return Ok(reply);
             }
+            Err(error) => error,
+        };
+
+        // `Aborted` means that a competing change came first.
+        let may_retry = error.code() == Code::Aborted && began.elapsed() < patience;
+        if !may_retry {
+            return Err(redacted(error, rights));
+        }
+        if request.only {
+            // The files of one owner can be merged into the newer definitions.
+            let left = patience.saturating_sub(began.elapsed());
+            let _ = tokio::time::timeout(RETRY_DELAY.min(left), node.plans.wait_for_change(served)).await;
+        } else if !has_repaired_since(node, served) {
+            // Files that replace all definitions are retried only after a repair, which changes no definitions.
+            return Err(redacted(error, rights));
         }
     }
 }
@@ -168,7 +172,7 @@ impl ApplyAttempt<'_> {
         // only if the backfill contains them too.
         let survives_backfill =
             !must_wait || served.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions));
-        if let Some(reply) = self.repeated(&change, must_wait).filter(|_| survives_backfill) {
+        if survives_backfill && let Some(reply) = self.repeated(&change, must_wait) {
             return Ok(reply);
         }
         if must_wait && !request.dry_run {
@@ -191,9 +195,19 @@ impl ApplyAttempt<'_> {
             )
         })?;
 
+        self.add_warnings(&mut planned, must_wait);
+        carry_out(node, rights, planned, request.dry_run, deadline).await
+    }
+
+    fn add_warnings(self, planned: &mut PlannedChange, must_wait: bool) {
+        let Self { request, served, .. } = self;
         planned.warnings.extend(definition::deprecated_uses(&planned.target));
-        for owner in definition::removed_owners(served, &planned.target).filter(|_| !request.only) {
-            planned.losses.push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
+        if !request.only {
+            for owner in definition::removed_owners(served, &planned.target) {
+                planned
+                    .losses
+                    .push(format!("this change removes all objects of owner `{owner}`; --only would keep them"));
+            }
         }
         // Join keys that earlier erasures refer to, and that this change removes.
         let lost_keys = &planned.target.erasure_rules().lost_join_keys() - &served.erasure_rules().lost_join_keys();
@@ -203,8 +217,6 @@ impl ApplyAttempt<'_> {
         } else {
             planned.losses.extend(self.ended_backfill());
         }
-
-        carry_out(node, rights, planned, request.dry_run, deadline).await
     }
 
     /// A warning if this change cancels a running import or an owner's backfill. Replacing one's own backfill needs
@@ -217,7 +229,10 @@ impl ApplyAttempt<'_> {
             ));
         }
 
-        let owners = self.served.requested_backfill().filter(|_| !self.request.only)?.target.metadata.owners();
+        if self.request.only {
+            return None;
+        }
+        let owners = self.served.requested_backfill()?.target.metadata.owners();
         let owner =
             owners.iter().find(|owner| is_backfill_within(self.served, self.text, &ObjectScope::of_owner(owner)))?;
         Some(format!(
@@ -291,7 +306,8 @@ impl ApplyAttempt<'_> {
         let Self { node, served, .. } = self;
         let text = change.definitions.text();
         let is_served = self.text == text && change.rebuild.is_empty() && change.fill.is_empty();
-        let Some(running) = served.requested_backfill().filter(|_| !is_backfill_of_others) else {
+        let own_backfill = if is_backfill_of_others { None } else { served.requested_backfill() };
+        let Some(running) = own_backfill else {
             return is_served.then(|| v1::ApplyResponse {
                 warnings: definition::deprecated_uses(served),
                 ..in_force(node, served, served)
@@ -301,8 +317,9 @@ impl ApplyAttempt<'_> {
         let is_running = *running.request.definitions == *text
             && change.rebuild.is_subset(&running.request.rebuild)
             && change.fill.refill.is_subset(&running.request.fill.refill);
-        (is_running && (self.request.backfill || is_served))
-            .then(|| v1::ApplyResponse { backfills: true, ..in_force(node, served, &running.target) })
+        // Without `backfill`, a request for definitions that are not served yet asks to activate them immediately.
+        let is_repeated = is_running && (self.request.backfill || is_served);
+        is_repeated.then(|| v1::ApplyResponse { backfills: true, ..in_force(node, served, &running.target) })
     }
 }
 

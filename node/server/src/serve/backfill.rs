@@ -1,4 +1,6 @@
 //! The `GetBackfill` call: reports the outcome of a backfill from the control log, and the progress of each node.
+//!
+//! The *control log* is the numbered list of definition changes, and an *activation* is an entry that has taken effect.
 
 use featuregrid_actors::backfill::BackfillProgress;
 use featuregrid_protocol::backfill::BackfillEnd;
@@ -34,21 +36,23 @@ pub(super) async fn status(
         Some(_) => ("cancelled", None),
     };
 
-    // A node that reports another backfill has not started this one, and is listed only while this one runs.
-    let of_node = |(name, progress): (String, BackfillProgress)| match progress.index == began.index {
-        true => Some(v1::NodeBackfill {
-            name,
-            records_done: progress.done,
-            records_left: progress.left,
-            seconds_left: progress.seconds_left,
-            waiting_for: if ended.is_none() { progress.waiting_for } else { String::new() },
-            rejected_rows: progress.rejected_rows,
-        }),
-        false => ended.is_none().then(|| v1::NodeBackfill {
-            name,
-            waiting_for: "its first report".to_owned(),
-            ..v1::NodeBackfill::default()
-        }),
+    let is_running = ended.is_none();
+    let of_node = |(name, progress): (String, BackfillProgress)| {
+        if progress.index == began.index {
+            Some(v1::NodeBackfill {
+                name,
+                records_done: progress.done,
+                records_left: progress.left,
+                seconds_left: progress.seconds_left,
+                waiting_for: if is_running { progress.waiting_for } else { String::new() },
+                rejected_rows: progress.rejected_rows,
+            })
+        } else if is_running {
+            // The node reports another backfill, so it has not started this one.
+            Some(v1::NodeBackfill { name, waiting_for: "its first report".to_owned(), ..v1::NodeBackfill::default() })
+        } else {
+            None
+        }
     };
 
     let mut status = v1::BackfillStatus {
@@ -56,6 +60,7 @@ pub(super) async fn status(
         state: state.to_owned(),
         failure: failure.map(|why| why.text_for(policy)).unwrap_or_default(),
         imported_source: began.plan.imports().running_import().map(|source| source.name.clone()).unwrap_or_default(),
+        // A repair is a backfill that the cluster has started by itself.
         is_repair: began.plan.requested_backfill().is_none(),
         end_index: ended.map_or(0, |ended| ended.index.0),
         at: ended.map(|ended| offsets(node, &ended.at)).unwrap_or_default(),

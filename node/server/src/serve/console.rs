@@ -45,7 +45,7 @@ impl ConsoleServer {
         security: &PortSecurity,
     ) -> Result<Self, ServeError> {
         let port = BoundPort::bind(listen).await.map_err(|error| ServeError::Console(listen.to_owned(), error))?;
-        let default = &LOOPBACK_ROLES[..if port.address.ip().is_loopback() { LOOPBACK_ROLES.len() } else { 1 }];
+        let default = if port.address.ip().is_loopback() { &LOOPBACK_ROLES[..] } else { &LOOPBACK_ROLES[..1] };
         let routes = featuregrid_console::router(ConsoleSettings {
             node,
             dial: Arc::new(move |address| Self::channel_to(&dial, address)),

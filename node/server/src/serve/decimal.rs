@@ -10,6 +10,7 @@ pub(super) enum WholeDecimal {
 }
 
 /// Passes the text of a decimal to `write`, in pieces and without trailing zeros.
+/// For example, `unscaled` 50 with `scale` 3 is `0.05`.
 #[inline]
 pub(super) fn write_decimal(unscaled: i64, scale: usize, style: WholeDecimal, mut write: impl FnMut(&str)) {
     let mut buffer = itoa::Buffer::new();

@@ -67,7 +67,9 @@ impl NewestRecords {
     /// Adds a record, and drops the oldest one if there are more than `limit`.
     fn keep(&mut self, partition: PartitionId, record: v1::RecentRecord) {
         let clock = self.clocks.entry(partition).or_insert(Timestamp::MIN);
-        *clock = record.timestamp_micros.map_or(*clock, Timestamp).max(*clock);
+        if let Some(micros) = record.timestamp_micros {
+            *clock = Timestamp(micros).max(*clock);
+        }
 
         let order = ArrivalOrder { is_in_log: !partition.is_import(), clock: *clock, offset: record.offset, partition };
         self.records.insert(order, record);
@@ -130,12 +132,16 @@ impl TailCollector for NewestRecords {
 /// Whether the record belongs to an erased key. Refused records need a separate check: the decoder does not skip a
 /// record with an unreadable payload, although its key or a header may identify the entity.
 fn is_erased(record: &PastRecord<'_>, outcome: RecordOutcome, decoder: &mut RecordDecoder) -> bool {
-    let refused = record.raw().filter(|_| outcome.refusal().is_some());
+    if decoder.erased().is_some() {
+        return true;
+    }
+    if outcome.refusal().is_none() {
+        return false;
+    }
+
+    let Some(raw) = record.raw() else { return false };
     // `remains` returns what an erasure would leave of the record, which has no payload if all of it is erased.
-    decoder.erased().is_some()
-        || refused
-            .and_then(|raw| decoder.erasure_matcher().remains(raw))
-            .is_some_and(|remains| remains.payload.is_none())
+    decoder.erasure_matcher().remains(raw).is_some_and(|remains| remains.payload.is_none())
 }
 
 fn outcome_name(record: &PastRecord<'_>, outcome: RecordOutcome) -> &'static str {

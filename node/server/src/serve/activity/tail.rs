@@ -81,9 +81,9 @@ impl SourceTail {
         {
             let first = file.first_row + file.rows.saturating_sub(lacking);
             let mut decoder = self.decoder(PartitionId::import(self.source), first);
-            let take = &mut |row: &PastRecord<'_>| take(row, &mut decoder).map(ControlFlow::Continue);
+            let take_row = &mut |row: &PastRecord<'_>| take(row, &mut decoder).map(ControlFlow::Continue);
             let reader = PastReader::new(&self.plan, services, is_cancelled);
-            reader.read_import(self.source, &import, file, first, take).map(drop)?;
+            reader.read_import(self.source, &import, file, first, take_row).map(drop)?;
         }
 
         self.read_inherited(services, &mut tails, is_cancelled, &mut take)?;
@@ -99,8 +99,9 @@ impl SourceTail {
         mut take: impl FnMut(&PastRecord<'_>, &mut RecordDecoder) -> anyhow::Result<()>,
     ) -> Result<(), PastError> {
         let source = &self.plan.sources[self.source];
-        let start = |partition: &PartitionId| source.past.derived.start_of(*partition).next;
-        let early: Vec<_> = tails.iter_mut().filter(|(partition, tail)| tail.unread.start < start(partition)).collect();
+        let derived_start = |partition: &PartitionId| source.past.derived.start_of(*partition).next;
+        let early: Vec<_> =
+            tails.iter_mut().filter(|(partition, tail)| tail.unread.start < derived_start(partition)).collect();
         if early.is_empty() {
             return Ok(());
         }
@@ -109,16 +110,16 @@ impl SourceTail {
         let parent = services.runtime.block_on(services.history_of(&self.plan, source.import_name()))?;
         let reader = PastReader::new(&self.plan, services, is_cancelled);
         for (partition, PartitionTail { unread, decoder }) in early {
-            let inherited = unread.start..start(partition).min(unread.end);
+            let inherited = unread.start..derived_start(partition).min(unread.end);
             let history = parent.partition(partition.number());
             for piece in reader.scan(&history, inherited.clone(), ScanLength::Whole)? {
                 // Gaps in the history are skipped, because this is only a sample of recent records.
                 let HistoryPiece::File(file) = piece? else { continue };
-                let take = &mut |record: &PastRecord<'_>| match inherited.contains(&record.offset) {
+                let take_inherited = &mut |record: &PastRecord<'_>| match inherited.contains(&record.offset) {
                     true => take(record, decoder).map(ControlFlow::Continue),
                     false => Ok(ControlFlow::Continue(())),
                 };
-                reader.read_history(self.source, *file, take).map(drop)?;
+                reader.read_history(self.source, *file, take_inherited).map(drop)?;
             }
             unread.start = inherited.end;
         }

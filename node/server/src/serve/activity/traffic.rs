@@ -38,6 +38,7 @@ struct ReadSample {
 
 struct LagSample {
     time: Timestamp,
+    /// The number of records of each source that are in the log but not applied yet.
     records: BTreeMap<SourceId, u64>,
 }
 
@@ -133,7 +134,8 @@ fn peaks_by_minute<'s>(
     let mut peaks: BTreeMap<Timestamp, u64> = BTreeMap::new();
     for sample in samples {
         let peak = peaks.entry(sample.time.floor(Span::seconds(60))).or_default();
-        *peak = sources.iter().filter_map(|source| sample.records.get(source)).sum::<u64>().max(*peak);
+        let lag: u64 = sources.iter().filter_map(|source| sample.records.get(source)).sum();
+        *peak = lag.max(*peak);
     }
     peaks.into_iter().map(|(start, records)| v1::LagMinute { start_micros: start.0, records }).collect()
 }

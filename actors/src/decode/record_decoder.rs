@@ -66,7 +66,8 @@ pub struct RecordDecoder {
 }
 
 impl RecordDecoder {
-    /// Starts at a full position, because the maximum event time determines lateness (trace A5).
+    /// Starts decoding at `start`. An offset alone would not suffice, because lateness depends on the maximum event
+    /// time so far (trace A5 in `docs/internals/protocols.md`).
     #[must_use]
     pub fn new(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
         Self {
@@ -128,6 +129,7 @@ impl RecordDecoder {
             self.chunk.last_record.set(record, epoch);
         }
         if self.prepared.is_some() {
+            // Let the backfill's decoder add its rows for this record.
             self.prepare(record, outcome, max_before);
         }
         Some(outcome)
@@ -187,7 +189,7 @@ impl RecordDecoder {
     }
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
-        // A record without a payload may already be the remains of an erased one.
+        // `skip_record` handles erased records. Stored remains have no payload, so such records are always checked.
         if (self.has_erasures() || record.payload.is_none())
             && let Some(outcome) = self.skip_record(record, &mut inspect)
         {

@@ -76,9 +76,12 @@ impl RecordReader {
         // The earlier formats are sorted oldest first. A derived source uses those of the topic that it is derived
         // from.
         let earlier = &source_of(&self.plan, self.plan.sources.root_partition(self.partition)).past.earlier_formats;
-        let end = |old: &EarlierFormat| old.ends.get(&self.partition.number()).copied().unwrap_or(0);
-        let (passed, remaining) = earlier.split_at(earlier.partition_point(|old| end(old) <= offset));
-        self.format_offsets = passed.last().map_or(0, end)..remaining.first().map_or(Offset::MAX, end);
+        let end_offset = |old: &EarlierFormat| old.ends.get(&self.partition.number()).copied().unwrap_or(0);
+        let (ended, remaining) = earlier.split_at(earlier.partition_point(|old| end_offset(old) <= offset));
+        // The first remaining format applies at `offset`. If none remains, the source's current format does.
+        let from = ended.last().map_or(0, end_offset);
+        let until = remaining.first().map_or(Offset::MAX, end_offset);
+        self.format_offsets = from..until;
 
         if !earlier.is_empty() {
             let source = source_of(&self.plan, self.partition);

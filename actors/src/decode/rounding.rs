@@ -16,9 +16,11 @@ pub struct RoundingTally {
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct FieldRounding {
+    /// The number of the event whose value was counted last.
     last_event: u64,
     values: u64,
     rounded: u64,
+    /// How many of the rounded values became zero.
     to_zero: u64,
     /// The most digits after the point among the rounded values.
     digits: usize,
@@ -29,7 +31,8 @@ impl RoundingTally {
         self.event += 1;
     }
 
-    /// Counts one value. `digits` returns the value's number of decimal places if that exceeds the declared scale.
+    /// Counts one value of the field at index `slot`. `unscaled` is the value after rounding, without its decimal
+    /// point. `digits` returns the original number of decimal places if that exceeds the declared scale.
     #[inline]
     pub(super) fn count(&mut self, slot: FieldSlot, unscaled: i128, digits: impl FnOnce() -> Option<usize>) {
         let event = self.event;

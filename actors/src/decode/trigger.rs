@@ -55,6 +55,7 @@ pub fn parse_input(text: &str, of: ResultType) -> Value {
 pub(super) struct TriggerProjector {
     sinks: Vec<CompiledInputs>,
     cells: ExpressionInputs,
+    /// The source's `chunk_span`.
     span: Span,
     traceparent: String,
     /// The maximum event time after the first event of the open chunk.
@@ -92,7 +93,10 @@ impl TriggerProjector {
         let sinks: Vec<_> = source_sinks
             .map(|(sink, trigger_view)| CompiledInputs::new(sink, trigger_view as u16, &mut cells))
             .collect();
-        let span = chunk_span(plan.source(source).filter(|_| !sinks.is_empty())?.slack);
+        if sinks.is_empty() {
+            return None;
+        }
+        let span = chunk_span(plan.source(source)?.slack);
 
         Some(Box::new(Self {
             sinks,
@@ -131,8 +135,8 @@ impl TriggerProjector {
             let texts =
                 texts.filter(|buffer| self.rows.bytes() + buffer.texts().packed().len() <= 2 * TRIGGER_BYTES_MAX);
 
-            let head = RowHead { view: sink.trigger_view, present: 1, bad: texts.is_none().into(), ..*head };
-            self.rows.push(head, &view.key, &[view.view_id().0 as i64]);
+            let trigger_head = RowHead { view: sink.trigger_view, present: 1, bad: texts.is_none().into(), ..*head };
+            self.rows.push(trigger_head, &view.key, &[view.view_id().0 as i64]);
             self.rows.set_texts(texts.unwrap_or_default().texts());
             if let Ok(Some(id)) = event.id {
                 self.rows.set_event_id(id);
@@ -175,7 +179,7 @@ impl TriggerProjector {
                         ExpressionCell::Bool(truth) => set(&truth),
                         ExpressionCell::Number(number) => set(&number),
                         ExpressionCell::Float(number) => set(&number),
-                        ExpressionCell::Text(text) => set(&text),
+                        ExpressionCell::Text(value) => set(&value),
                         ExpressionCell::Timestamp(time) => set(&time.0),
                     });
                 }

@@ -105,12 +105,12 @@ impl<'r> RecordCells<'r> {
             typed => typed.number(domain),
         };
 
-        let plan = &event.source.fields[slot];
+        let declaration = &event.source.fields[slot];
         let unscaled = match parsed {
             ParsedNumber::Unscaled(unscaled) => unscaled.into(),
             // A number beyond 64 bits may still fit a field that is declared as `decimal(38, s)`.
             ParsedNumber::Bad
-                if plan.is_wide()
+                if declaration.is_wide()
                     && let Some(unscaled) = field.wide_number(domain.scale()) =>
             {
                 unscaled
@@ -119,11 +119,11 @@ impl<'r> RecordCells<'r> {
                 self.faults.add(slot, FaultKind::OutOfRange(domain.into()), event.fields);
                 return Some(ExpressionCell::Bad);
             }
-            ParsedNumber::NotANumber => return field.is_null(&plan.rules).then_some(ExpressionCell::Null),
+            ParsedNumber::NotANumber => return field.is_null(&declaration.rules).then_some(ExpressionCell::Null),
         };
 
         // Rounding to a declared type is expected, and only counted. Rounding to the default type is a fault.
-        if plan.kind.is_some() {
+        if declaration.kind.is_some() {
             self.faults.rounding.count(slot, unscaled, || field.digits_beyond(domain.scale()));
         } else if domain == DEFAULT_DOMAIN && field.digits_beyond(domain.scale()).is_some() {
             self.faults.add(slot, FaultKind::Rounded, event.fields);
@@ -161,11 +161,12 @@ pub(super) fn by_rules<'r>(
         _ if field.is_null(rules) => ExpressionCell::Null,
         (ValueType::Bool, _) => ExpressionCell::Bool(field.truth(rules)?),
         (ValueType::Timestamp, _) => ExpressionCell::Timestamp(field.timestamp(rules, level)?),
+        // Adding zero turns -0 into 0, as expressions expect.
         (ValueType::Float, DecodedField::Float(float)) if float.is_finite() => ExpressionCell::Float(float + 0.0),
         (ValueType::Float, _) => match field.text()?.trim().parse::<f64>().ok()? {
             float if float.is_nan() => ExpressionCell::Null,
-            // Adding zero turns -0 into 0, as expressions expect.
-            float => float.is_finite().then_some(ExpressionCell::Float(float + 0.0))?,
+            float if float.is_finite() => ExpressionCell::Float(float + 0.0),
+            _ => return None,
         },
         _ => return None,
     })

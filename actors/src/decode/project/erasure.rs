@@ -1,5 +1,5 @@
-//! Decides whether an event belongs to an erased key (PROTOCOLS X R4). The event's join keys are computed as views
-//! compute them, and are looked up among the erased keys.
+//! Decides whether an event belongs to an erased key (`docs/internals/protocols.md`, section X, rule R4). The event's
+//! join keys are computed as views compute them, and are looked up among the erased keys.
 //!
 //! The definition of a key can change over time, for example when its path changes. So the filter has the keys as they
 //! are declared now and as they were declared at each erasure, with earlier versions as fallbacks for old records.
@@ -30,6 +30,7 @@ const EVERY_ERASURE: RangeInclusive<ControlIndex> = ControlIndex(0)..=ControlInd
 #[derive(Debug)]
 pub(in crate::decode) struct ErasureFilter {
     keys: Vec<ErasableKey>,
+    /// Scratch space for the encoded key.
     buffer: Vec<u8>,
 }
 
@@ -43,6 +44,7 @@ struct ErasableKey {
 
 #[derive(Debug)]
 struct KeyVersion {
+    /// The name of the join key, and how its value is computed.
     named: NamedKey,
     /// The earlier source definition that this version belongs to, or `None` for the definition in force.
     former: Option<Arc<SourcePlan>>,
@@ -67,7 +69,7 @@ enum InputOrigin {
 }
 
 impl ErasableKey {
-    /// Groups versions, which come newest first, by their key.
+    /// Groups the versions by the key that they define. `versions` must be ordered newest first.
     fn all(versions: impl Iterator<Item = KeyVersion>, erasures: &RangeInclusive<ControlIndex>) -> Vec<Self> {
         let mut keys: Vec<Self> = Vec::new();
         for version in versions {
@@ -148,7 +150,8 @@ impl KeyVersion {
         // `7.0` and `7`.
         let is_float =
             matches!(self.named.value, JoinKey::Field(slot) if matches!(event.fields[slot], DecodedField::Float(_)));
-        Some([value].into_iter().chain(value.strip_suffix(b".0").filter(|_| is_float)))
+        let as_integer = if is_float { value.strip_suffix(b".0") } else { None };
+        Some([value].into_iter().chain(as_integer))
     }
 
     /// Puts the event's values into the slots that this version expects. Returns `None` if they are already in place.
@@ -178,19 +181,14 @@ impl ErasureFilter {
     /// erasure are always checked, and the currently declared keys only with `uses_declared`.
     pub(in crate::decode) fn new(plan: &Plan, id: SourceId, uses_declared: bool) -> Option<Box<Self>> {
         let source = plan.source(id)?;
-        let compile = |keys: &[NamedKey], definition: Option<&Arc<SourcePlan>>, fallbacks: &[FallbackKey], erasures| {
-            let earlier = fallbacks.iter().map(|fallback| (&fallback.key, Some(&fallback.source)));
-            let all = keys.iter().map(|key| (key, definition)).chain(earlier);
-            let erased = all.filter(|(key, _)| plan.erasures.join_keys().contains(&key.join_key));
-            ErasableKey::all(erased.map(|(key, definition)| KeyVersion::new(key, definition, source)), &erasures)
-        };
 
         let current = &source.past.keys;
-        let declared = uses_declared.then(|| compile(&current.declared, None, &current.fallbacks, EVERY_ERASURE));
+        let declared = uses_declared
+            .then(|| compile_keys(plan, source, &current.declared, None, &current.fallbacks, &EVERY_ERASURE));
         let former = plan
             .sources
             .former_keys(id)
-            .map(|old| compile(&old.keys, Some(&old.source), &old.fallbacks, old.erasures.clone()));
+            .map(|old| compile_keys(plan, source, &old.keys, Some(&old.source), &old.fallbacks, &old.erasures));
 
         let mut keys: Vec<ErasableKey> = Vec::new();
         for key in declared.into_iter().chain(former).flatten() {
@@ -215,14 +213,31 @@ impl ErasureFilter {
         lookups: &[LookupValue],
     ) -> Option<&'p Arc<Erasure>> {
         let found = self.keys.iter().filter_map(|ErasableKey { versions, erasures }| {
-            let mut with_value = versions.iter().filter_map(|version| {
-                let spellings = version.spellings(source, event, lookups, &mut self.buffer)?;
-                let found = spellings.filter_map(|value| plan.erasures.find(&version.named.join_key, value, erasures));
-                Some(found.max_by_key(|erasure| erasure.index))
-            });
             // Only the newest version that has a value decides, even if that value is not erased.
-            with_value.next()?
+            for version in versions {
+                let Some(spellings) = version.spellings(source, event, lookups, &mut self.buffer) else { continue };
+                let matching =
+                    spellings.filter_map(|value| plan.erasures.find(&version.named.join_key, value, erasures));
+                return matching.max_by_key(|erasure| erasure.index);
+            }
+            None
         });
         found.max_by_key(|erasure| erasure.index)
     }
+}
+
+/// Compiles `keys` and their `fallbacks` for events of `source`, except the join keys that no erasure names. `former`
+/// is the earlier source definition that declared `keys`, if they are not the current ones.
+fn compile_keys(
+    plan: &Plan,
+    source: &SourcePlan,
+    keys: &[NamedKey],
+    former: Option<&Arc<SourcePlan>>,
+    fallbacks: &[FallbackKey],
+    erasures: &RangeInclusive<ControlIndex>,
+) -> Vec<ErasableKey> {
+    let newest = keys.iter().map(|key| (key, former));
+    let earlier = fallbacks.iter().map(|fallback| (&fallback.key, Some(&fallback.source)));
+    let erased = newest.chain(earlier).filter(|(key, _)| plan.erasures.join_keys().contains(&key.join_key));
+    ErasableKey::all(erased.map(|(key, definition)| KeyVersion::new(key, definition, source)), erasures)
 }

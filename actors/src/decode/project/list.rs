@@ -14,6 +14,8 @@ use crate::decode::field::DecodedField;
 use crate::decode::rounding::RoundingTally;
 use crate::decode::typed::by_rules;
 
+/// Parses the event's field at index `slot` as a JSON list. `FaultKind::List` has `None` if the field is not a list,
+/// and the length if the list is too long.
 pub(super) fn read(
     slot: FieldSlot,
     list_type: ListType,
@@ -33,6 +35,7 @@ pub(super) fn read(
         _ if !field.rules.nulls.is_empty() && item.is_listed_as_null(field) => Some(Value::Null),
         (DecodedField::Text(text) | DecodedField::Number(text), _) if text.len() > TABLE_TEXT_BYTES_MAX => None,
         (DecodedField::Text(text), _) if list_type.item == ValueType::Text => Some(Value::Text((**text).into())),
+        // Only numeric types have a domain. A decimal is stored without its point: 1.50 at scale 2 is 150.
         (_, Some(domain)) if let ParsedNumber::Unscaled(unscaled) = item.number(domain) => {
             rounding.count(slot, unscaled.into(), || item.digits_beyond(domain.scale()));
             Some(Value::Int(unscaled.into()))
@@ -42,8 +45,8 @@ pub(super) fn read(
         }
     };
 
-    let items = (0..).zip(items).map(|(at, item)| convert(decoded(item)).ok_or(FaultKind::ListItem(at)));
-    items.collect::<Result<_, _>>().map(Value::List)
+    let values = (0..).zip(items).map(|(at, item)| convert(decoded(item)).ok_or(FaultKind::ListItem(at)));
+    values.collect::<Result<_, _>>().map(Value::List)
 }
 
 fn decoded(item: &RawValue) -> DecodedField<'_> {

@@ -35,13 +35,13 @@ impl LookupArguments {
     pub(crate) fn new(lookup: &LookupPlan, declared: &[RequestValue]) -> Self {
         let mut inputs = ExpressionInputs::default();
         let key = lookup.key.iter().map(|part| CompiledKeyPart::new(part, &mut inputs)).collect();
-        let request = declared.iter().map(|declared| {
-            let value = lookup.request.get(&declared.name)?;
+        let request = declared.iter().map(|parameter| {
+            let value = lookup.request.get(&parameter.name)?;
             Some(CompiledRequestValue {
                 needs: RequiredCells::of(value, &mut inputs),
                 program: CompiledExpression::new(value, &mut inputs),
                 of: value.of,
-                declared: declared.kind,
+                declared: parameter.kind,
             })
         });
         Self { request: request.collect(), key, inputs }
@@ -63,12 +63,12 @@ impl LookupArguments {
         let mut key = Vec::new();
         encode_key(&self.key, &self.inputs, &mut cells, event, &mut key).ok()?;
 
-        let mut typed = |value: &CompiledRequestValue| {
+        let mut evaluate = |value: &CompiledRequestValue| {
             cells.load(&value.needs, &self.inputs, event).ok()?;
             let computed = value.program.run(&cells.row(ts), |cell| cell.to_value(value.of));
             TypedRequestValue::read(&(&computed).into(), value.declared)
         };
-        let request = self.request.iter().map(|value| value.as_ref().and_then(&mut typed).unwrap_or_default());
+        let request = self.request.iter().map(|value| value.as_ref().and_then(&mut evaluate).unwrap_or_default());
         Some((key, TypedRequestColumns::of_one(request.collect())))
     }
 }

@@ -107,24 +107,48 @@ impl ViewProjector {
             }
         }
 
-        let (RowChange::Put(checksum) | RowChange::Restore { checksum, .. }) = change else { return Ok(()) };
-        if self.table.delete_if.as_ref().map_or(Ok(false), |condition| holds(condition, &self.inputs, cells, event))? {
+        let checksum = match change {
+            RowChange::Put(checksum) | RowChange::Restore { checksum, .. } => checksum,
+            RowChange::Delete(_) => return Ok(()),
+        };
+        if let Some(delete_if) = &self.table.delete_if
+            && holds(delete_if, &self.inputs, cells, event)?
+        {
             return Ok(());
         }
 
+        let packed = self.pack_values(cells, event)?;
+        if let RowChange::Restore { since, .. } = change {
+            // A restored row is prefixed with a marker word and its original time.
+            self.row.extend([RESTORED_ROW as i64, since.0]);
+        }
+        self.row.extend(row_words(checksum, &packed));
+        Ok(())
+    }
+
+    /// Computes and packs the values of all fields, and records their faults in `cells`.
+    #[inline]
+    fn pack_values<'r>(&self, cells: &mut RecordCells<'r>, event: &ProjectionInput<'r>) -> Result<Vec<u8>, WrongType> {
         let mut packed = Vec::new();
         for (field, slots) in &self.table.values {
             let is_unavailable =
                 |slot: &&FieldSlot| matches!(&event.fields[**slot], DecodedField::Text(text) if text == UNAVAILABLE);
-            let value = match slots.iter().find(is_unavailable) {
-                Some(slot) => Err((Some(slot), FaultKind::Unavailable)),
-                None => field.value(cells, &self.inputs, event).map_err(|fault| (slots.first(), fault)),
+            let value = if let Some(slot) = slots.iter().find(is_unavailable) {
+                cells.faults.add(*slot, FaultKind::Unavailable, event.fields);
+                Value::Null
+            } else {
+                match field.value(cells, &self.inputs, event) {
+                    Ok(value) => value,
+                    Err(fault) => {
+                        if let Some(slot) = slots.first() {
+                            cells.faults.add(*slot, fault, event.fields);
+                        }
+                        Value::Null
+                    }
+                }
             };
-            if let Err((Some(slot), fault)) = value {
-                cells.faults.add(*slot, fault, event.fields);
-            }
 
-            pack_value(&value.unwrap_or(Value::Null), &mut packed);
+            pack_value(&value, &mut packed);
             if packed.len() > TABLE_ROW_BYTES_MAX {
                 if let Some(slot) = slots.first() {
                     cells.faults.add(*slot, FaultKind::LargeRow, event.fields);
@@ -138,13 +162,7 @@ impl ViewProjector {
         if faults.any(|fault| event.source.fields[fault.slot].rules.on_error == ErrorPolicy::Reject) {
             return Err(WrongType::REJECTS);
         }
-
-        if let RowChange::Restore { since, .. } = change {
-            // A restored row is prefixed with a marker word and its original time.
-            self.row.extend([RESTORED_ROW as i64, since.0]);
-        }
-        self.row.extend(row_words(checksum, &packed));
-        Ok(())
+        Ok(packed)
     }
 
     /// Rejects a key that is declared as a number but is not one, because no read would find its row.
@@ -159,7 +177,8 @@ impl ViewProjector {
             let may_have_fraction = field.kind != Some(FieldKind::Number(NumericDomain::Int));
             let fits =
                 |key: &str| number::shortest(key).is_some_and(|digits| may_have_fraction || !digits.contains('.'));
-            if field.scale().is_some() && !event.fields[slot].key(field).is_some_and(|key| fits(&key)) {
+            let is_numeric = field.scale().is_some();
+            if is_numeric && !event.fields[slot].key(field).is_some_and(|key| fits(&key)) {
                 cells.faults.add(slot, FaultKind::KeyType, event.fields);
                 return Err(WrongType::REJECTS);
             }
@@ -190,7 +209,6 @@ impl CompiledField {
             Self::Scalar(needs, ..) if cells.load(needs, inputs, event).is_err() => Ok(Value::Null),
             Self::Scalar(_, program, of) => program.run(&cells.row(event.ts), |cell| match cell {
                 ExpressionCell::Bad => Err(FaultKind::OutOfRange(*of)),
-
                 ExpressionCell::Text(text) if text.len() > TABLE_TEXT_BYTES_MAX => Err(FaultKind::LongText),
                 cell => Ok(cell.to_value(*of)),
             }),

@@ -1,4 +1,5 @@
-//! Decodes records for *prepared views*, the hidden views that a backfill builds (PROTOCOLS G R3).
+//! Decodes records for *prepared views*, the hidden views that a backfill builds (`docs/internals/protocols.md`,
+//! section G, rule R3).
 //!
 //! The definitions that were in force at a record decide whether it is an event. A second decoder then projects it, so
 //! the prepared views affect no counter, dead letter or sink.
@@ -45,7 +46,7 @@ impl RecordDecoder {
     pub(crate) fn enable_backfill(&mut self, backfill: &BackfillPlan) {
         let decoder =
             || Self::of_prepared_views(backfill, &self.reader.plan, self.reader.partition, PartitionPosition::start(0));
-        // An addition reads only imported files, so it needs no rows from the log.
+        // An *addition* is a backfill that reads only imported files, so it needs no rows from the log.
         let takes_rows = backfill.reads(self.reader.partition.source()) && !backfill.is_addition();
         self.prepared = takes_rows.then(|| Box::new(decoder()));
     }
@@ -57,16 +58,20 @@ impl RecordDecoder {
 
     /// Passes a record that this decoder has classified on to the decoder of the prepared views.
     pub(super) fn prepare(&mut self, record: &RawRecord<'_>, outcome: RecordOutcome, max_before: Timestamp) {
-        // The size of the rows depends on the views, so the prepared ones judge that for themselves.
+        // The size of the rows depends on the views, so a record that is too large here may fit the prepared views.
         let is_event = self.is_archived(outcome) || outcome == RecordOutcome::Dead(DeadReason::TooLarge);
-        let Some(prepared) = self.prepared.as_mut().filter(|_| is_event) else { return };
+        if !is_event {
+            return;
+        }
+        let Some(prepared) = &mut self.prepared else { return };
 
         prepared.chunk.position.max = max_before;
         // Lend the open batch to the other decoder, so that the rows of both end up in one chunk.
         std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
         // `admit` skips the lateness check, which this decoder has already made.
         prepared.record(&RawRecord { admit: true, ..*record });
-        // Carry over the doubt counters. The other decoder is never cut, so its map holds nothing else.
+        // Carry over the doubt counters. `deltas.views` contains only doubts until `cut` adds the views' row counts,
+        // and the other decoder is never cut.
         for (id, doubts) in std::mem::take(&mut prepared.chunk.open.deltas.views) {
             self.chunk.open.deltas.views.entry(id).or_default().rows += doubts.rows;
         }
@@ -91,8 +96,11 @@ impl RecordDecoder {
 
     /// The number of rows that prepared views have rejected since the last call. Call this before `cut`.
     pub(crate) fn take_rejected_rows(&mut self) -> u64 {
-        let views =
-            self.prepared.as_mut().map_or(&mut self.chunk.open.views, |prepared| &mut prepared.chunk.open.views);
+        let views = match &mut self.prepared {
+            Some(prepared) => &mut prepared.chunk.open.views,
+            // This decoder has only prepared views.
+            None => &mut self.chunk.open.views,
+        };
         let rejected = views.iter().map(|counters| counters.rejected).sum();
         views.fill(Default::default());
         rejected

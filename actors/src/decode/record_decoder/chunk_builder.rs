@@ -38,7 +38,7 @@ pub(crate) struct ChunkBuilder {
 
     pub(super) position: PartitionPosition,
     pub(super) open: OpenChunk,
-    /// A chunk that sinks forced to end before the last record, until the caller takes it.
+    /// A chunk that `make_room` has ended early, until `take_ended` collects it.
     ended: Option<DecodedChunk>,
     /// The slots whose path has not occurred in any event.
     pub(super) unseen: Vec<FieldSlot>,
@@ -126,7 +126,6 @@ impl ChunkBuilder {
     #[inline]
     pub(super) fn accept_times(
         &mut self,
-
         event: &ParsedRecord<'_>,
         oldest: Timestamp,
         newest: Timestamp,
@@ -167,7 +166,7 @@ impl ChunkBuilder {
     }
 
     /// Ends the open chunk before the record at `offset` if the new maximum event time `max` is too far past the
-    /// chunk's earlier events, which sinks could then no longer evaluate (trace S7).
+    /// chunk's earlier events, which sinks could then no longer evaluate (trace S7 in `docs/internals/protocols.md`).
     fn make_room(&mut self, offset: Offset, max: Timestamp) {
         // After the cut, the second call of `admits` registers `max` as the first time of the new chunk.
         while self.triggers.as_mut().is_some_and(|triggers| !triggers.admits(max)) {
@@ -194,9 +193,9 @@ impl ChunkBuilder {
         let source = source_of(&self.plan, self.partition);
         self.faults.rounding.begin_event();
         let id = event_id(source, event.fields, max_before, &mut self.faults);
-        let event = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
+        let input = &mut ProjectionInput { source, fields: event.fields, ts, place: RowPlace::of(event.offset), id };
         if let Some(row) = row {
-            number_row(event, row);
+            number_row(input, row);
         }
 
         let mut accepted = 0;
@@ -208,7 +207,7 @@ impl ChunkBuilder {
             {
                 continue;
             }
-            match projector.project(event, &mut self.open.rows, &mut self.faults) {
+            match projector.project(input, &mut self.open.rows, &mut self.faults) {
                 ProjectionOutcome::Unmatched => {}
                 ProjectionOutcome::Row => {
                     counters.rows += 1;
@@ -224,9 +223,9 @@ impl ChunkBuilder {
 
         // An event that an import replaces triggers no sink. The last `accepted` rows belong to this event.
         if let Some(triggers) = &mut self.triggers
-            && !source.is_replaced(self.partition, event.place.offset(), ts)
+            && !source.is_replaced(self.partition, input.place.offset(), ts)
         {
-            triggers.project(event, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - accepted..]);
+            triggers.project(input, &self.projectors, &self.open.rows.heads()[self.open.rows.len() - accepted..]);
         }
 
         match (accepted, rejected) {
@@ -304,28 +303,31 @@ fn event_id(
     faults: &mut FieldFaults,
 ) -> Result<Option<EventId>, WrongType> {
     let slot = source.fields.len() + 1;
-    let Some((plan, field)) = source.event_id.as_ref().zip(fields.get(slot)) else { return Ok(None) };
-    match field {
-        _ if field.is_null(&plan.rules) => return Ok(None),
-        DecodedField::Text(text) => return Ok(Some(EventId::of(text, max_before))),
-        _ => {}
+    let Some(declared) = &source.event_id else { return Ok(None) };
+    let Some(field) = fields.get(slot) else { return Ok(None) };
+    if field.is_null(&declared.rules) {
+        return Ok(None);
+    }
+    if let DecodedField::Text(text) = field {
+        return Ok(Some(EventId::of(text, max_before)));
     }
 
-    if let Some(text) = field.key(plan) {
+    if let Some(text) = field.key(declared) {
         return Ok(Some(EventId::of(&text, max_before)));
     }
     faults.add(slot, FaultKind::EventId, fields);
-    WrongType(plan.rules.on_error).ignore_if_allowed().map(|()| None)
+    WrongType(declared.rules.on_error).ignore_if_allowed().map(|()| None)
 }
 
 /// Distinguishes an event from the other rows of its record: by its place, and by its id unless each row has its own.
 fn number_row(event: &mut ProjectionInput<'_>, row: usize) {
     let number = if mutations::enabled(Mutation::RowsSharePlace) { 0 } else { row };
     event.place = RowPlace::of_row(event.place.offset(), number);
+
+    let (Some(id_field), Some(list)) = (&event.source.event_id, &event.source.explode) else { return };
     // An id from outside the exploded list is the same for all rows, which would make them duplicates.
-    if let (Some(field), Some(list), Ok(Some(id))) = (&event.source.event_id, &event.source.explode, &mut event.id)
-        && !(field.from == RecordPart::Payload && field.path.starts_with(list))
-    {
+    let is_id_in_list = id_field.from == RecordPart::Payload && id_field.path.starts_with(list);
+    if !is_id_in_list && let Ok(Some(id)) = &mut event.id {
         *id = id.of_row(row);
     }
 }

@@ -1,8 +1,8 @@
 //! Splits the decoding of a record in two, so that the costly part can run on any thread.
 //!
-//! Only three things depend on earlier records: lateness, the maximum event time in an [`EventId`], and which paths no
-//! event has had. One decoder drafts a record as if it were the first, and the decoder of its partition accepts the
-//! draft in order.
+//! First, any decoder *drafts* the record: it produces the rows as if the record were the first of its partition. Then
+//! the partition's own decoder accepts the drafts in offset order. This works because only three things depend on
+//! earlier records: lateness, the maximum event time in an [`EventId`], and which declared paths have not occurred yet.
 //!
 //! [`EventId`]: featuregrid_protocol::row::EventId
 
@@ -38,13 +38,20 @@ impl RecordDecoder {
         let newest = std::mem::replace(&mut self.chunk.position.max, Timestamp::MIN);
 
         // Tables cannot be drafted, because their maximum time is not one of the times of their rows.
-        let is_used = !self.kind.has_table_log()
-            && self.erased().is_none()
-            && matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched));
-        let is_plausible = [oldest, newest].into_iter().all(|time| epoch::implausibility(time).is_none());
-        // Faults and the first use of a schema are left to the partition's decoder, which reports them.
-        let has_nothing_to_report = is_plausible && self.chunk.faults.list.is_empty();
-        (is_used && has_nothing_to_report && self.new_schema().is_none()).then_some(DraftTimes { oldest, newest })
+        if self.kind.has_table_log() || self.erased().is_some() {
+            return None;
+        }
+        if !matches!(outcome, Some(RecordOutcome::Routed(_) | RecordOutcome::Unmatched)) {
+            return None;
+        }
+
+        // Implausible times, faults and the first use of a schema are left to the partition's decoder, which reports
+        // them.
+        let is_implausible = [oldest, newest].into_iter().any(|time| epoch::implausibility(time).is_some());
+        if is_implausible || !self.chunk.faults.list.is_empty() || self.new_schema().is_some() {
+            return None;
+        }
+        Some(DraftTimes { oldest, newest })
     }
 
     /// Whether a draft needs the offset of its record, for a field or for an erasure.
@@ -54,8 +61,8 @@ impl RecordDecoder {
             || (self.has_erasures() && self.reader.source_plan().past.keys.log.is_some())
     }
 
-    /// Counts a drafted record with these rows, which stay with the caller, and returns the maximum event time before
-    /// it. A late record is left unprocessed.
+    /// Advances past a drafted record and counts its `rows`, without storing them. Returns the maximum event time
+    /// before the record. A record that fails the time checks is left unprocessed, and yields `None`.
     #[inline]
     pub(crate) fn accept_draft(
         &mut self,

@@ -1,4 +1,5 @@
-//! Recognizes the records of erased keys, and decodes what remains of them (PROTOCOLS X R4 and R5).
+//! Recognizes the records of erased keys, and decodes what remains of them (`docs/internals/protocols.md`, section X,
+//! rules R4 and R5).
 //!
 //! The *remains* of a record are its offset and its event times, which still decide the lateness of later records
 //! (trace X7). Stored files are eventually rewritten to hold only the remains. Until then, a decoder makes the same
@@ -49,7 +50,7 @@ impl ErasureMatcher<'_> {
         self.state.filter.as_ref().is_some_and(|filter| filter.uses_lookups())
     }
 
-    /// Whether an event that was passed to `inspect` is erased if it has these lookups.
+    /// Whether a parsed event would be erased if it had these lookups.
     pub fn is_erased_with(&mut self, event: &ParsedRecord<'_>, lookups: &[LookupValue]) -> bool {
         let source = self.reader.source_plan();
         let erasure =
@@ -70,32 +71,14 @@ impl ErasureMatcher<'_> {
         }
 
         let survey = self.survey(record);
-        let Some(old) = self.kind.row_key().and_then(|_| record.replaced()) else {
+        let replaced = if self.kind.row_key().is_some() { record.replaced() } else { None };
+        let Some(old) = replaced else {
             return survey.is_erased.then(|| survey.remains());
         };
 
         // The two versions in a change may belong to different keys.
         let is_old_erased = self.survey(&record.with_content(&old.record)).is_erased;
-        let mut remains = record.content();
-        if record.is_erased() {
-            // The new version is already gone. If the old one is erased too, drop the link to it.
-            remains.headers.retain(|(name, _)| name == RecordHeaders::ERASED);
-            return is_old_erased.then_some(remains);
-        }
-
-        // A deletion has no content of its own, so it is erased with the version that it deletes.
-        let is_new_erased = survey.is_erased || (is_old_erased && record.payload.is_none());
-        match (is_new_erased, is_old_erased) {
-            (false, false) => return None,
-            (false, true) => remains.headers.retain(|(name, _)| name != RecordHeaders::REPLACES),
-            (true, true) => remains = survey.remains(),
-            (true, false) => {
-                // Drop the content, but keep the link, so that the old version is still retracted.
-                let headers = std::mem::replace(&mut remains, survey.remains()).headers;
-                remains.headers.extend(headers.into_iter().filter(|(name, _)| LINK_HEADERS.contains(&name.as_str())));
-            }
-        }
-        Some(remains)
+        survey.remains_of_change(record, is_old_erased)
     }
 
     /// The remains of a record that another source of its topic has erased.
@@ -134,8 +117,10 @@ impl ErasureMatcher<'_> {
         }
 
         let mut fields = Vec::new();
-        let rows = self.reader.extractor.explodes().then(|| self.reader.extractor.rows(record).ok()).flatten();
-        if let Some(rows) = rows.filter(|rows| rows.len() > 0) {
+        if self.reader.extractor.explodes()
+            && let Ok(rows) = self.reader.extractor.rows(record)
+            && rows.len() > 0
+        {
             survey.is_unusable |= rows.len() > RECORD_ROWS_MAX;
             for row in 0..rows.len() {
                 rows.load(row, &mut fields);
@@ -168,6 +153,36 @@ impl ErasureMatcher<'_> {
             }
         }
         survey
+    }
+}
+
+impl RecordSurvey {
+    /// The replacement for a linked change, or `None` if it is unaffected. `self` is the survey of the new version.
+    fn remains_of_change(&self, record: &RawRecord<'_>, is_old_erased: bool) -> Option<TableRecord> {
+        let mut content = record.content();
+        if record.is_erased() {
+            // The new version is already gone. If the old one is erased too, drop the link to it.
+            content.headers.retain(|(name, _)| name == RecordHeaders::ERASED);
+            return is_old_erased.then_some(content);
+        }
+
+        // A deletion has no content of its own, so it is erased with the version that it deletes.
+        let is_new_erased = self.is_erased || (is_old_erased && record.payload.is_none());
+        match (is_new_erased, is_old_erased) {
+            (false, false) => None,
+            (true, true) => Some(self.remains()),
+            (false, true) => {
+                content.headers.retain(|(name, _)| name != RecordHeaders::REPLACES);
+                Some(content)
+            }
+            (true, false) => {
+                // Drop the content, but keep the link, so that the old version is still retracted.
+                let link = content.headers.into_iter().filter(|(name, _)| LINK_HEADERS.contains(&name.as_str()));
+                let mut remains = self.remains();
+                remains.headers.extend(link);
+                Some(remains)
+            }
+        }
     }
 }
 
@@ -221,8 +236,15 @@ impl RecordDecoder {
             .kind
             .lookups()
             .is_some_and(|lookups| lookups.superseded(record).is_some() || record.repeats_rejected());
-        let remains = if is_single_event && !has_unread_parts { None } else { self.erasure_matcher().remains(record) };
-        let remains = remains.or_else(|| record.is_erased().then(|| record.content()))?;
+        let is_left_to_classifier = is_single_event && !has_unread_parts;
+        let remains = if !is_left_to_classifier && let Some(remains) = self.erasure_matcher().remains(record) {
+            remains
+        } else if record.is_erased() {
+            // The stored record has already been replaced by its remains.
+            record.content()
+        } else {
+            return None;
+        };
 
         let mut fields = Vec::new();
         // An unlinked change has no key header, so its fields are needed to find the row to delete.

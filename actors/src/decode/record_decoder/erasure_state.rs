@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::derived::RecordLookups;
+use featuregrid_protocol::derived::{LookupValue, RecordLookups};
 use featuregrid_protocol::erasure::Erasure;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::{Plan, RecordKeys};
@@ -46,6 +46,7 @@ impl DecoderErasures {
             && reader.plan.erasure_rules().may_erase(reader.partition, offset, log_timestamp)
     }
 
+    /// Checks a record with a single event, and returns its remains if it is erased.
     pub(super) fn remains_of_fields(
         &mut self,
         reader: &RecordReader,
@@ -70,16 +71,25 @@ impl DecoderErasures {
             Some(time) => survey.times.extend(TimeRange::at(time)),
             None => survey.is_unusable = true,
         }
-        survey.is_erased |= lookups.is_some_and(|lookups| lookups.is_erased());
 
-        let lookups = lookups.map_or(&[][..], |lookups| lookups.current.of_row(row));
-        let source = reader.source_plan();
+        let mut current_values: &[LookupValue] = &[];
+        if let Some(lookups) = lookups {
+            // An erasure may already have removed the fill's values for this record, because they identified an erased
+            // key.
+            survey.is_erased |= lookups.is_erased();
+            current_values = lookups.current.of_row(row);
+        }
+
+        // Either the current looked-up values or the ones that a fill has replaced may yield an erased key.
         let Some(filter) = &mut self.filter else { return };
-        // Either the current lookups or the replaced ones may yield an erased key.
-        let both = [lookups].into_iter().chain(survey.superseded.0.get(row).map(Vec::as_slice));
-        let found = both.filter_map(|lookups| filter.find(&reader.plan, source, event, lookups));
-        let erasure = found.max_by_key(|erasure| erasure.index);
-        survey.note(reader, erasure, event);
+        let source = reader.source_plan();
+        let by_current = filter.find(&reader.plan, source, event, current_values);
+        let by_superseded = match survey.superseded.0.get(row) {
+            Some(superseded_values) => filter.find(&reader.plan, source, event, superseded_values),
+            None => None,
+        };
+        let latest = [by_current, by_superseded].into_iter().flatten().max_by_key(|erasure| erasure.index);
+        survey.note(reader, latest, event);
     }
 }
 
@@ -90,6 +100,7 @@ pub(super) struct RecordSurvey {
     pub(super) erasure: Option<Arc<Erasure>>,
     /// Whether the record is from before an erasure of one of its keys.
     pub(super) is_erased: bool,
+    /// The oldest and newest event time in the record.
     pub(super) times: TimeRange,
     /// Whether the decoder would refuse the record before checking its times.
     pub(super) is_unusable: bool,
@@ -98,31 +109,41 @@ pub(super) struct RecordSurvey {
 }
 
 impl RecordSurvey {
+    /// Records an erasure of one of the event's keys. A higher `index` means a later erasure.
     pub(super) fn note(&mut self, reader: &RecordReader, erasure: Option<&Arc<Erasure>>, event: &ParsedRecord<'_>) {
         let Some(erasure) = erasure else { return };
         self.is_erased |= precedes(reader, erasure, event);
-        self.erasure = self.erasure.iter().chain([erasure]).max_by_key(|erasure| erasure.index).cloned();
+        if self.erasure.as_ref().is_none_or(|known| known.index <= erasure.index) {
+            self.erasure = Some(Arc::clone(erasure));
+        }
     }
 
     pub(super) fn remains(&self) -> TableRecord {
         let TimeRange { oldest, newest } = self.times;
         // An unusable record never advanced the event time, so its header stays empty.
-        let times = (!self.is_unusable && !self.times.is_empty()).then(|| format!("{} {}", oldest.0, newest.0));
+        let times = if self.is_unusable || self.times.is_empty() {
+            String::new()
+        } else {
+            format!("{} {}", oldest.0, newest.0)
+        };
         let mut remains = TableRecord::default();
-        remains.add_header(RecordHeaders::ERASED, times.unwrap_or_default());
+        remains.add_header(RecordHeaders::ERASED, times);
         remains
     }
 }
 
-/// Whether `event` is from before `erasure`.
+/// Whether `event` is from before `erasure`: by offset if the erasure has one for this log, and otherwise by time.
 pub(super) fn precedes(reader: &RecordReader, erasure: &Erasure, event: &ParsedRecord<'_>) -> bool {
-    let age = RecordKeys::deciding_time(reader.partition, event.log_timestamp, event.event_time);
-    reader.source_plan().past.keys.precedes(erasure, reader.partition, event.offset, age)
+    let time = RecordKeys::deciding_time(reader.partition, event.log_timestamp, event.event_time);
+    reader.source_plan().past.keys.precedes(erasure, reader.partition, event.offset, time)
 }
 
 /// Builds the erasure filter of a partition. The filter checks the keys as they were declared at each erasure, and
-/// usually also as they are declared now. The log of a source with `row_key` is the exception, because it has deletions
-/// only for the rows that the erasure could recognize (trace X8).
+/// usually also as they are declared now.
+///
+/// The log of a source with `row_key` (change data capture) is not checked by the current keys. An erasure deletes only
+/// the rows that it recognized at the time. If the filter skipped any other row, a later change would subtract a row
+/// that was never added (trace X8 in `docs/internals/protocols.md`).
 fn filter_of(plan: &Plan, partition: PartitionId) -> Option<Box<ErasureFilter>> {
     let source = source_of(plan, partition);
     let is_from_files = source.past.keys.log.is_none();

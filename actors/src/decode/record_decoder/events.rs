@@ -89,6 +89,7 @@ impl EventClassifier<'_> {
         let fields = if self.lookups.is_some() {
             fields_with_lookups(self.reader, self.lookups.as_deref(), event)
         } else if self.reader.extractor.may_rewrite(event.fields) {
+            // `rewrite` applies settings such as `nulls` and `encoding`.
             let mut fields = event.fields.to_vec();
             self.reader.extractor.rewrite(&mut fields);
             fields
@@ -112,7 +113,11 @@ impl EventClassifier<'_> {
     #[inline(always)]
     pub(super) fn classify_event(&mut self, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
         match self.chunk.accept_times(event, ts, ts) {
-            Ok(max_before) => self.project(event, ts, max_before, self.reader.extractor.explodes().then_some(0)),
+            Ok(max_before) => {
+                // In a source with `explode`, even a record's only event has a number.
+                let row = self.reader.extractor.explodes().then_some(0);
+                self.project(event, ts, max_before, row)
+            }
             Err(outcome) => outcome,
         }
     }

@@ -1,4 +1,4 @@
-//! Classifies a record that `explode` splits into several rows (PROTOCOLS D).
+//! Classifies a record that `explode` splits into several rows (`docs/internals/protocols.md`, section D).
 //!
 //! The record is accepted or refused as a whole: a dead letter has no row in any view, so its replay counts nothing
 //! twice.
@@ -42,12 +42,12 @@ impl EventClassifier<'_> {
         };
         let oldest = if mutations::enabled(Mutation::NewestRowDecidesLateness) { newest } else { oldest };
         // Only the record's offset and log metadata, without an event time or fields.
-        let whole = record.parsed(None, &[]);
-        let max_before = match self.chunk.accept_times(&whole, oldest, newest) {
+        let metadata = record.parsed(None, &[]);
+        let max_before = match self.chunk.accept_times(&metadata, oldest, newest) {
             Ok(max_before) => max_before,
             Err(outcome) => {
                 if mutations::enabled(Mutation::RowsAcceptedSingly) {
-                    self.classify_event(&ParsedRecord { fields: &fields, ..whole }, times[times.len() - 1]);
+                    self.classify_event(&ParsedRecord { fields: &fields, ..metadata }, times[times.len() - 1]);
                 }
                 return outcome;
             }
@@ -63,14 +63,15 @@ impl EventClassifier<'_> {
             rows.load(row, &mut fields);
             self.reader.extractor.complete(record, &mut fields);
             self.write_lookups(row, &mut fields);
-            let event = ParsedRecord { event_time: Some(ts), fields: &fields, ..whole };
+            let event = ParsedRecord { event_time: Some(ts), fields: &fields, ..metadata };
             let outcome = self.project(&event, ts, max_before, Some(row));
             is_rejected |= outcome == RecordOutcome::Dead(DeadReason::Rejected);
             inspect(&event);
 
             if self.chunk.open.rows.bytes() - bytes_before > RECORD_ROW_BYTES_MAX {
-                // The maximum event time stays advanced: this size depends on the views, and lateness must not.
-                // The counts of inexact lookups stay too: with exact values, the rows might have fitted.
+                // Two things are not rolled back. The maximum event time stays advanced, because lateness must not
+                // depend on the views, as this size does. Approximate lookups stay counted, because with exact values
+                // the rows might have fitted.
                 self.chunk.open.rows = first_rows(&self.chunk.open.rows, rows_before);
                 self.chunk.open.views = counters_before;
                 if let Some(triggers) = &mut self.chunk.triggers {

@@ -11,7 +11,9 @@ use crate::decode::record_reader::source_of;
 pub(super) enum KindState {
     Events,
     Table,
+    /// A source with `row_key` (change data capture), in which each record replaces the earlier one with its key.
     ChangingRows(Box<RowKeyState>),
+    /// A source that adds looked-up values to the events of another source.
     Derived(Box<LookupSlots>),
 }
 
@@ -27,6 +29,7 @@ impl KindState {
         }
     }
 
+    /// Whether a loader copies the source to a *table log* in the object store, from which the nodes read it.
     #[inline]
     pub(super) fn has_table_log(&self) -> bool {
         match self {

@@ -1,4 +1,5 @@
-//! Puts the looked-up values of a record into the fields of a derived source (PROTOCOLS L R3).
+//! Puts the looked-up values of a record into the fields of a derived source (`docs/internals/protocols.md`, section L,
+//! rule R3).
 //!
 //! A derived source has the records of its parent source, with the results of lookups in a header. For past records, a
 //! *fill* computes the results, which replace the header. A value that is approximate or absent has a *mark*. If a
@@ -94,13 +95,14 @@ impl LookupSlots {
         Ok(())
     }
 
+    /// The encoded lookups in the record's header, if the record is from the derived log.
     fn recorded<'r>(&self, record: &RawRecord<'r>) -> Option<&'r [u8]> {
-        record.headers.last(RecordLookups::HEADER).filter(|_| record.offset >= self.start.next)
+        if record.offset >= self.start.next { record.headers.last(RecordLookups::HEADER) } else { None }
     }
 
     /// The encoded lookups in the record's header, if a fill has replaced them.
     pub(super) fn superseded<'r>(&self, record: &RawRecord<'r>) -> Option<&'r [u8]> {
-        self.filled.as_ref().and_then(|_| self.recorded(record))
+        if self.filled.is_some() { self.recorded(record) } else { None }
     }
 
     /// Whether an erasure has emptied the fill's entry for the next record, because its values identified an erased
@@ -115,7 +117,11 @@ impl LookupSlots {
 
     /// The mark of a lookup, if it makes results inexact. A lookup without a recorded value is `Unfilled`.
     fn flagged_mark(&self, row: usize, id: LookupId) -> Option<LookupMark> {
-        self.find(row, id).map_or(Some(LookupMark::Unfilled), |lookup| lookup.mark).filter(|mark| mark.is_flagged())
+        let mark = match self.find(row, id) {
+            Some(lookup) => lookup.mark?,
+            None => LookupMark::Unfilled,
+        };
+        mark.is_flagged().then_some(mark)
     }
 
     /// Writes each looked-up value to its slot, and the name of its mark to the following slot.
@@ -177,12 +183,14 @@ impl RecordDecoder {
     /// Like [`Self::advance_to`], but also adopts the starting event time if the `later` plan re-adds a removed source
     /// at `next`.
     pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
-        let start = later
-            .source(self.reader.partition.source())
-            .map(|source| source.past.derived.start_of(self.reader.partition));
-        match start.filter(|start| start.next == next && self.chunk.position.next < next) {
-            Some(start) if !enabled(Mutation::L6StartsWithoutMaximum) => self.skip_to(start),
-            _ => self.advance_to(next),
+        let partition = self.reader.partition;
+        let Some(source) = later.source(partition.source()) else { return self.advance_to(next) };
+        let start = source.past.derived.start_of(partition);
+        let reaches_start = start.next == next && self.chunk.position.next < next;
+        if reaches_start && !enabled(Mutation::L6StartsWithoutMaximum) {
+            self.skip_to(start);
+        } else {
+            self.advance_to(next);
         }
     }
 

@@ -1,5 +1,6 @@
-//! Classifies the records of a source with `row_key` (change data capture, PROTOCOLS U R3). A change retracts the old
-//! version of a row from the aggregates and adds the new one. A hidden *row view* stores the newest record of each key.
+//! Classifies the records of a source with `row_key` (change data capture, `docs/internals/protocols.md`, section U,
+//! rule R3). A change retracts the old version of a row from the aggregates and adds the new one. A hidden *row view*
+//! stores the newest record of each key.
 //!
 //! A record of the table log is *linked*: its headers name its row and the version that it replaces. That version is
 //! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a
@@ -146,8 +147,8 @@ impl ChangeClassifier<'_> {
         }
     }
 
-    /// Raises the partition's maximum event time (T) to the record's load time, and to its event time unless that is
-    /// too far in the future.
+    /// Raises the partition's maximum event time to the record's load time, and to its event time unless that is too
+    /// far in the future.
     fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
         self.chunk.position.max = self.chunk.position.max.max(undated_time(event.log_timestamp));
         if let Some(time) = event.event_time
@@ -200,10 +201,11 @@ impl ChangeClassifier<'_> {
         self.store_record(record, &row);
         self.row_key.changed_row = Some(row);
 
-        // A refused new version is reported as such, although the old one has been retracted.
-        added
-            .filter(|outcome| outcome.refusal().is_some())
-            .unwrap_or(RecordOutcome::Routed(self.chunk.open.rows.len() - rows_before))
+        match added {
+            // A refused new version is reported as such, although the old one has been retracted.
+            Some(outcome) if outcome.refusal().is_some() => outcome,
+            _ => RecordOutcome::Routed(self.chunk.open.rows.len() - rows_before),
+        }
     }
 
     fn add_row(&mut self, event: &ParsedRecord<'_>) -> RecordOutcome {
@@ -220,15 +222,20 @@ impl ChangeClassifier<'_> {
     fn retract(&mut self, old: &RecordVersion, new: &ParsedRecord<'_>) {
         let source = self.reader.source_plan();
         let mut fields = Vec::new();
-        let time = extract_row(&self.reader.extractor, &(&old.record).into(), &mut fields)
-            .ok()
-            .and_then(|()| self.reader.event_time(&fields));
+        // A version that was undecodable, had no time or lay in the future was never added.
+        if extract_row(&self.reader.extractor, &(&old.record).into(), &mut fields).is_err() {
+            return;
+        }
+        let Some(old_time) = self.reader.event_time(&fields) else { return };
         let load_time = old.load_time.unwrap_or(new.log_timestamp);
-        let was_added =
-            |time: &Timestamp| !is_in_future(source, *time, load_time) || enabled(Mutation::U3RetractsFuture);
-        let Some(time) = time.filter(was_added) else { return };
+        if is_in_future(source, old_time, load_time) && !enabled(Mutation::U3RetractsFuture) {
+            return;
+        }
 
-        let ts = new.event_time.filter(|_| enabled(Mutation::U4RetractsAtNewTime)).unwrap_or(time);
+        let ts = match new.event_time {
+            Some(new_time) if enabled(Mutation::U4RetractsAtNewTime) => new_time,
+            _ => old_time,
+        };
         let place = RowPlace::of_row(new.offset, RowPlace::RETRACTION);
         let input = ProjectionInput { source, fields: &fields, ts, place, id: Ok(None) };
         let faults = &mut FieldFaults::default();
@@ -238,7 +245,7 @@ impl ChangeClassifier<'_> {
         }
     }
 
-    /// Stores the record in the row view. A row without words is a deletion.
+    /// Stores the record in the row view, packed into 64-bit words. A deletion is stored without any words.
     fn store_record(&mut self, record: &RawRecord<'_>, row: &ChangedRow) {
         let Some(view) = self.row_key.row_view else { return };
         let ts = record.log_timestamp;

@@ -70,9 +70,11 @@ impl SchemaLoader<'_> {
             return None;
         }
 
-        // A change of a row also carries the record that it replaces, which may have another schema.
+        // With `row_key` (change data capture), a record also carries the one that it replaces, which may have another
+        // schema.
         let missing_in_replaced = || {
-            let replaced = self.kind.row_key().and_then(|_| record.replaced())?;
+            let KindState::ChangingRows(_) = self.kind else { return None };
+            let replaced = record.replaced()?;
             decoder.missing(&RawRecord::from(&replaced.record))
         };
         let Some((id, is_key)) = decoder.missing(record).or_else(missing_in_replaced) else {
@@ -98,7 +100,8 @@ impl SchemaLoader<'_> {
         }
     }
 
-    /// Selects whether the next payloads are JSON whatever the source's format is, as the events in a file may be.
+    /// With `is_json`, reads the next payloads as JSON regardless of the source's format, which event files may need.
+    /// Otherwise restores the source's format.
     pub fn set_json_payloads(&mut self, is_json: bool) {
         if is_json {
             // An extractor without a format decoder reads JSON.

@@ -1,5 +1,5 @@
 //! Classifies the records of a table log, the copy of a table's source in the object store. Each record is a version of
-//! one row, and is never late (PROTOCOLS T R6).
+//! one row, and is never late (`docs/internals/protocols.md`, section T, rule R6).
 //!
 //! In a *dated* table, a version is valid from its timestamp field plus `delay`. Otherwise the loader assigns the time.
 //!
@@ -100,7 +100,10 @@ impl TableClassifier<'_> {
 
         // The file loader stores vectors in headers, as raw bytes.
         let source = self.reader.source_plan();
-        for (field, value) in source.fields.iter().zip(fields).filter(|_| source.files().is_some()) {
+        if source.files().is_none() {
+            return Ok(change);
+        }
+        for (field, value) in source.fields.iter().zip(fields) {
             if let (Some(FieldKind::Vector(_)), [PathStep::Name(column)]) = (field.kind, &field.path[..])
                 && let Some(bytes) = record.headers.last(&[RecordHeaders::VECTOR_PREFIX, column].concat())
             {
@@ -111,16 +114,16 @@ impl TableClassifier<'_> {
     }
 
     /// If the record withdraws a version that its file no longer contains, moves `event` to that version's time. The
-    /// record then restores the previous row, or else deletes the key (PROTOCOLS T R10).
+    /// record then restores the previous row, or else deletes the key (`docs/internals/protocols.md`, section T, rule
+    /// R10).
     fn redirect_withdrawal<'r>(
         &self,
         record: &RawRecord<'_>,
         event: &mut ParsedRecord<'_>,
         change: RowChange<'r>,
     ) -> RowChange<'r> {
-        let Some((dated, withdrawn)) = self.dated_rows().zip(record.headers.number(RecordHeaders::WITHDRAWS)) else {
-            return change;
-        };
+        let Some(dated) = self.dated_rows() else { return change };
+        let Some(withdrawn) = record.headers.number(RecordHeaders::WITHDRAWS) else { return change };
 
         let original_time = event.event_time.replace(Timestamp(withdrawn));
         match (change, original_time) {
@@ -133,8 +136,10 @@ impl TableClassifier<'_> {
 
     fn project_version(&mut self, event: &ParsedRecord<'_>, change: RowChange<'_>) -> RecordOutcome {
         let dated = self.dated_rows();
-        let Some(time) = event.event_time.or_else(|| dated.is_none().then(|| undated_time(event.log_timestamp))) else {
-            return self.chunk.without_time(event.fields);
+        let time = match event.event_time {
+            Some(time) => time,
+            None if dated.is_some() => return self.chunk.without_time(event.fields),
+            None => undated_time(event.log_timestamp),
         };
         self.chunk.last_event_time = time;
         let source = self.reader.source_plan();
@@ -176,7 +181,8 @@ impl TableClassifier<'_> {
     }
 }
 
-/// Whether the record was loaded for a backfill whose definitions are not served (PROTOCOLS T R11).
+/// Whether the record was loaded for a backfill whose definitions are not served (`docs/internals/protocols.md`,
+/// section T, rule R11).
 pub(super) fn is_unserved(source: &SourcePlan, record: &RawRecord<'_>) -> bool {
     let stage = record.headers.number(RecordHeaders::STAGE).map(ControlIndex);
     stage.is_some_and(|stage| source.past.unserved_stages.contains(&stage))

@@ -1,4 +1,4 @@
-//! The logic of derived sources (PROTOCOLS L).
+//! The logic of derived sources (`docs/internals/protocols.md`, section L).
 //!
 //! A derived source enriches the events of its parent with values that are looked up in tables or views. One *loader*
 //! makes each lookup and writes the result to a log, so that all replicas see the same value. A *fill* computes the
@@ -10,9 +10,10 @@
 //!                    tables, views         fill: the same reads of the past -+-> backfills, training sets
 //! ```
 //!
-//! The `evaluator` decides which reads an `event` needs and what their answers mean, for the `loader` and for fills
-//! alike. A `partition` of the loader turns the records of the parent into segments. `repair` decides when marked
-//! values are computed again.
+//! - `evaluator` decides which reads an event needs and what their answers mean, for the loader and for fills.
+//! - `event` tracks the progress of one event's lookups.
+//! - `loader` batches the reads, and `partition` turns the parent's records into the files of the derived log.
+//! - `repair` decides when marked values are recomputed.
 
 mod evaluator;
 mod event;

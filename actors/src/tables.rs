@@ -1,5 +1,6 @@
 //! The loader of a table, which copies a topic or files to the table log: a chain of segments in the object store that
-//! all nodes read (PROTOCOLS T). [`TableLoader`] makes the decisions, and does its I/O through [`LoaderPorts`].
+//! all nodes read (`docs/internals/protocols.md`, section T). [`TableLoader`] makes the decisions, and does its I/O
+//! through [`LoaderPorts`].
 //!
 //! A *dated* table takes the time of each row from a column, while an *undated* one mirrors the current content of its
 //! source. Each segment stores the loader's position in the source and its *ledger*, which records the loaded files.
@@ -119,7 +120,8 @@ impl TableLoader {
         let cursor = &mut head.cursor;
         let mut followed = SourcePosition::Unknown;
         let previous_rules = std::mem::replace(&mut cursor.rules, rules);
-        if previous_rules != rules || !staging::continues(&cursor.ledger, &plan, staging) {
+        let can_continue = staging::continues(&cursor.ledger, &plan, staging);
+        if previous_rules != rules || !can_continue {
             // Resetting the position makes the next load compare the whole source with the table.
             followed = std::mem::take(&mut cursor.position);
         }
@@ -128,7 +130,7 @@ impl TableLoader {
         if table_of(source).dated.is_none() {
             cursor.expired_until = None;
         }
-        if table.is_row_view() && staging.is_some() && !staging::continues(&cursor.ledger, &plan, staging) {
+        if table.is_row_view() && staging.is_some() && !can_continue {
             // A source with `row_key`, whose rows are in a hidden row view, is being added. The log lacks the versions
             // from the time in which the source was not declared, so this counts as a first load.
             cursor.first_load = None;
@@ -210,7 +212,9 @@ impl TableLoader {
         mode: LoadMode,
         load: impl FnOnce(&mut Self) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
-        if let Some((_, why)) = self.refusal.as_ref().filter(|(known, _)| *known == state && mode == LoadMode::Periodic)
+        if mode == LoadMode::Periodic
+            && let Some((refused_state, why)) = &self.refusal
+            && *refused_state == state
         {
             return Err(LoadError::Refused(why.clone()));
         }

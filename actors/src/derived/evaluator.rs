@@ -1,4 +1,5 @@
-//! Decides which reads the lookups of an event need, and interprets their answers (PROTOCOLS L R5, R7 and R8).
+//! Decides which reads the lookups of an event need, and interprets their answers (`docs/internals/protocols.md`,
+//! section L, rules R5, R7 and R8).
 //!
 //! A *lookup* reads one table or view for an event of a derived source, and each result that it uses is an *input*. The
 //! caller starts an event with `begin`, then alternates `next_read` and `accept` until the event is complete. A miss
@@ -32,7 +33,8 @@ use crate::aggregate::AnswerSpec;
 use crate::decode::{DecodedField, LookupArguments, ParsedRecord};
 use crate::shard::ResultSelection;
 
-/// Kafka cuts timestamps to milliseconds, and the times of rows are finer.
+/// Moves an arrival time to the last microsecond of its millisecond, because Kafka truncates timestamps to milliseconds
+/// while table rows have finer times.
 const REST_OF_MILLISECOND: Span = Span(999);
 
 pub struct LookupEvaluator {
@@ -123,22 +125,30 @@ impl LookupEvaluator {
         // The inputs are sorted by lookup.
         let [start, end] =
             [lookup, lookup + 1].map(|bound| self.derived.inputs.partition_point(|input| input.lookup < bound));
-        let plan = &self.derived.lookups[lookup];
-        let view = self.readable.view_index(&plan.view).and_then(|index| {
-            let view = &self.readable.views[index];
-            let table = self.readable.source_of(view).table().filter(|_| view.table.is_some());
-            let (selected, results): (Vec<usize>, _) =
-                (start..end).filter_map(|input| self.find_result(view, input)).unzip();
-            (!selected.is_empty()).then(|| LookedUpView {
-                arguments: LookupArguments::new(plan, &view.request),
-                selection: ResultSelection { view: index, results: selected.into() },
-                results,
-                follows_arrival: table.is_some_and(|table| table.files.is_none() && table.dated.is_none()),
-                is_repaired: view.uses_lookups()
-                    && (self.is_live || self.readable.source_of(view).past.derived.is_recorded),
-            })
-        });
+        let view = self.compile_view(lookup, start..end);
         CompiledLookup { needs: self.derived.needs(lookup), inputs: start..end, view }
+    }
+
+    /// Prepares the read that produces `inputs`. Returns `None` if none of them can be read yet.
+    fn compile_view(&self, lookup: usize, inputs: Range<usize>) -> Option<LookedUpView> {
+        let plan = &self.derived.lookups[lookup];
+        let index = self.readable.view_index(&plan.view)?;
+        let view = &self.readable.views[index];
+        let source = self.readable.source_of(view);
+        let (selected, results): (Vec<usize>, Vec<_>) =
+            inputs.filter_map(|input| self.find_result(view, input)).unzip();
+        if selected.is_empty() {
+            return None;
+        }
+
+        let is_undated_topic = source.table().is_some_and(|table| table.files.is_none() && table.dated.is_none());
+        Some(LookedUpView {
+            arguments: LookupArguments::new(plan, &view.request),
+            selection: ResultSelection { view: index, results: selected.into() },
+            results,
+            follows_arrival: view.table.is_some() && is_undated_topic,
+            is_repaired: view.uses_lookups() && (self.is_live || source.past.derived.is_recorded),
+        })
     }
 
     /// Finds input `at` among the results of `view`, and returns the result's index and details. Returns `None` if the
@@ -196,11 +206,14 @@ impl LookupEvaluator {
     pub fn begin(&self, event: &ParsedRecord<'_>) -> EventLookups {
         let shift = if enabled(Mutation::L7IncludesEvent) { Span::TICK } else { Span(0) };
         let time = event.event_time.unwrap_or_default() + shift;
-        // `Timestamp::MAX` marks a record without a timestamp.
-        let logged = Some(event.log_timestamp).filter(|logged| *logged < Timestamp::MAX);
+        let arrival = match event.log_timestamp {
+            // The record has no timestamp.
+            Timestamp::MAX => time,
+            logged => time.max(logged.floor(Span::millis(1)) + REST_OF_MILLISECOND),
+        };
         EventLookups {
             time,
-            arrival: logged.map_or(time, |logged| time.max(logged.floor(Span::millis(1)) + REST_OF_MILLISECOND)),
+            arrival,
             fields: self.slots.iter().map(|slot| event.fields[*slot].clone().into_owned()).collect(),
             steps: self.lookups().map(|_| LookupStep::AtEvent).collect(),
             inputs: self.derived.inputs.iter().map(|input| InputState::open(input.id)).collect(),
@@ -286,21 +299,16 @@ impl LookupEvaluator {
         let is_out_of_range = readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange);
         let is_rounded = edge == EdgePrecision::Rounded;
 
-        event.steps[lookup] = match step {
+        let is_timed_read = matches!(step, LookupStep::AtEvent | LookupStep::AfterWait);
+        let needs_present_values = is_timed_read && is_out_of_range && self.is_live;
+        event.steps[lookup] = if needs_present_values && !enabled(Mutation::L10OutOfRangeIsNull) {
             // The view cannot be evaluated at that time, so fall back to its present values.
-            LookupStep::AtEvent | LookupStep::AfterWait
-                if is_out_of_range && self.is_live && !enabled(Mutation::L10OutOfRangeIsNull) =>
-            {
-                LookupStep::Later
-            }
-            // A miss at a rounded time is not retried: the exact time may have had a value, which a repair will find.
-            _ if !is_miss || is_rounded => LookupStep::Done,
-            LookupStep::AtEvent if self.derived.lookups[lookup].wait > Span(0) => LookupStep::AfterWait,
-            // After a second miss, try the table's present row.
-            LookupStep::AfterWait if view.follows_arrival && self.is_live && !enabled(Mutation::L9NoLastRead) => {
-                LookupStep::PresentRow
-            }
-            _ => LookupStep::Done,
+            LookupStep::Later
+        } else if is_miss && !is_rounded {
+            self.step_after_miss(lookup, view, step)
+        } else {
+            // Even a miss at a rounded time is final: the exact time may have had a value, which a repair will find.
+            LookupStep::Done
         };
         if event.steps[lookup] != LookupStep::Done {
             return;
@@ -329,18 +337,21 @@ impl LookupEvaluator {
                 continue;
             }
 
-            let repair_may_help = (reading.inexact_input && view.is_repaired) || (lacks_events && result.lacks_history);
-            let result_mark = if result.outdated.as_ref().is_some_and(|times| times.contains(&event.time)) {
-                Some(LookupMark::Unfilled)
-            } else if repair_may_help {
-                Some(LookupMark::Inherited)
-            } else {
-                let has_flag = reading.inexact_input || reading.rounded || reading.status == ValueStatus::Overflow;
-                (has_flag || lacks_events).then_some(LookupMark::Inexact)
-            };
+            let result_mark = result.mark(view, &reading, event.time, lacks_events);
             let value =
                 if reading.status == ValueStatus::NotFound { result.without_events.clone() } else { reading.value };
             input.set(value, shared_mark.max(result_mark));
+        }
+    }
+
+    /// The retry after a read has found nothing: first after the lookup's `wait`, and then of the table's present row.
+    fn step_after_miss(&self, lookup: usize, view: &LookedUpView, step: LookupStep) -> LookupStep {
+        match step {
+            LookupStep::AtEvent if self.derived.lookups[lookup].wait > Span(0) => LookupStep::AfterWait,
+            LookupStep::AfterWait if view.follows_arrival && self.is_live && !enabled(Mutation::L9NoLastRead) => {
+                LookupStep::PresentRow
+            }
+            _ => LookupStep::Done,
         }
     }
 
@@ -363,6 +374,29 @@ impl LookupEvaluator {
                 Some(LookupMark::Awaited | LookupMark::Inexact) | None => {}
             }
         }
+    }
+}
+
+impl LookedUpResult {
+    /// The mark that a reading of this result causes for an event at `time`.
+    fn mark(
+        &self,
+        view: &LookedUpView,
+        reading: &FeatureReading,
+        time: Timestamp,
+        lacks_events: bool,
+    ) -> Option<LookupMark> {
+        if self.outdated.as_ref().is_some_and(|times| times.contains(&time)) {
+            return Some(LookupMark::Unfilled);
+        }
+
+        let repair_may_help = (reading.inexact_input && view.is_repaired) || (lacks_events && self.lacks_history);
+        if repair_may_help {
+            return Some(LookupMark::Inherited);
+        }
+
+        let has_flag = reading.inexact_input || reading.rounded || reading.status == ValueStatus::Overflow;
+        (has_flag || lacks_events).then_some(LookupMark::Inexact)
     }
 }
 

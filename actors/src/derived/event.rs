@@ -44,6 +44,7 @@ pub(super) enum LookupStep {
 
 #[derive(Clone, Debug)]
 pub(super) struct InputState {
+    /// The current value and its mark.
     pub(super) known: LookupValue,
     /// Whether a read replaces the value.
     pub(super) is_open: bool,
@@ -51,6 +52,7 @@ pub(super) struct InputState {
     pub(super) is_recorded: bool,
     /// Whether the recorded value needed no repair, so that views rely on it.
     was_trusted: bool,
+    /// Whether the latest `set` changed the value.
     pub(super) has_changed: bool,
 }
 
@@ -77,19 +79,21 @@ impl EventLookups {
     /// `fill` asks for that.
     pub fn recall(&mut self, recorded: &[LookupValue], fill: &FillPlan) {
         for input in &mut self.inputs {
-            let Some(known) = recorded.iter().find(|value| value.id == input.known.id) else { continue };
-            let [is_recomputed, is_outdated] = [&fill.recomputed, &fill.outdated]
-                .map(|all| all.get(&known.id).is_some_and(|times| times.contains(&self.time)));
-            // An outdated value comes from a view that the backfill changes, so it is inexact unless a new read
-            // replaces it.
-            let is_inexact = is_outdated && known.mark != Some(LookupMark::Awaited);
-            let mark = if is_inexact { known.mark.max(Some(LookupMark::Inexact)) } else { known.mark };
+            let Some(stored) = recorded.iter().find(|value| value.id == input.known.id) else { continue };
+            let is_recomputed = fill.recomputed.get(&stored.id).is_some_and(|times| times.contains(&self.time));
+            let is_outdated = fill.outdated.get(&stored.id).is_some_and(|times| times.contains(&self.time));
+
+            // An outdated value comes from a view that the backfill changes, so it is at least `Inexact` unless a new
+            // read replaces it.
+            let is_inexact = is_outdated && stored.mark != Some(LookupMark::Awaited);
+            let mark = if is_inexact { stored.mark.max(Some(LookupMark::Inexact)) } else { stored.mark };
+            // An unfilled null is only a placeholder for a lookup that was never made.
+            let is_placeholder = stored.mark == Some(LookupMark::Unfilled) && stored.value == Value::Null;
             *input = InputState {
-                known: LookupValue { mark, ..known.clone() },
-                is_open: is_recomputed || known.needs_repair(),
-                // An unfilled null is only a placeholder for a lookup that was never made.
-                is_recorded: known.mark != Some(LookupMark::Unfilled) || known.value != Value::Null,
-                was_trusted: !known.needs_repair(),
+                known: LookupValue { mark, ..stored.clone() },
+                is_open: is_recomputed || stored.needs_repair(),
+                is_recorded: !is_placeholder,
+                was_trusted: !stored.needs_repair(),
                 has_changed: false,
             };
         }
@@ -111,7 +115,7 @@ impl EventLookups {
 
     #[must_use]
     pub fn has_missed(&self, lookup: usize) -> bool {
-        self.missed >> lookup & 1 == 1
+        (self.missed >> lookup) & 1 == 1
     }
 
     /// Turns `Inherited` marks (the looked-up result was itself flagged) into the permanent `Inexact`, for views whose

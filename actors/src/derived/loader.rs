@@ -42,8 +42,10 @@ pub struct DerivedLoader {
 pub struct LookupBatch {
     pub selection: ResultSelection,
     pub reads: Vec<LookupRead>,
+    /// The index of the evaluator, and of the lookup within it.
     evaluator: usize,
     lookup: usize,
+    /// The event that each of `reads` belongs to.
     events: Vec<PendingEvent>,
 }
 
@@ -57,8 +59,9 @@ struct PendingEvent {
 }
 
 impl LookupBatch {
-    /// The offsets that the looked-up view must have reached (PROTOCOLS L R6). `ends` holds the end offsets of all
-    /// logs, sampled after the time that was passed to [`DerivedLoader::due_reads`].
+    /// The offsets that the looked-up view must have reached (`docs/internals/protocols.md`, section L, rule R6).
+    /// `ends` holds the end offsets of all logs, sampled after the time that was passed to
+    /// [`DerivedLoader::due_reads`].
     #[must_use]
     pub fn at_least(&self, plan: &Plan, ends: &OffsetVector) -> OffsetVector {
         let mut required = ends.clone();
@@ -151,13 +154,13 @@ impl DerivedLoader {
     /// The reads that are possible at `now`. Their answers may make further ones possible.
     pub fn due_reads(&mut self, now: MonotonicTime) -> Vec<LookupBatch> {
         let mut batches: Vec<LookupBatch> = Vec::new();
-        for (at, evaluator) in self.evaluators.iter().enumerate() {
+        for (evaluator_index, evaluator) in self.evaluators.iter().enumerate() {
             for lookup in evaluator.lookups() {
                 let mut due = Vec::new();
                 for (&partition, loader) in &mut self.partitions {
                     for (record, pending) in loader.pending.iter_mut().enumerate() {
                         let age = now - pending.arrived;
-                        for (row, event) in pending.events[at].iter_mut().enumerate() {
+                        for (row, event) in pending.events[evaluator_index].iter_mut().enumerate() {
                             if let Some(read) = evaluator.next_read(event, lookup, age) {
                                 due.push((read, PendingEvent { partition, record, row }));
                             }
@@ -166,10 +169,12 @@ impl DerivedLoader {
                 }
 
                 // Split the reads into batches of limited size.
-                let mut due = due.into_iter();
-                while let Some(selection) = evaluator.selection(lookup).filter(|_| due.len() > 0).cloned() {
-                    let (reads, events) = due.by_ref().take(READ_ENTITIES_MAX).unzip();
-                    batches.push(LookupBatch { selection, reads, evaluator: at, lookup, events });
+                let Some(selection) = evaluator.selection(lookup) else { continue };
+                let mut unbatched = due.into_iter();
+                while unbatched.len() > 0 {
+                    let selection = selection.clone();
+                    let (reads, events) = unbatched.by_ref().take(READ_ENTITIES_MAX).unzip();
+                    batches.push(LookupBatch { selection, reads, evaluator: evaluator_index, lookup, events });
                 }
             }
         }
@@ -186,7 +191,8 @@ impl DerivedLoader {
         }
     }
 
-    /// The next segment of a partition, to be created if absent; `None` if it would cover no offset.
+    /// The next segment of a partition, or `None` if it would cover no offset. The caller must store the segment with a
+    /// create-if-absent write.
     ///
     /// The segment ends at or before `visible`, the offset up to which the node has applied the parent. No new
     /// definitions can take effect before that offset, so the segment's records were decoded under the right plan.

@@ -1,4 +1,5 @@
-//! Carries the records of one partition from the parent source's log to the derived log (PROTOCOLS L R2 and R3).
+//! Carries the records of one partition from the parent source's log to the derived log (`docs/internals/protocols.md`,
+//! section L, rules R2 and R3).
 //!
 //! Accepted records wait in a queue until their lookups are complete. The records then leave in order as a *segment*,
 //! with their original offsets and with the looked-up values in a header.
@@ -42,6 +43,7 @@ pub(super) struct PartitionLoader {
     eraser: Option<RecordDecoder>,
     source: SourceId,
     pub(super) pending: VecDeque<PendingRecord>,
+    /// The approximate memory use of `pending`.
     pub(super) bytes: usize,
     /// The number of records refused up to the position of `parent`.
     refused: u64,
@@ -96,27 +98,7 @@ impl PartitionLoader {
         mut schemas: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
         if record.offset >= self.next_switch {
-            let partition = self.parent.partition();
-            let plan = history.plan_at(partition, record.offset);
-            self.parent =
-                RecordDecoder::without_views(Arc::clone(plan), partition, self.parent.position().clone()).of_log();
-            self.next_switch = history.next_switch(partition, record.offset).map_or(Offset::MAX, |(at, _)| at);
-
-            let decoder_of = |definitions: &Plan, partition| {
-                let decoding_plan = definitions.as_under(plan);
-                RecordDecoder::without_views(Arc::new(decoding_plan), partition, PartitionPosition::start(0))
-            };
-            // An erasure lies ahead if it is newer than the plan in force at this record.
-            let erasing =
-                evaluators.last().filter(|evaluator| evaluator.definitions.erasures.last_index() > plan.index);
-            self.eraser = erasing.map(|evaluator| decoder_of(&evaluator.definitions, partition.in_source(self.source)));
-            let decoders = evaluators.iter().map(|LookupEvaluator { definitions, .. }| {
-                definitions
-                    .source(partition.source())
-                    .filter(|source| source.fields != self.parent.source_plan().fields)?;
-                Some(decoder_of(definitions, partition))
-            });
-            self.decoders = decoders.collect();
+            self.switch_plan(history, evaluators, record.offset);
         }
 
         for decoder in self.decoders.iter_mut().flatten().chain(&mut self.eraser).chain([&mut self.parent]) {
@@ -125,10 +107,39 @@ impl PartitionLoader {
         Ok(())
     }
 
+    /// Rebuilds all decoders for the plan in force at `offset`.
+    fn switch_plan(&mut self, history: &ActivationHistory, evaluators: &[LookupEvaluator], offset: Offset) {
+        let partition = self.parent.partition();
+        let plan = history.plan_at(partition, offset);
+        self.parent =
+            RecordDecoder::without_views(Arc::clone(plan), partition, self.parent.position().clone()).of_log();
+        self.next_switch = history.next_switch(partition, offset).map_or(Offset::MAX, |(at, _)| at);
+
+        let decoder_of = |definitions: &Plan, partition| {
+            let decoding_plan = definitions.as_under(plan);
+            RecordDecoder::without_views(Arc::new(decoding_plan), partition, PartitionPosition::start(0))
+        };
+        self.eraser = match evaluators.last() {
+            // An erasure lies ahead if it is newer than the plan in force at this record.
+            Some(newest) if newest.definitions.erasures.last_index() > plan.index => {
+                Some(decoder_of(&newest.definitions, partition.in_source(self.source)))
+            }
+            _ => None,
+        };
+
+        let decoders = evaluators.iter().map(|LookupEvaluator { definitions, .. }| {
+            let has_other_fields = definitions.source(partition.source())?.fields != self.parent.source_plan().fields;
+            has_other_fields.then(|| decoder_of(definitions, partition))
+        });
+        self.decoders = decoders.collect();
+    }
+
+    /// Decodes a record of the parent. If it is accepted, starts the lookups of its events and queues a copy.
     pub(super) fn record(&mut self, evaluators: &[LookupEvaluator], record: &RawRecord<'_>, arrived: MonotonicTime) {
         let max_before = self.parent.position().max;
         let mut events = vec![Vec::new(); evaluators.len()];
         let outcome = self.parent.record_and_inspect(record, |event| {
+            // Evaluators without a decoder of their own use the events of `parent`.
             for at in (0..evaluators.len()).filter(|at| self.decoders[*at].is_none()) {
                 events[at].push(evaluators[at].begin(event));
             }
@@ -155,26 +166,26 @@ impl PartitionLoader {
         let copy = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
         // An erased record is copied only as its remains. If the erased key is itself a looked-up value, it is not
         // known yet, so the readers and the later rewrite of the segment handle it.
-        let remains = self
-            .parent
-            .erased()
-            .cloned()
-            .or_else(|| self.eraser.as_mut()?.erasure_matcher().remains(&record.with_content(&copy)));
+        let remains = match (self.parent.erased(), &mut self.eraser) {
+            (Some(remains), _) => Some(remains.clone()),
+            (None, Some(eraser)) => eraser.erasure_matcher().remains(&record.with_content(&copy)),
+            (None, None) => None,
+        };
         if remains.is_some() {
             for rows in &mut events {
                 rows.clear();
             }
         }
 
-        let record = remains.unwrap_or(copy);
+        let content = remains.unwrap_or(copy);
         let bytes = size_of::<PendingRecord>()
-            + record.bytes()
+            + content.bytes()
             + events.iter().flatten().map(EventLookups::bytes).sum::<usize>();
         self.bytes += bytes;
         let place = RecordPlace { offset, log_timestamp, admit };
         self.pending.push_back(PendingRecord {
             place,
-            record,
+            record: content,
             arrived,
             events,
             bytes,
@@ -201,7 +212,7 @@ impl PartitionLoader {
             let PendingRecord { place, mut record, events, .. } = pending;
             self.bytes -= pending.bytes;
             self.advance(LogCursor { next: place.offset + 1, max: pending.max_after }, pending.refused_before);
-            let lookups = self.note(evaluators, place.offset, events);
+            let lookups = self.finish_record(evaluators, place.offset, events);
             if !RawRecord::from(&record).is_erased() {
                 record.add_header(RecordLookups::HEADER, lookups.encode());
             }
@@ -234,22 +245,24 @@ impl PartitionLoader {
     }
 
     /// Counts a record and its marks, and returns the values of all evaluators.
-    fn note(
+    fn finish_record(
         &mut self,
         evaluators: &[LookupEvaluator],
         offset: Offset,
         events: Vec<Vec<EventLookups>>,
     ) -> RecordLookups {
         self.cursor.counts.copied += 1;
-        if let Some((newest, events)) = evaluators.last().zip(events.last()) {
-            for event in events {
+        if let Some(newest) = evaluators.last()
+            && let Some(events_of_newest) = events.last()
+        {
+            for event in events_of_newest {
                 newest.count_marks(event, &mut self.cursor.counts);
             }
         }
 
         // Merge the values of each event. If both evaluators have a value, the first one wins.
         let mut rows: Vec<Vec<LookupValue>> = vec![Vec::new(); events.iter().map(Vec::len).max().unwrap_or(0)];
-        for (row, event) in events.into_iter().flat_map(|rows| rows.into_iter().enumerate()) {
+        for (row, event) in events.into_iter().flat_map(|of_evaluator| of_evaluator.into_iter().enumerate()) {
             let mut values = event.into_values();
             values.retain(|value| rows[row].iter().all(|known| known.id != value.id));
             rows[row].append(&mut values);

@@ -1,13 +1,15 @@
-//! Decides whether a derived source needs a repair, and when the repair may begin (PROTOCOLS L R11).
+//! Decides whether a derived source needs a repair, and when the repair may begin (`docs/internals/protocols.md`,
+//! section L, rule R11).
 //!
-//! A *repair* is an automatic backfill that recomputes looked-up values which are *marked* as approximate. The first
-//! stage of any backfill, the *fill*, replaces all marked values from before the backfill's control entry. So a view
-//! contains a marked value only if the derived log has one after the entry at which the view's state was built. Nothing
-//! else about repairs needs to be stored.
+//! A derived source adds looked-up values to its events, and stores them in the *derived log*, a series of files called
+//! segments. An approximate value is *marked*, for example as *unfilled* if its view was not ready to be read. The
+//! *cursor* in a segment's head records the offset after the last marked value.
 //!
-//! A *control entry* is a numbered change of the definitions. The *derived log* stores the looked-up values in files
-//! called segments, and the *cursor* in a segment's head records the offset after the last marked value. A value is
-//! *unfilled* if its view was not ready to be read. `Mutation` branches are deliberate bugs that only tests enable.
+//! A *repair* is an automatic backfill that recomputes marked values. Every backfill has a *control entry* (a numbered
+//! change of the definitions), and begins with a *fill*, which replaces all marked values from before that entry. So a
+//! view needs a repair only if a value was marked after the entry at which the view's state was built.
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,26 +54,35 @@ impl DueRepair {
             .map(|(partition, head)| (plan.sources.root_partition(*partition), cursor_under(history, *partition, head)))
             .collect();
 
-        // Whether any partition has a relevant record from control entry `entry` on. `end` returns the offset after the
-        // last relevant record, or 0 if there is none.
-        let reaches = |entry: ControlIndex, end: &dyn Fn(&DerivedCursor) -> Offset| {
-            let last = |(partition, cursor): &(_, _)| Some(history.index_at(*partition, end(cursor).checked_sub(1)?));
-            cursors.iter().filter_map(last).any(|index| index >= entry)
-        };
-        let is_marked = |input: &LookupInput, entry| {
-            reaches(entry, &|cursor| cursor.marked_until.get(&input.id).copied().unwrap_or(0))
+        let is_marked_since = |input: &LookupInput, entry| {
+            cursors.iter().any(|(partition, cursor)| {
+                let marked_until = cursor.marked_until.get(&input.id).copied().unwrap_or(0);
+                reaches_entry(history, *partition, marked_until, entry)
+            })
         };
         let has_marks = |view: &&ViewPlan| {
             // The entry at which the oldest part of the view's state was built.
             let since = view.ladders.iter().map(|ladder| ladder.columns[0].since).min().unwrap_or_default();
-            view.source == source && derived.inputs_of_view(view).any(|input| is_marked(input, since))
+            view.source == source && derived.inputs_of_view(view).any(|input| is_marked_since(input, since))
         };
 
         let views: BTreeSet<String> = plan.views.iter().filter(has_marks).map(|view| view.name.clone()).collect();
-        let fill = source_plan.past.derived.fill.unwrap_or_default();
-        let is_due = !views.is_empty() || derived.inputs.iter().any(|input| is_marked(input, fill));
-        is_due.then(|| Self { views, completes: reaches(fill, &|cursor| cursor.unfilled_until).then_some(fill) })
+        let last_fill = source_plan.past.derived.fill.unwrap_or_default();
+        let is_due = !views.is_empty() || derived.inputs.iter().any(|input| is_marked_since(input, last_fill));
+        if !is_due {
+            return None;
+        }
+
+        let has_unfilled = cursors
+            .iter()
+            .any(|(partition, cursor)| reaches_entry(history, *partition, cursor.unfilled_until, last_fill));
+        Some(Self { views, completes: has_unfilled.then_some(last_fill) })
     }
+}
+
+/// Whether control entry `entry`, or a later one, was in force at the last record before offset `end`.
+fn reaches_entry(history: &ActivationHistory, partition: PartitionId, end: Offset, entry: ControlIndex) -> bool {
+    end > 0 && history.index_at(partition, end - 1) >= entry
 }
 
 /// The cursor in a segment's head, adjusted to the current definitions. A node that has died may have copied records
@@ -118,22 +129,29 @@ impl RepairSchedule {
 
     #[must_use]
     pub fn allows(&self, now: MonotonicTime, due: &DueRepair) -> bool {
-        let has_paused = self.last.is_none_or(|last| now - last.ended >= last.pause);
-        match due.completes {
-            // The first attempt to complete a change does not wait for the pause.
-            Some(_) => has_paused || self.last.is_some_and(|last| last.completes != due.completes),
-            None => has_paused && self.first_pause.is_some(),
+        let completes_change = due.completes.is_some();
+        if !completes_change && self.first_pause.is_none() {
+            return false;
         }
+
+        let Some(last) = self.last else { return true };
+        // The first attempt to complete a change does not wait for the pause.
+        let is_first_attempt = completes_change && last.completes != due.completes;
+        is_first_attempt || now - last.ended >= last.pause
     }
 
     /// Records an attempt, whatever its outcome. The pause doubles if this repair began within twice the last pause and
     /// completes no change. Otherwise the pause is reset.
     pub fn note(&mut self, began: MonotonicTime, ended: MonotonicTime, due: &DueRepair) {
-        let doubled = self.last.map(|last| (began - last.ended, last.pause + last.pause));
-        let pause = match doubled {
-            Some((idle_time, doubled)) if idle_time < doubled && due.completes.is_none() => doubled.min(PAUSE_MAX),
-            _ => self.first_pause.unwrap_or(RETRY_PAUSE),
-        };
+        let mut pause = self.first_pause.unwrap_or(RETRY_PAUSE);
+        if let Some(last) = self.last
+            && due.completes.is_none()
+        {
+            let doubled = last.pause + last.pause;
+            if began - last.ended < doubled {
+                pause = doubled.min(PAUSE_MAX);
+            }
+        }
         self.last = Some(LastRepair { ended, pause, completes: due.completes });
     }
 }

@@ -52,6 +52,8 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         self.survey.read(self.survey.files.len() - 1, read)
     }
 
+    /// Validates the files and resolves ties. `sort` creates an empty sorter.
+    ///
     /// # Errors
     /// A loader would refuse one of the files.
     pub fn finish(self, sort: impl Fn() -> Result<S, LoadError>) -> Result<CheckedSource<S>, LoadError> {
@@ -108,11 +110,13 @@ impl<S: RecordSort> KeyVisitor for WinnerSearch<S> {
     }
 
     fn end(&mut self, _: &[u8], TiedRows { best, is_last }: TiedRows) -> Result<(), LoadError> {
-        let payload = best.filter(|_| !is_last).and_then(|best| best.record.payload);
-        match payload {
+        if !is_last
+            && let Some(winner) = best
+            && let Some(payload) = winner.record.payload
+        {
             // The order does not matter, so all winners have the same sort key.
-            Some(payload) => self.earlier_winners.push(0, &payload),
-            None => Ok(()),
+            self.earlier_winners.push(0, &payload)?;
         }
+        Ok(())
     }
 }

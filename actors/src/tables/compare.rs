@@ -1,5 +1,6 @@
-//! Compares a whole source with the rows of its undated table, and appends the differences to the table log (PROTOCOLS
-//! T, comparison). Both sides are sorted by key hash and merged, and rows are compared by checksum.
+//! Compares a whole source with the rows of its undated table, and appends the differences to the table log
+//! (`docs/internals/protocols.md`, section T, comparison). Both sides are sorted by key hash and merged, and rows are
+//! compared by checksum.
 //!
 //! An *undated* table has no time column, and mirrors the current content of its source. The *table log* is the
 //! loader's copy of the source in the object store, from which all nodes build the table. Rejected records are appended
@@ -38,6 +39,7 @@ const EPOCH: &str = "1970-01-01T00:00:00Z";
 
 /// The differences between a source and its table.
 pub(super) struct SourceComparison<S> {
+    /// The records to append, under the sort keys above.
     changes: S,
     /// The row counts, judged by the last record of each key. Missing rows are not included.
     pub(super) report: LoadReport,
@@ -74,6 +76,7 @@ struct Merge<'a, P: LoaderPorts> {
     is_erased: &'a dyn Fn(&[u8]) -> bool,
     /// Whether new rows are dated back, which a first load does so that they also answer reads of the past.
     dates_back: bool,
+    /// Whether a row is deleted if the source has only rejected records for it.
     prunes: bool,
     found: SourceComparison<P::Sort>,
 }
@@ -106,7 +109,7 @@ impl TableLoader {
 
         merge.visit(source)?;
         // All remaining rows of the table are missing from the source.
-        merge.find(None)?;
+        merge.advance_to(None)?;
         Ok(merge.found)
     }
 
@@ -188,8 +191,9 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             return Ok(());
         }
 
-        let stored = self.find(Some(key))?;
-        self.found.report.loaded += u64::from(dead.is_none() && usable.iter().all(|row| row.effect != RowEffect::Void));
+        let stored_checksum = self.advance_to(Some(key))?;
+        let has_rejection = dead.is_some() || usable.iter().any(|row| row.effect == RowEffect::Void);
+        self.found.report.loaded += u64::from(!has_rejection);
         // This origin marks a record that the loader copies right after the comparison, so leave its key alone.
         if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
             return Ok(());
@@ -198,11 +202,11 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         match usable.into_iter().max_by_key(|last| (last.time, last.origin)) {
             Some(last) if last.effect == RowEffect::Void => self.reject(&last.record)?,
             // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
-            Some(last) if last.effect.checksum() == stored => {}
+            Some(last) if last.effect.checksum() == stored_checksum => {}
             Some(last) if last.effect == RowEffect::Delete => self.delete(&last.record)?,
-            Some(last) => self.put(last, stored.is_none())?,
-            None if stored.is_some() && self.prunes => self.delete(&deletion(key))?,
-            None => self.found.last_good += u64::from(stored.is_some()),
+            Some(last) => self.put(last, stored_checksum.is_none())?,
+            None if stored_checksum.is_some() && self.prunes => self.delete(&deletion(key))?,
+            None => self.found.last_good += u64::from(stored_checksum.is_some()),
         }
         if let Some(dead) = dead {
             self.reject(&dead.record)?;
@@ -241,11 +245,11 @@ impl<P: LoaderPorts> Merge<'_, P> {
 
     /// Advances through the table to `key`, and returns the checksum of its row. The rows that are passed on the way
     /// are recorded as missing from the source. Without a key, all remaining rows are.
-    fn find(&mut self, key: Option<&[u8]>) -> Result<Option<u64>, LoadError> {
+    fn advance_to(&mut self, key: Option<&[u8]>) -> Result<Option<u64>, LoadError> {
         let wanted = key.map(|key| (KeyHash::of(key), key));
         loop {
-            let is_due = |row: &mut StoredKey| wanted.is_none_or(|wanted| (row.hash, &row.key[..]) <= wanted);
-            while let Some(row) = self.stored.pop_front_if(is_due) {
+            let is_up_to_key = |row: &mut StoredKey| wanted.is_none_or(|wanted| (row.hash, &row.key[..]) <= wanted);
+            while let Some(row) = self.stored.pop_front_if(is_up_to_key) {
                 self.found.rows += 1;
                 if key == Some(&row.key) {
                     return Ok(Some(row.checksum));
@@ -254,6 +258,7 @@ impl<P: LoaderPorts> Merge<'_, P> {
                 self.push(MISSING, &deletion(&row.key))?;
             }
 
+            // Fetch the rows of the next range, unless that range begins after the key.
             let is_reached = |range: &mut RangeId| wanted.is_none_or(|(hash, _)| range.prefix <= hash.0);
             let Some(range) = self.ranges.pop_front_if(is_reached) else { return Ok(None) };
             self.stored = self.ports.stored_keys(range, self.end)?.into();

@@ -1,6 +1,6 @@
-//! Computes retractions when the changes of a source with `row_key` come from files (PROTOCOLS U R7). A change must
-//! subtract what the previous version of its row added to the aggregates, so the current version of each row is held in
-//! memory.
+//! Computes retractions when the changes of a source with `row_key` come from files (`docs/internals/protocols.md`,
+//! section U, rule R7). A change must subtract what the previous version of its row added to the aggregates, so the
+//! current version of each row is held in memory.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,7 @@ use crate::decode::ChangedRow;
 /// What the current rows of one source have added to its views.
 #[derive(Debug, Default)]
 pub struct CurrentRows {
+    /// By row key, the view rows (contributions to views) of the current version.
     rows: BTreeMap<Vec<u8>, TimedRows>,
     /// The number of changes that were dated before the previous change of their row.
     reordered: u64,
@@ -59,12 +60,12 @@ impl CurrentRows {
     /// Warnings about changes that may take effect at a different time than they were made.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let Self { reordered, undated, .. } = *self;
-        let reordered = (reordered > 0).then(|| format!(
+        let order_warning = (reordered > 0).then(|| format!(
             "{reordered} changes are dated before the previous one of their row, and count from the time of that; if the order of the files is not that of the changes, sort them by `log_timestamp`"
         ));
-        let undated = (undated > 0).then(|| format!(
+        let time_warning = (undated > 0).then(|| format!(
             "{undated} changes have no `log_timestamp`, so they also replace their rows in the past; for the rows as they were, add the time of each change under that name"
         ));
-        reordered.into_iter().chain(undated)
+        order_warning.into_iter().chain(time_warning)
     }
 }

@@ -1,5 +1,6 @@
 //! Loads a dated table, in which each row of a file is the *version* of its key from a given time on. The table must
-//! end up with exactly the versions of its files, in whatever order these arrived (PROTOCOLS T R10).
+//! end up with exactly the versions of its files, in whatever order these arrived (`docs/internals/protocols.md`,
+//! section T, rule R10).
 //!
 //! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
 //! shards drop old versions, so the files are compared with that log instead. `scope` finds the times that need
@@ -36,18 +37,19 @@ impl TableLoader {
         mode: LoadMode,
     ) -> Result<(), LoadError> {
         let mut survey = self.survey(ports, listed, self.compares_all(mode), mode)?;
-        let outcome = verdict::outcome(&survey.files);
+        let file_verdict = verdict::outcome(&survey.files);
         // Fail now if no file can be loaded, or if a waiting backfill or a prune needs all of them. Otherwise load the
         // good files, and return the error at the end.
         let needs_all = self.is_awaited() || mode == LoadMode::Prune;
         if needs_all || survey.files.iter().all(|file| file.obstacle.is_some()) {
-            outcome.clone()?;
+            file_verdict.clone()?;
         }
 
         let mut ledger = self.head.cursor.ledger.clone();
         let scope = LoadScope::new(self, &mut ledger, &survey.files, dated, mode);
         if !scope.has_news {
-            return self.note_versions(ports, &survey.files).and(outcome);
+            // No rows have changed, so only the files' metadata may need an update.
+            return self.note_versions(ports, &survey.files).and(file_verdict);
         }
         self.read_scope(ports, listed, &scope, &mut survey, &mut ledger)?;
 
@@ -56,27 +58,31 @@ impl TableLoader {
         let mut merge = VersionMerge::new(self, &scope, &files, &mut ledger, ports.now(), ports.sort()?);
         merge.visit(rows)?;
         let mut found = merge.found;
+
         // Erased rows must not count for `max_missing`. If the ledger's counts still include them, compare everything.
         if found.missing > 0 && !scope.is_whole && self.head.cursor.ledger.files.values().any(|file| file.needs_recount)
         {
             return self.load_dated(ports, listed, dated, LoadMode::Compare);
         }
-        let rows_before = if scope.is_whole { found.stored } else { versions(&self.head.cursor.ledger) };
+        let rows_before = if scope.is_whole { found.stored } else { version_count(&self.head.cursor.ledger) };
         self.check_missing(found.missing, rows_before.max(found.stored), mode)?;
 
         let compared = files.iter().filter(|file| scope.compares(file));
         count_rows(&mut found.report, compared.clone());
-        if scope.is_whole || compared.clone().next().is_some() || found.report.changed + found.report.deleted > 0 {
+        let has_compared_file = compared.clone().next().is_some();
+        let has_changes = found.report.changed + found.report.deleted > 0;
+        if scope.is_whole || has_compared_file || has_changes {
             ledger.report = Some(found.report);
         }
         note_findings(&mut ledger, self.source_plan(), &files, &found.ties);
         self.count_stale_rows(&mut ledger, &scope, found.unwithdrawn);
+
         // The newest timestamp in the changed files, which shows how late they arrived.
         let times = compared.map(|file| file.facts.times).filter(|times| !times.is_empty());
-        let newest = times.map(|times| times.newest - dated.delay).max().filter(|_| !scope.is_whole);
+        let newest_timestamp = if scope.is_whole { None } else { times.map(|range| range.newest - dated.delay).max() };
 
-        // After a prune, files that are gone no longer count, and neither do their skipped rows. A staged prune may
-        // still be cancelled.
+        // `expired_until` is the latest expiry among the rows that loads have skipped as expired. A prune forgets
+        // removed files, so it replaces the value, unless the prune is part of a backfill that may be cancelled.
         let expired_until = if mode == LoadMode::Prune && self.staging.is_none() {
             found.expired_until
         } else {
@@ -91,8 +97,10 @@ impl TableLoader {
         cursor.position = position(&files);
         cursor.ledger = ledger;
         cursor.expired_until = expired_until;
-        cursor.arrival_delay = newest.map(|newest| ports.now() - newest).or(cursor.arrival_delay);
-        writer.finish().and(outcome)
+        if let Some(newest) = newest_timestamp {
+            cursor.arrival_delay = Some(ports.now() - newest);
+        }
+        writer.finish().and(file_verdict)
     }
 
     /// Adds the unchanged files and the part of the table log that the scope needs.
@@ -165,6 +173,6 @@ impl TableLoader {
 }
 
 /// The number of versions in the table, according to the ledger.
-fn versions(ledger: &TableLedger) -> u64 {
+fn version_count(ledger: &TableLedger) -> u64 {
     ledger.files.values().map(|file| file.versions).sum::<u64>() + ledger.versions.unlisted
 }

@@ -53,6 +53,7 @@ pub(super) struct VersionChanges<S> {
     pub(super) missing: u64,
     /// The number of orphans that stay because the format level does not support withdrawals.
     pub(super) unwithdrawn: u64,
+    /// The latest expiry among the rows that were skipped as expired.
     pub(super) expired_until: Option<Timestamp>,
 }
 
@@ -63,7 +64,9 @@ pub(super) struct KeyTimeline {
     open: Option<VersionSlot>,
     /// The newest row before `open` that the table has after this load.
     previous: Option<SpooledRecord>,
+    /// The number of versions that replaced files no longer have.
     missing: u64,
+    /// The number of versions that the files have and the log lacks.
     added: u64,
     /// The number of versions that are dated in the future.
     ahead: usize,
@@ -136,7 +139,10 @@ impl<S: RecordSort> KeyVisitor for VersionMerge<'_, S> {
         }
         self.found.missing += timeline.missing.saturating_sub(timeline.added);
 
-        let Some(file) = timeline.adds_ahead.filter(|_| timeline.ahead > self.ahead_max) else { return Ok(()) };
+        if timeline.ahead <= self.ahead_max {
+            return Ok(());
+        }
+        let Some(file) = timeline.adds_ahead else { return Ok(()) };
         Err(LoadError::Refused(format!(
             "{}: a key would have {} rows that are dated ahead, and the limit is {}; export the later ones nearer to their time",
             path_below(&self.source.origin(), &self.files[file as usize].name),
@@ -169,7 +175,10 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         };
         let places = files.iter().map(SurveyedFile::id).zip(0..).collect();
         let has_ledger = loader.has_ledger();
-        let ahead_max = row.filter(|_| has_ledger).map_or(usize::MAX, |row| row.versions_ahead_max());
+        let ahead_max = match row {
+            Some(row) if has_ledger => row.versions_ahead_max(),
+            _ => usize::MAX,
+        };
         Self { plan: &loader.plan, table, source, scope, files, places, ledger, has_ledger, ahead_max, found }
     }
 
@@ -182,8 +191,11 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         self.ledger.versions.newest = self.ledger.versions.newest.max(Some(slot.time));
         if slot.time > self.found.report.time {
             timeline.ahead += 1;
-            let added = slot.best.as_ref().filter(|_| slot.logged.is_none());
-            timeline.adds_ahead = added.map(|row| row.origin).or(timeline.adds_ahead);
+            if slot.logged.is_none()
+                && let Some(added) = &slot.best
+            {
+                timeline.adds_ahead = Some(added.origin);
+            }
         }
 
         let withdrawal = slot.logged.take_if(|logged| header(logged, RecordHeaders::WITHDRAWS).is_some());
@@ -195,7 +207,9 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
             None if slot.logged.is_none() && self.skips_expired(slot.time) => None,
             _ => self.decide(timeline, slot)?,
         };
-        timeline.previous = row.or(timeline.previous.take());
+        if row.is_some() {
+            timeline.previous = row;
+        }
         Ok(())
     }
 
@@ -203,9 +217,13 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
     /// `expired_until`, which tells training sets that such rows were not loaded.
     fn skips_expired(&mut self, time: Timestamp) -> bool {
         let earliest_read = self.found.report.time - table_of(self.source).keep;
-        let end = self.scope.dated.ttl.map(|ttl| time + ttl).filter(|end| *end < earliest_read);
-        self.found.expired_until = self.found.expired_until.max(end);
-        end.is_some()
+        let Some(ttl) = self.scope.dated.ttl else { return false };
+        let expiry = time + ttl;
+        if expiry >= earliest_read {
+            return false;
+        }
+        self.found.expired_until = self.found.expired_until.max(Some(expiry));
+        true
     }
 
     /// Chooses between the logged version and the files. Returns the row that the table has afterwards.
@@ -214,7 +232,9 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         if let Some(logged) = &logged {
             self.found.stored += 1;
             // Take the version out of its file's count, unless that was reset. The winner is counted below.
-            if !self.scope.is_whole && !file_of(logged).is_some_and(|file| self.scope.recounted.contains(&file)) {
+            let is_count_reset =
+                self.scope.is_whole || file_of(logged).is_some_and(|file| self.scope.recounted.contains(&file));
+            if !is_count_reset {
                 let count = self.versions_of(logged);
                 *count = count.saturating_sub(1);
             }
@@ -241,9 +261,15 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
 
     /// Appends `row`, unless the log already has the same row from the same file.
     fn put(&mut self, row: &SpooledRecord, logged: Option<&SpooledRecord>) -> Result<(), LoadError> {
-        let same = logged.filter(|logged| logged.effect == row.effect && logged.record.payload == row.record.payload);
-        self.found.report.changed += u64::from(same.is_none());
-        if same.is_some_and(|same| file_of(same) == file_of(row)) { Ok(()) } else { self.push(&row.record) }
+        let identical =
+            logged.filter(|logged| logged.effect == row.effect && logged.record.payload == row.record.payload);
+        match identical {
+            Some(logged) if file_of(logged) == file_of(row) => return Ok(()),
+            // The row has only moved to another file, which is not reported as a change.
+            Some(_) => {}
+            None => self.found.report.changed += 1,
+        }
+        self.push(&row.record)
     }
 
     fn keep_or_withdraw(
@@ -265,16 +291,17 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         }
 
         let is_compared = self.place_of(&orphan).is_some_and(|place| self.scope.compares(&self.files[place as usize]));
-        if let Some(file) = file_of(&orphan).and_then(|file| self.ledger.files.get_mut(&file)) {
+        if let Some(file_id) = file_of(&orphan)
+            && let Some(file) = self.ledger.files.get_mut(&file_id)
+        {
             file.last_good += u64::from(fate == OrphanFate::IsKept && is_compared);
             file.facts.times.extend(TimeRange::at(orphan.time));
             // Recount the *returned* rows too: those whose key was erased at any time (since index 0), but loaded
             // again.
-            if file.is_gone && file_of(&orphan).is_some_and(|file| self.scope.recounted.contains(&file)) {
-                file.facts.returned_rows +=
-                    u64::from(self.table.is_some_and(|table| {
-                        self.plan.erasure_rules().erases_entity(table, &orphan.key, ControlIndex(0))
-                    }));
+            let is_recounted = file.is_gone && self.scope.recounted.contains(&file_id);
+            if is_recounted && let Some(table) = self.table {
+                let was_erased = self.plan.erasure_rules().erases_entity(table, &orphan.key, ControlIndex(0));
+                file.facts.returned_rows += u64::from(was_erased);
             }
         }
         Ok(Some(orphan))
@@ -299,10 +326,10 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         versions.newest_withdrawn = versions.newest_withdrawn.max(Some(logged.time));
 
         // Restore the previous row, unless it has expired by this time or is a deletion.
-        let holds = |row: &&SpooledRecord| self.scope.dated.ttl.is_none_or(|ttl| logged.time - row.time <= ttl);
-        let restored = timeline.previous.as_ref().filter(holds).filter(|row| row.effect != RowEffect::Delete);
-        let is_done = header(logged, RecordHeaders::WITHDRAWS).is_some()
-            && logged.effect == restored.map_or(RowEffect::Delete, |row| row.effect);
+        let is_unexpired = |row: &&SpooledRecord| self.scope.dated.ttl.is_none_or(|ttl| logged.time - row.time <= ttl);
+        let restored = timeline.previous.as_ref().filter(is_unexpired).filter(|row| row.effect != RowEffect::Delete);
+        let wanted_effect = restored.map_or(RowEffect::Delete, |row| row.effect);
+        let is_done = header(logged, RecordHeaders::WITHDRAWS).is_some() && logged.effect == wanted_effect;
         // Before the scope, the previous row may not have been read.
         if is_done || logged.time < self.scope.times.oldest {
             return Ok(());

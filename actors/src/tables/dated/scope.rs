@@ -93,16 +93,23 @@ impl LoadScope {
     pub(super) fn needs(&self, file: &SurveyedFile) -> bool {
         // A file gets its `shape` when it is read.
         let is_unread = file.shape.is_none() && file.obstacle.is_none();
-        is_unread && (self.uncovers || !self.has_names) && file.facts.times.overlaps(self.times)
+        let log_resolves_ties = self.has_names && !self.uncovers;
+        is_unread && !log_resolves_ties && file.facts.times.overlaps(self.times)
     }
 
     /// The time from which the versions of the table log are needed.
     pub(super) fn logged_since(&self, logged: &LoggedVersions, now: Timestamp) -> Timestamp {
         // Versions that are dated in the future are always read, because their number is limited.
         let oldest = self.times.oldest.min(now);
-        // A withdrawn row is replaced by the row before it, so earlier versions are needed too.
-        let needs_earlier = (self.uncovers && self.has_names) || logged.newest_withdrawn >= Some(self.times.oldest);
-        if needs_earlier { self.dated.ttl.map_or(Timestamp::MIN, |ttl| oldest - ttl) } else { oldest }
+        let may_withdraw = self.uncovers && self.has_names;
+        let may_update_withdrawal = logged.newest_withdrawn >= Some(self.times.oldest);
+        if !may_withdraw && !may_update_withdrawal {
+            return oldest;
+        }
+
+        // A withdrawn row is replaced by the row before it, so earlier versions are needed too, unless they have
+        // expired.
+        self.dated.ttl.map_or(Timestamp::MIN, |ttl| oldest - ttl)
     }
 
     /// Adds the files of the current listing that are compared. `end` is the end of the table log.
@@ -131,18 +138,7 @@ impl LoadScope {
     /// Marks the files that have disappeared from the listing, and finds those that their folder's new files replace.
     fn add_gone(&mut self, loader: &TableLoader, ledger: &mut TableLedger, files: &[SurveyedFile]) {
         let time_column = loader.source_plan().event_timestamp.path.first().and_then(PathStep::name);
-        let mut folders: BTreeMap<PathHash, FolderContents> = BTreeMap::new();
-        for (folder, file) in files.iter().filter_map(|file| Some((file.folder()?, file))) {
-            let since = ledger.files.get(&file.id()).filter(|_| file.obstacle.is_none()).map(|known| known.since);
-            let contents = folders.entry(folder).or_insert_with(|| FolderContents {
-                since,
-                times: TimeRange::default(),
-                is_day: names_day(&file.name, time_column),
-            });
-            contents.since = contents.since.min(since);
-            contents.times.extend(file.facts.times);
-        }
-
+        let folders = contents_by_folder(ledger, files, time_column);
         let listed: BTreeSet<PathHash> = files.iter().map(SurveyedFile::id).collect();
         for (id, file) in ledger.files.iter_mut().filter(|(id, _)| !listed.contains(id)) {
             if !file.is_gone {
@@ -154,7 +150,9 @@ impl LoadScope {
                     self.uncover(file);
                 }
             }
-            if file.folder.and_then(|folder| folders.get(&folder)).is_some_and(|contents| self.replaces(contents, file))
+            if let Some(folder) = file.folder
+                && let Some(contents) = folders.get(&folder)
+                && self.replaces(contents, file)
             {
                 self.replaced.insert(*id);
                 self.uncover(file);
@@ -178,16 +176,22 @@ impl LoadScope {
     /// Whether a folder replaces the file `gone`: all its files have arrived since that was removed, and cover the same
     /// date.
     fn replaces(&self, folder: &FolderContents, gone: &LoadedFile) -> bool {
+        let has_arrived_later = folder.since >= Some(gone.since);
+        if !has_arrived_later || gone.facts.times.is_empty() {
+            return false;
+        }
+        // Files without rows cover a date only if their folder names one: `dt=20260114` does, but `country=DE` does
+        // not.
+        if folder.times.is_empty() {
+            return folder.is_day;
+        }
+
         let date = |time: Timestamp| (time - self.dated.delay).floor(DAY);
         let dates = |times: TimeRange| TimeRange { oldest: date(times.oldest), newest: date(times.newest) };
-        // A day may be exported again without any row. An empty file in `country=DE` says nothing about earlier days.
-        let has_same_date = || match folder.times.is_empty() {
-            true => folder.is_day,
-            false => dates(folder.times).overlaps(dates(gone.facts.times)),
-        };
-        folder.since >= Some(gone.since) && !gone.facts.times.is_empty() && has_same_date()
+        dates(folder.times).overlaps(dates(gone.facts.times))
     }
 
+    /// Adds the times of a file whose rows may be removed.
     fn uncover(&mut self, file: &LoadedFile) {
         self.has_news = true;
         self.uncovers = true;
@@ -200,7 +204,32 @@ struct FolderContents {
     /// The log offset at which the earliest of the files was loaded, or `None` if one of them is not loaded.
     since: Option<Offset>,
     times: TimeRange,
+    /// Whether the folder's path names a date.
     is_day: bool,
+}
+
+fn contents_by_folder(
+    ledger: &TableLedger,
+    files: &[SurveyedFile],
+    time_column: Option<&str>,
+) -> BTreeMap<PathHash, FolderContents> {
+    let mut folders: BTreeMap<PathHash, FolderContents> = BTreeMap::new();
+    for file in files {
+        let Some(folder) = file.folder() else { continue };
+        let since = match ledger.files.get(&file.id()) {
+            Some(known) if file.obstacle.is_none() => Some(known.since),
+            _ => None,
+        };
+        let contents = folders.entry(folder).or_insert_with(|| FolderContents {
+            since,
+            times: TimeRange::default(),
+            is_day: names_day(&file.name, time_column),
+        });
+        // `None` is the minimum, so one file that is not loaded makes the result `None`.
+        contents.since = contents.since.min(since);
+        contents.times.extend(file.facts.times);
+    }
+    folders
 }
 
 /// Whether the folders of a file give its timestamp, or spell a date such as `dt=20260114` or `2026/01/14`.

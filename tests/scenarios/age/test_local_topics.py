@@ -122,12 +122,13 @@ def test_rename_warns_if_it_gets_the_records_of_another_table_and_can_be_undone(
 @pytest.mark.parametrize(
     "steps, warning",
     [
-        ([{}, {"a": "y"}], "`a` gets back the records of its former topic `x`"),
+        ([{}, {"a": "y"}], "`a` gets the records stored under `a`, which may be from the topic `x`"),
+        ([{"a": "y"}], "`a` gets the records stored under `a`, which may be from the topic `x`"),
         ([{"a": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records stored under `a`"),
         ([{"a": "x", "b": "y"}, {"a": "y", "b": "x"}], "`b` does not get the records stored under `a`"),
-        ([{}, {"a": "x"}, {"a": "y"}, {"b": "y"}], None),
+        ([{}, {"a": "x"}, {"b": "x"}], None),
     ],
-    ids=["added again", "topic reused", "topics swapped", "plain renames"],
+    ids=["added again", "topic changed", "topic reused", "topics swapped", "plain renames"],
 )
 def test_apply_warns_if_records_do_not_stay_with_their_topic(servers, steps, warning):
     node = start_node(servers, text(a=table("x"))).ready()
@@ -135,15 +136,31 @@ def test_apply_warns_if_records_do_not_stay_with_their_topic(servers, steps, war
     applied = [apply(servers, node, **{name: table(topic) for name, topic in step.items()}) for step in steps]
     assert all(done.returncode == 0 for done in applied)
     if warning:
-        assert warning in applied.pop().stderr
-    assert not any("without Kafka" in done.stderr for done in applied)
+        assert warning in applied[-1].stderr
+    else:
+        assert not any("without Kafka" in done.stderr for done in applied)
+
+
+def test_source_is_warned_of_the_records_that_a_table_brings_to_its_topic(servers):
+    rows = source("s", row_key=["user"])
+    node = start_node(servers, text(rows=rows, a=table("y"))).ready()
+    push(node, "a")
+
+    assert "`rows` gets the records stored under `a`" in apply(servers, node, rows=rows, a=table("s")).stderr
+    assert "it reads the events of `s`" in apply(servers, node, rows=rows, a=table("y")).stderr
+
+
+def test_event_source_is_warned_that_it_lacks_the_records_of_a_removed_table(servers):
+    node = start_node(servers, text(a=table("x"))).ready()
+    push(node, "a")
+    assert "source `later` does not get the records stored under `a`" in apply(servers, node, later=source("x")).stderr
 
 
 def test_table_that_has_lost_shared_records_skips_no_own_record_after_a_kill(servers):
     node = start_node(servers, text(a=table("x"), b=table("x"))).ready()
     push(node, "a")
     node.command("tables", "sync", "b")
-    assert "push its rows again" in apply(servers, node, a=table("y"), b=table("x")).stderr
+    assert "`b` loses the records" in apply(servers, node, a=table("y"), b=table("x")).stderr
     until("the empty topic is refused", lambda: "the source is refused" in node.log())
     push(node, "b", 2)
 

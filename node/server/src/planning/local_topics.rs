@@ -49,7 +49,10 @@ impl ChangePlanner {
             if !allow_gap && log.tombstone_retention()?.is_some() {
                 change.check_compacted(&tables)?;
             }
-            planned.losses.extend(change.losses(&tables));
+
+            let history = services.plans.history();
+            let earlier = Vec::from_iter(history.iter().map(|activation| &*activation.plan));
+            planned.losses.extend(change.topics.change_warnings(&earlier, change.served, &change.target));
             Ok::<_, ClassifiedError>(planned)
         };
         background::run(check).await.map_err(ClassifiedError::internal)?
@@ -69,12 +72,6 @@ impl LocalChange<'_> {
         self.topics.holder(&self.target, table.source)
     }
 
-    /// The table's holder before the change, or `None` if the table is new or its holder stays the same.
-    fn former_holder(&self, table: &ViewPlan) -> Option<SourceId> {
-        self.served.table_of(table.source)?;
-        Some(self.topics.holder(self.served, table.source)).filter(|former| *former != self.holder(table))
-    }
-
     /// The tables that read other records of the log than before, or read them in another way.
     fn affected_tables(&self) -> Vec<&ViewPlan> {
         let changed = new_or_changed_tables(self.served, &self.target);
@@ -85,65 +82,6 @@ impl LocalChange<'_> {
     fn describe(&self, table: &ViewPlan) -> String {
         let source = self.target.source_of(table);
         format!("{} `{}`", source.noun(), source.name)
-    }
-
-    /// Warnings about the records that sources no longer share after the change.
-    fn losses(&self, tables: &[&ViewPlan]) -> Vec<String> {
-        let mut losses = Vec::from_iter(&self.topics.unshared(&self.target) - &self.topics.unshared(self.served));
-        for table in tables {
-            losses.extend(self.unexpected_records(table));
-            let Some(former) = self.former_holder(table).filter(|holder| self.topics.has_records(*holder)) else {
-                continue;
-            };
-            losses.push(format!(
-                "without Kafka, {} loses the records that it has shared with `{}`; push its rows again after this change",
-                self.describe(table),
-                self.served.sources[former].name
-            ));
-        }
-        losses
-    }
-
-    /// Warns if a table joins a topic and gets other records than it would from Kafka. That can happen because local
-    /// records stay with their holder when the holder's topic changes.
-    fn unexpected_records(&self, table: &ViewPlan) -> Vec<String> {
-        let topic = &self.target.source_of(table).topic;
-        let has_topic = |plan: &Plan, source| plan.source(source).is_some_and(|source| source.topic == *topic);
-        let reads_topic = |plan: &Plan, source| plan.table_of(source).is_some() && has_topic(plan, source);
-        if reads_topic(self.served, table.source) {
-            return Vec::new();
-        }
-
-        let mut warnings = Vec::new();
-        let described = self.describe(table);
-        let holder = self.holder(table);
-        let is_added_again = holder == table.source && self.served.table_of(holder).is_none();
-        if let Some(before) = self.served.source(holder)
-            && is_added_again
-            && before.topic != *topic
-            && self.topics.has_records(holder)
-        {
-            warnings.push(format!(
-                "without Kafka, {described} gets back the records of its former topic `{}`; to start without them, give it both a name and a topic that were never used",
-                before.topic
-            ));
-        }
-
-        let history = self.services.plans.history();
-        for (id, other) in self.target.sources.with_ids() {
-            let has_other_records = id != holder && other.has_table_log() && self.topics.has_records(id);
-            // `LocalTopics::unshared` warns of the tables that still read the topic.
-            if has_other_records
-                && !reads_topic(&self.target, id)
-                && history.iter().any(|activation| has_topic(&activation.plan, id))
-            {
-                warnings.push(format!(
-                    "without Kafka, {described} does not get the records stored under `{}`, which has had the topic `{topic}`; if you need them, use that name, or push them again and delete the rows that you no longer want",
-                    other.name
-                ));
-            }
-        }
-        warnings
     }
 
     fn check_untrimmed(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
@@ -205,7 +143,7 @@ impl LocalChange<'_> {
     /// Whether the table is already served with the same holder and key, and so was checked by an earlier change.
     /// Another table with this key proves nothing, because it may have been accepted with `--allow-gap`.
     fn was_checked(&self, table: &ViewPlan) -> bool {
-        self.former_holder(table).is_none() && self.has_same_key(table, self.served, table.source)
+        self.has_same_key(table, self.served, table.source) && self.topics.holder(self.served, table.source) == self.holder(table)
     }
 
     fn has_same_key(&self, table: &ViewPlan, plan: &Plan, other: SourceId) -> bool {

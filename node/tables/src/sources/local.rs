@@ -6,6 +6,8 @@
 //! In this file, a table is any source with `has_table_log`: a declared table, or a source with `row_key`, whose
 //! records replace each other by key. Other sources with a topic are event sources.
 
+mod warnings;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use featuregrid_base::log::{EventLog, LogError};
@@ -72,27 +74,6 @@ impl LocalTopics {
         }
         readers
     }
-
-    /// Returns a warning for each pair of sources that name the same topic, but do not share its records.
-    #[must_use]
-    pub fn unshared(&self, plan: &Plan) -> BTreeSet<String> {
-        let mut sources = Vec::from_iter(plan.sources.with_ids());
-        // A source is pending if it was removed, or if the change that adds it is not served yet.
-        sources.retain(|(_, source)| source.has_topic() && !source.past.is_pending);
-
-        let mut warnings = BTreeSet::new();
-        for (number, (id, source)) in sources.iter().enumerate() {
-            for (other_id, other) in &sources[..number] {
-                if other.topic == source.topic && self.holder(plan, *other_id) != self.holder(plan, *id) {
-                    warnings.insert(format!(
-                        "without Kafka, `{}` and `{}` do not share their records, although both have the topic `{}`; push to each of them",
-                        other.name, source.name, source.topic
-                    ));
-                }
-            }
-        }
-        warnings
-    }
 }
 
 #[cfg(test)]
@@ -102,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    const DEFINITIONS: &str = "
+    pub(super) const DEFINITIONS: &str = "
 project: p
 entities: { e: { join_keys: [k] } }
 sources:

@@ -98,6 +98,10 @@ impl ObjectStore for CrashingStore {
         })
     }
 
+    fn last_failure(&self) -> Option<String> {
+        self.inner.last_failure()
+    }
+
     fn bulk(&self) -> Option<&dyn BulkRequests> {
         self.inner.bulk()
     }

@@ -285,6 +285,10 @@ impl ObjectStore for MeteredStore {
         })
     }
 
+    fn last_failure(&self) -> Option<String> {
+        self.inner.last_failure()
+    }
+
     fn bulk(&self) -> Option<&dyn BulkRequests> {
         if self.inner.bulk().is_some() { Some(self) } else { None }
     }

@@ -187,6 +187,10 @@ impl ObjectStore for SnapshotCache {
         }
     }
 
+    fn last_failure(&self) -> Option<String> {
+        self.inner.last_failure()
+    }
+
     fn bulk(&self) -> Option<&dyn BulkRequests> {
         self.inner.bulk()
     }

@@ -1,13 +1,16 @@
 //! The code that consumes the event log, and the `embedded` log that replaces Kafka on a single node.
 //!
-//! `reader` supervises a `worker` thread, which runs one feed per partition and each `replay` that they request.
-//! `barrier` stops the workers for a definitions change, `watch` monitors topics and their `transactions`, and
-//! `dead_letters` stores rejected records. `start_offsets`, `topics` and `log_ends` keep facts about the log in the
-//! object store. Sinks get rows through `sink_gate`. The `combined` log has the topics and the
-//! `segment_logs`, whose records `segments` delivers.
-//!
-//! An error that does not halt its partition is retried (`retrying_consumer`). `waits` holds the reasons for which a
-//! partition is not fetched.
+//! - `worker`: a thread that reads partitions and passes their rows to the shards. `reader` supervises it.
+//! - `replay`: reads earlier records again, for key ranges that are behind.
+//! - `barrier`: stops the workers while the definitions change.
+//! - `watch` and `transactions`: monitor the topics and their open transactions.
+//! - `dead_letters`: stores rejected records.
+//! - `start_offsets`, `topics` and `log_ends`: record facts about the log in the object store.
+//! - `sink_gate`: passes rows to the sinks.
+//! - `segment_logs`: the logs of tables and derived sources, which are in the object store. `segments` reads them.
+//! - `combined`: presents those logs and the topics as one log.
+//! - `retrying_consumer`: retries the errors that do not halt a partition.
+//! - `waits`: the reasons for which a partition is not fetched.
 
 pub mod barrier;
 pub mod start_offsets;

@@ -65,13 +65,17 @@ impl CombinedLog {
 
     fn add_segmented_sources(&self, plan: &Plan) {
         for (id, source) in plan.sources.with_ids().filter(|(_, source)| source.has_segments()) {
-            self.segmented[usize::from(id.0)].get_or_init(|| SegmentedSource {
-                log_name: source.log_name(),
-                parent: source.derived().map(|derived| derived.parent),
+            self.segmented[usize::from(id.0)].get_or_init(|| {
                 // The single log of a table is opened now, and the logs of a derived source on first use.
-                logs: Mutex::new(
-                    source.table().into_iter().map(|_| (PartitionId::of_table(id), self.logs.of(id))).collect(),
-                ),
+                let mut logs = BTreeMap::new();
+                if source.table().is_some() {
+                    logs.insert(PartitionId::of_table(id), self.logs.of(id));
+                }
+                SegmentedSource {
+                    log_name: source.log_name(),
+                    parent: source.derived().map(|derived| derived.parent),
+                    logs: Mutex::new(logs),
+                }
             });
         }
     }
@@ -180,6 +184,21 @@ impl EventLog for CombinedLog {
     }
 }
 
+impl CombinedConsumer {
+    /// Polls each segment reader, and returns whether any has made progress.
+    fn poll_segments(&mut self, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<bool, LogError> {
+        if self.is_paused {
+            return Ok(false);
+        }
+
+        let mut has_moved = false;
+        for reader in self.segment_readers.values_mut() {
+            has_moved |= reader.poll(sink)?;
+        }
+        Ok(has_moved)
+    }
+}
+
 impl LogConsumer for CombinedConsumer {
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
         self.assign_after(from, &LastRecords::new())
@@ -210,8 +229,7 @@ impl LogConsumer for CombinedConsumer {
     }
 
     fn poll(&mut self, mut wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
-        let mut readers = self.segment_readers.values_mut().filter(|_| !self.is_paused);
-        match readers.try_fold(false, |has_moved, reader| reader.poll(sink).map(|moved| moved || has_moved)) {
+        match self.poll_segments(sink) {
             // A segment reader made progress, so polling the topics must not block.
             Ok(true) => wait = Duration::ZERO,
             Ok(false) => {}

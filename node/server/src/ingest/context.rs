@@ -1,4 +1,5 @@
-//! The context shared by a node's reader threads, and the commands they accept.
+//! The context shared by a node's log reader threads, and the commands they accept. A reader *feeds* a range of keys by
+//! passing the rows of those keys to the range's shard.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -32,7 +33,7 @@ pub enum ReaderCommand {
     Discovered(PartitionId),
     /// Feed these ranges from their positions.
     Attach(RangePositions),
-    /// Stop feeding these ranges, then drop the sender.
+    /// Stop feeding these ranges. The reader confirms by dropping the sender.
     Detach(RangeSet, mpsc::Sender<()>),
     /// A partition has halted, for a reason its reader cannot see.
     Halted(PartitionId),

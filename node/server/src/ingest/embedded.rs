@@ -284,7 +284,7 @@ impl EventLog for EmbeddedLog {
 
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
         let mut reader =
-            EmbeddedConsumer { shared: Arc::clone(&self.shared), next: Vec::new(), turn: 0, paused: false };
+            EmbeddedConsumer { shared: Arc::clone(&self.shared), assigned: Vec::new(), turn: 0, paused: false };
         reader.assign(from)?;
         Ok(Box::new(reader))
     }
@@ -305,11 +305,19 @@ impl EventLog for EmbeddedLog {
     }
 }
 
+#[derive(Clone, Copy)]
+struct AssignedPartition {
+    partition: PartitionId,
+    /// The next offset to read.
+    next: Offset,
+    /// The offset of the last `LogEvent::End`, so that no end is reported twice.
+    reported_end: Option<Offset>,
+}
+
 struct EmbeddedConsumer {
     shared: Arc<LogFile>,
-    /// Partition, next offset, and the last reported end.
-    next: Vec<(PartitionId, Offset, Option<Offset>)>,
-    /// The index in `next` of the partition that the next poll tries first.
+    assigned: Vec<AssignedPartition>,
+    /// The index in `assigned` of the partition that the next poll tries first.
     turn: usize,
     paused: bool,
 }
@@ -360,15 +368,16 @@ impl LogConsumer for EmbeddedConsumer {
                 return Err(LogError::Truncated { topic: self.shared.name.clone(), partition, wanted, end });
             }
         }
-        self.next = from.iter().map(|(partition, next)| (*partition, *next, None)).collect();
+        self.assigned =
+            from.iter().map(|&(partition, next)| AssignedPartition { partition, next, reported_end: None }).collect();
         Ok(())
     }
 
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
-        let count = self.next.len();
+        let count = self.assigned.len();
         for step in 0..count {
             let at = (self.turn + step) % count;
-            let (partition, next, reported_end) = self.next[at];
+            let AssignedPartition { partition, next, reported_end } = self.assigned[at];
             let end = self.shared.end(partition);
             if next < end && !self.paused {
                 let take = |record: RawRecord<'_>| sink(LogEvent::Record(partition, record));
@@ -380,9 +389,9 @@ impl LogConsumer for EmbeddedConsumer {
                 })?;
                 self.turn = (at + 1) % count; // one partition does not starve the others
                 match read {
-                    ReadEnd::Next(next) => self.next[at].1 = next,
+                    ReadEnd::Next(offset) => self.assigned[at].next = offset,
                     ReadEnd::Trimmed { earliest } => {
-                        self.next.remove(at);
+                        self.assigned.remove(at);
                         let topic = self.shared.name.clone();
                         return Err(LogError::Retention { topic, partition, wanted: next, earliest });
                     }
@@ -390,14 +399,14 @@ impl LogConsumer for EmbeddedConsumer {
                 return Ok(());
             }
             if next >= end && reported_end != Some(end) {
-                self.next[at].2 = Some(end);
+                self.assigned[at].reported_end = Some(end);
                 sink(LogEvent::End(partition, end));
             }
         }
 
         let mut ends = self.shared.ends.lock();
         let has_records =
-            self.next.iter().any(|(partition, next, _)| ends.get(partition).is_some_and(|end| end > next));
+            self.assigned.iter().any(|assigned| ends.get(&assigned.partition).is_some_and(|end| *end > assigned.next));
         if !has_records || self.paused {
             // The caller polls again, whatever ended the wait.
             self.shared.grown.wait_for(&mut ends, wait);

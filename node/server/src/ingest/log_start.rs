@@ -54,6 +54,7 @@ pub fn first_records(
             Err(error) => error,
         };
         match error.halted() {
+            // The start of the partition has moved meanwhile, so try again.
             Some(partition) if log.bounds(partition)?.earliest > earliest.get(partition) => {}
             _ => return Err(error),
         }

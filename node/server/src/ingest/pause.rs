@@ -28,6 +28,7 @@ pub(super) struct PauseState {
     progress: Arc<IngestProgress>,
     memory: bool,
     shard: bool,
+    /// When the latest pause began.
     since: Instant,
     memory_obstacle: ObstacleReporter,
 }
@@ -60,10 +61,11 @@ impl PauseState {
             PauseReason::Shard(_) => self.shard = applies,
         }
 
-        let changed = self.is_paused() != was_paused;
+        let is_paused = self.is_paused();
+        let changed = is_paused != was_paused;
         if changed {
-            self.progress.set_paused(!was_paused);
-            if !was_paused {
+            self.progress.set_paused(is_paused);
+            if is_paused {
                 self.since = Instant::now();
             }
         }
@@ -71,9 +73,9 @@ impl PauseState {
         changed
     }
 
-    fn log_change(&self, reason: PauseReason, applies: bool, partitions: &str) {
+    fn log_change(&self, cause: PauseReason, applies: bool, partitions: &str) {
         let after_ms = self.since.elapsed().as_millis() as u64;
-        match (reason, applies) {
+        match (cause, applies) {
             (PauseReason::Memory(load @ MemoryLoad { state: bytes, budget, .. }), true) => {
                 let reason = memory_advice(load);
                 tracing::warn!(partitions, reason, bytes, budget, "consumption paused");
@@ -104,13 +106,13 @@ impl PauseState {
 pub(crate) fn memory_advice(load: MemoryLoad) -> String {
     let [limit, used, needed] = [load.limit, load.used, load.needed_limit()].map(|bytes| bytes >> 20);
     let raise = format!("raise the memory limit from {limit}MiB to at least {needed}MiB");
-    match load.state >= load.budget {
+    if load.state < load.budget {
+        format!("the process uses {used}MiB; {raise}, or add nodes")
+    } else if load.budget == load.limit / 2 {
         // The default budget is half of the limit, and so rises with it.
-        true if load.budget == load.limit / 2 => {
-            format!("entity state has reached the memory budget; {raise}, or add nodes")
-        }
-        true => "entity state has reached the memory budget; increase --memory-budget or add nodes".to_owned(),
-        false => format!("the process uses {used}MiB; {raise}, or add nodes"),
+        format!("entity state has reached the memory budget; {raise}, or add nodes")
+    } else {
+        "entity state has reached the memory budget; increase --memory-budget or add nodes".to_owned()
     }
 }
 

@@ -87,8 +87,9 @@ impl ReaderChannels {
         let reader_channels = self.0.lock();
         let mut receiving = BTreeMap::new();
         for message in messages {
-            let reader = discovery_index(message.partition()).map(|index| index % reader_channels.len().max(1));
-            if let Some((reader, channel)) = reader.and_then(|reader| reader_channels.get_key_value(&reader)) {
+            let Some(index) = discovery_index(message.partition()) else { continue };
+            let reader = index % reader_channels.len().max(1);
+            if let Some(channel) = reader_channels.get(&reader) {
                 let _ = channel.messages.try_send(message);
                 receiving.insert(reader, channel);
             }
@@ -213,6 +214,7 @@ async fn begin(
     let shards = router.handles();
     let positions = router.positions(&view.fed(), &OffsetVector::default()).await;
 
+    // Each partition must be read from the lowest offset that any range needs.
     let lowest = |partition: &PartitionId| {
         let next = |at: &PartitionPositions| {
             at.get(partition).map_or(context.progress.start_offset(*partition), |position| position.next)
@@ -233,10 +235,10 @@ async fn begin(
 
 fn find_expired(log: &dyn EventLog, wanted: &[(PartitionId, Offset)]) -> Vec<(PartitionId, LogError)> {
     let mut expired = Vec::new();
-    for &(partition, wanted) in wanted {
+    for &(partition, offset) in wanted {
         let Ok(earliest) = log.bounds(partition).map(|bounds| bounds.earliest) else { break };
-        if earliest > wanted {
-            expired.push((partition, log.expired(partition, wanted, earliest)));
+        if earliest > offset {
+            expired.push((partition, log.expired(partition, offset, earliest)));
         }
     }
     expired

@@ -22,8 +22,10 @@ use crate::schemas::SchemaCatalog;
 struct Replay {
     consumer: RetryingConsumer,
     decoder: PartitionDecoder,
+    /// The offset at which the replay ends (exclusive).
     until: Offset,
     ready: VecDeque<DecodedChunk>,
+    /// Whether the feed is waiting for a chunk.
     is_requested: bool,
     schema_wait: SchemaWait,
 }

@@ -15,7 +15,9 @@ pub(crate) struct RetryingConsumer {
     log: Arc<dyn EventLog>,
     /// Opened by the first poll.
     consumer: Option<Box<dyn LogConsumer>>,
+    /// The assignment that the next poll applies: the start offsets, and the records expected just before them.
     pending_assignment: Option<(Vec<(PartitionId, Offset)>, LastRecords)>,
+    /// A pause (`true`) or resumption (`false`) that the next poll applies.
     pending_pause: Option<bool>,
     backoff: RetryBackoff,
     /// The earliest time of the next attempt. Set while the obstacle is reported.
@@ -41,7 +43,7 @@ impl RetryingConsumer {
         self.pending_assignment = Some((from, LastRecords::new()));
     }
 
-    /// Like [`Self::assign`], and compares the last record of each position with the log.
+    /// Like [`Self::assign`], but also verifies that the log still has the same record just before each position.
     pub(crate) fn assign_positions<'p>(
         &mut self,
         from: impl IntoIterator<Item = (PartitionId, &'p PartitionPosition)>,
@@ -55,6 +57,7 @@ impl RetryingConsumer {
         }
     }
 
+    /// Returns and resets the number of start positions that could not be verified against the log.
     pub(crate) fn take_unverified(&mut self) -> u64 {
         self.consumer.as_mut().map_or(0, |consumer| consumer.take_unverified())
     }
@@ -96,8 +99,8 @@ impl RetryingConsumer {
     }
 
     /// Like [`Self::poll`], but fails before a record that an erasure has rewritten, because a replica that applied it
-    /// would miss the record's effect on other entities (trace X10). The rest of that poll is dropped, so the other
-    /// partitions must be assigned again.
+    /// would miss the record's effect on other entities (`docs/internals/protocols.md`, trace X10). The rest of that
+    /// poll is dropped, so the other partitions must be assigned again.
     pub(crate) fn poll_originals(
         &mut self,
         wait: Duration,

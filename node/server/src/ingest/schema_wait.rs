@@ -31,9 +31,8 @@ impl SchemaWait {
         partition: PartitionId,
         decoder: Option<&mut PartitionDecoder>,
     ) -> bool {
-        let Some((needed, decoder)) = decoder.and_then(|decoder| Some((decoder.needed_schema()?, decoder))) else {
-            return self.end();
-        };
+        let Some(decoder) = decoder else { return self.end() };
+        let Some(needed) = decoder.needed_schema() else { return self.end() };
         let pending = match context.schemas.get(&needed) {
             Err(pending) => pending,
             Ok(_) => {

@@ -72,38 +72,38 @@ impl SegmentLogs {
     }
 }
 
-async fn follow(log: Weak<SegmentLog>) {
-    while let Some(log) = log.upgrade() {
+async fn follow(weak_log: Weak<SegmentLog>) {
+    while let Some(log) = weak_log.upgrade() {
         log.poll().await;
         drop(log);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Wakes after each `pause`, and polls if `interval` has passed since the last poll.
-async fn follow_derived(logs: Arc<SegmentLogs>, log: Weak<SegmentLog>) {
+/// Polls a derived log while it is in use. Checks whether a poll is due at least twice per write interval of the
+/// source.
+async fn follow_derived(logs: Arc<SegmentLogs>, weak_log: Weak<SegmentLog>) {
     let mut polled: Option<Instant> = None;
-    while let Some(log) = log.upgrade() {
-        let pause = logs
-            .pauses
-            .lock()
-            .get(&log.partition.source())
-            .map_or(POLL_INTERVAL, |every| POLL_INTERVAL.min(*every / 2));
+    while let Some(log) = weak_log.upgrade() {
+        let write_interval = logs.pauses.lock().get(&log.partition.source()).copied();
+        let check_interval = write_interval.map_or(POLL_INTERVAL, |every| POLL_INTERVAL.min(every / 2));
+
         // `expected_end` is the end of the parent's partition.
         let is_behind = log.end() < log.expected_end.load(Ordering::Relaxed) || log.obstacle().is_some();
-        let interval = if is_behind {
-            // If no local reader awaits the log, another node reads it for this one.
+        let poll_interval = if is_behind {
+            // A local reader that waits for new segments needs them immediately. Without one, another node reads the
+            // log for this node, so slow polling is enough.
             let is_awaited = log.is_awaited.swap(false, Ordering::Relaxed);
             if is_awaited { Duration::ZERO } else { 2 * POLL_INTERVAL }
         } else {
             IDLE_POLL_INTERVAL
         };
 
-        if polled.is_none_or(|at| at.elapsed() >= interval) {
+        if polled.is_none_or(|at| at.elapsed() >= poll_interval) {
             polled = Some(Instant::now());
             log.poll().await;
         }
         drop(log);
-        clock::next_tick(pause).await;
+        clock::next_tick(check_interval).await;
     }
 }

@@ -26,6 +26,7 @@ pub(super) struct SegmentReader {
     /// The earliest time of the next fetch. Set from a failure until the next segment arrives.
     pub(super) retry_at: Option<Instant>,
     backoff: RetryBackoff,
+    /// The offset of the last `LogEvent::End`, so that no end is reported twice.
     reported_end: Option<Offset>,
 }
 
@@ -47,18 +48,7 @@ impl SegmentReader {
     /// if one is due; the arrival of the segment unparks the thread.
     pub(super) fn poll(&mut self, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<bool, LogError> {
         let partition = self.log.partition;
-        let received = self.fetching.as_mut().map(oneshot::Receiver::try_recv);
-        assert!(!matches!(received, Some(Err(TryRecvError::Closed))), "the request for a segment has panicked");
-        if let Some(Ok(fetched)) = received {
-            self.fetching = None;
-            self.retry_at = fetched.is_err().then(|| Instant::now() + self.backoff.next_delay());
-            self.segments = fetched?.into();
-            // The log ends after `next`, but no segment contains that offset.
-            if self.segments.is_empty() {
-                return Err(self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next)));
-            }
-            self.backoff.reset();
-        }
+        self.receive_fetched()?;
 
         if let Some(segment) = self.segments.front() {
             let mut remaining = segment.records_from(self.next);
@@ -85,6 +75,24 @@ impl SegmentReader {
             self.fetch();
         }
         Ok(false)
+    }
+
+    /// Takes the result of the running fetch, if it has arrived. After a failure, schedules the next attempt.
+    fn receive_fetched(&mut self) -> Result<(), LogError> {
+        let Some(receiver) = &mut self.fetching else { return Ok(()) };
+        let outcome = receiver.try_recv();
+        assert!(!matches!(outcome, Err(TryRecvError::Closed)), "the request for a segment has panicked");
+        let Ok(fetched) = outcome else { return Ok(()) };
+
+        self.fetching = None;
+        self.retry_at = if fetched.is_ok() { None } else { Some(Instant::now() + self.backoff.next_delay()) };
+        self.segments = fetched?.into();
+        // The log ends after `next`, but no segment contains that offset.
+        if self.segments.is_empty() {
+            return Err(self.log.lost_segment(&self.name, self.next, self.log.segment_after(self.next)));
+        }
+        self.backoff.reset();
+        Ok(())
     }
 
     fn fetch(&mut self) {

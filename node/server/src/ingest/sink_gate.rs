@@ -2,10 +2,11 @@
 //! the rows that trigger sinks.
 //!
 //! A sink evaluates features at the time of each event, which is possible only while the state is not too far ahead of
-//! that time. Frames therefore wait until the sinks have evaluated the earlier events (PROTOCOLS S R4).
+//! that time. Frames therefore wait until the sinks have evaluated the earlier events (`docs/internals/protocols.md`,
+//! section S, rule R4).
 //!
-//! A sparse backlog takes one round trip between reader and sinks for each event. Each side therefore wakes the other,
-//! so that no round waits for a timer.
+//! If the events of a backlog are far apart in time, the reader and the sinks take turns for each event. Each side
+//! therefore wakes the other, so that no turn waits for a timer.
 
 use std::sync::Arc;
 use std::thread::Thread;
@@ -29,6 +30,7 @@ pub struct SinkGate {
     pub(crate) backlog: Arc<Notify>,
     /// The readers whose frames wait.
     waiting: Arc<Mutex<Vec<Thread>>>,
+    /// Whether this gate was created by `for_replay`.
     is_replay: bool,
 }
 
@@ -61,7 +63,7 @@ impl SinkGate {
         }
 
         let mut feed = self.feed.lock();
-        // No sink reads a replay yet, so its frames only follow the progress of the sinks, and do not change it.
+        // The frames of a replay trigger no sinks. `pop_following` waits for the sinks' progress without changing it.
         let next = if self.is_replay { held.pop_following(&feed) } else { held.pop(&mut feed, clock::wall()) };
         if next.is_none() {
             let reader = std::thread::current();

@@ -1,5 +1,5 @@
-//! Start offsets of partitions that no control entry lists. The first node that discovers a partition writes its
-//! offset, once.
+//! Stores the offset from which the cluster reads a partition, unless the control log (the history of the definitions)
+//! already lists that partition. The first node that discovers the partition writes the offset, which never changes.
 
 use std::sync::Arc;
 

@@ -21,8 +21,9 @@ pub(super) fn watch(log: &dyn EventLog, progress: &IngestProgress, cancellation:
     }
 }
 
-/// Counts the records that were already written at the previous check and are still unreadable, so that short
-/// transactions are not reported. Returns the ends for the next check.
+/// Publishes the `previous` check's end offsets, which include uncommitted records, and returns the current ones. A
+/// record before a published end that is still unreadable belongs to an open transaction. Publishing one check late
+/// hides short transactions.
 fn check(log: &dyn EventLog, progress: &IngestProgress, previous: &OffsetVector) -> OffsetVector {
     let running = progress.running_partitions();
     for partition in &running {

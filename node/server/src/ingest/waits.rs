@@ -28,6 +28,7 @@ pub(super) struct PartitionWaits {
     /// The awaited dead letters, and the time up to which the wait was added to the metrics.
     dead_letters: Option<(DeadLetterTicket, MonotonicTime)>,
     schema: SchemaWait,
+    /// Whether the partition waits until its held frames are released.
     sink: bool,
 }
 
@@ -46,12 +47,18 @@ impl PartitionWaits {
     ) -> bool {
         let Some(writer) = &context.dead_letters else { return false };
         let was_waiting = self.dead_letters.is_some();
-        // Continue the current wait, or begin one for the oldest unwritten ticket if either queue is full.
-        let awaited = self.dead_letters.or_else(|| {
-            let (_, ticket) = decoded.iter().find(|(_, ticket)| !writer.is_written(*ticket))?;
-            (decoded.len() >= WAITING_CHUNKS_MAX || writer.is_full()).then(|| (*ticket, clock::monotonic()))
-        });
-        let Some((ticket, since)) = awaited else { return false };
+        let (ticket, since) = if let Some(current_wait) = self.dead_letters {
+            current_wait
+        } else {
+            // Begin a wait for the oldest unwritten ticket, if either queue is full.
+            let Some((_, oldest)) = decoded.iter().find(|(_, ticket)| !writer.is_written(*ticket)) else {
+                return false;
+            };
+            if decoded.len() < WAITING_CHUNKS_MAX && !writer.is_full() {
+                return false;
+            }
+            (*oldest, clock::monotonic())
+        };
 
         let begin = Instant::now();
         let is_written = writer.wait(ticket, if was_waiting { Duration::ZERO } else { *patience });

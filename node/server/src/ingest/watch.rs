@@ -78,6 +78,21 @@ fn has_all_partitions(known: &[PartitionId], found: &[TopicIdentity]) -> bool {
     described.eq(known.iter().copied().map(Some))
 }
 
+/// Whether `known` has all partitions of the plan's sources, so that none remains to be discovered.
+fn is_discovery_complete(plan: &Plan, known: &[PartitionId], found: &[TopicIdentity]) -> bool {
+    // Tables and derived sources are read from segments in the object store, and all other sources from topics.
+    let of_topics: Vec<_> =
+        known.iter().copied().filter(|partition| !plan.sources.has_segments(partition.source())).collect();
+    if !has_all_partitions(&of_topics, found) || found.len() != plan.sources.event_sources().count() {
+        return false;
+    }
+
+    // A derived source has as many partitions as its parent (its root source), and a table has one.
+    let count = |source: SourceId| known.iter().filter(|partition| partition.source() == source).count();
+    let mut segmented = plan.sources.ids().filter(|source| plan.sources.has_segments(*source));
+    segmented.all(|source| count(source) == count(plan.sources.root_source(source)).max(1))
+}
+
 /// The time from the beginning of one poll to that of the next.
 fn poll_interval(partitions: usize) -> Duration {
     let micros = LOG_POLL_INTERVAL_PER_PARTITION.0.saturating_mul(partitions as i64);
@@ -118,18 +133,7 @@ impl TopicWatcher {
         }
 
         let found = self.log.identities()?;
-        let topics: Vec<_> =
-            known.iter().copied().filter(|partition| !plan.sources.has_segments(partition.source())).collect();
-        let count = |source: SourceId| known.iter().filter(|partition| partition.source() == source).count();
-        let mut sources = plan.sources.ids();
-        // No discovery is needed if the topics have exactly the known partitions, every topic was found, and the
-        // sources that are read from the object store (`has_segments`) have their partitions too. Of these, a derived
-        // source has as many as its parent (its root source), and a table has one.
-        let is_complete = has_all_partitions(&topics, &found)
-            && found.len() == plan.sources.event_sources().count()
-            && sources.all(|source| {
-                !plan.sources.has_segments(source) || count(source) == count(plan.sources.root_source(source)).max(1)
-            });
+        let is_complete = is_discovery_complete(&plan, &known, &found);
 
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));

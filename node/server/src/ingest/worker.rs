@@ -38,6 +38,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::barrier::BarrierParticipant;
 use super::context::{IngestContext, ReaderCommand};
+use super::dead_letters::DeadLetter;
 use super::dead_letters::writer::DeadLetterTicket;
 use super::pause::{PauseReason, PauseState};
 use super::rejection::dead_letter;
@@ -56,6 +57,8 @@ const DEAD_LETTER_WAIT: Duration = Duration::from_millis(200);
 const RESUME_PERCENT: usize = 90;
 /// Each partition retains its recent rows in a ring buffer. Together, the buffers use the memory limit divided by this.
 const RINGS_DIVISOR: usize = 32;
+/// The ticket of a chunk without dead letters, which always counts as written.
+const NO_DEAD_LETTERS: DeadLetterTicket = 0;
 
 /// The input queues of a reader thread. [Their senders](super::reader::ReaderChannels) unpark it.
 pub struct Inbox {
@@ -70,6 +73,7 @@ pub struct IngestWorker {
     barrier: BarrierParticipant,
     /// The activations that this thread decodes with and has sent to the shards.
     plans: Arc<ActivationHistory>,
+    /// `None` for a shard that has stopped, until it is restarted.
     shards: Vec<Option<ShardHandle>>,
     inbox: Inbox,
     consumer: RetryingConsumer,
@@ -85,6 +89,7 @@ pub struct IngestWorker {
     outbox: FeedOutbox,
     /// Whether the last poll was full. Throughput matters more than freshness then.
     has_backlog: bool,
+    /// The time of the last periodic tick.
     ticked: Instant,
     pauses: PauseState,
     /// While memory is full: the time up to which the wait was added to the metrics.
@@ -98,6 +103,7 @@ struct PartitionState {
     counted: Offset,
     /// Records before this offset belong to the initial replay.
     rebuild_end: Offset,
+    /// The outcomes of records that have not been added to the metrics yet.
     tally: PollTally,
     sampler: ProblemSampler,
     has_warned_of_undated: bool,
@@ -249,14 +255,14 @@ impl IngestWorker {
             std::thread::current().unpark();
         }
 
-        for received in received {
-            let partition = received.partition();
+        for message in received {
+            let partition = message.partition();
             let mut actions = Vec::new();
             // While too many frames wait for a sink, further ones are dropped as if the network had lost them.
             if let Some(state) =
-                self.feeds.get_mut(&partition).filter(|state| !state.halted && !state.paced.refuses(&received))
+                self.feeds.get_mut(&partition).filter(|state| !state.halted && !state.paced.refuses(&message))
             {
-                state.feed.on_message(now(), received, &mut actions);
+                state.feed.on_message(now(), message, &mut actions);
             }
             self.perform(partition, actions);
         }
@@ -366,7 +372,9 @@ impl IngestWorker {
 
         let wait = self.poll_wait();
         // Without a backlog, let records accumulate between reads.
-        if let Some(pause) = self.outbox.pause(now()).filter(|_| !self.has_backlog) {
+        if let Some(pause) = self.outbox.pause(now())
+            && !self.has_backlog
+        {
             return std::thread::park_timeout(wait.min(pause.to_duration()));
         }
 
@@ -379,6 +387,7 @@ impl IngestWorker {
         let writes_dead_letters = self.context.dead_letters.is_some();
         let traced = &self.context.metrics.traced;
         let mut dead_letters = Vec::new();
+        // When the first record of this poll arrived, by the monotonic clock and by the wall clock.
         let mut begun = None;
         // The log timestamp of the last record. `Timestamp::MAX` means none, here as in a record.
         let mut newest = Timestamp::MAX;
@@ -413,10 +422,10 @@ impl IngestWorker {
                     tracing::warn!(%partition, offset, advice, "`max_skew` cannot check a record without a timestamp");
                 }
 
-                let decoder = decoder.record_decoder();
+                let record_decoder = decoder.record_decoder();
                 let Some(outcome) = outcome else { return };
                 // The sampler selects every late or unusable record, and some others to check for input problems.
-                let is_selected = state.sampler.selects(decoder, record.offset, outcome);
+                let is_selected = state.sampler.selects(record_decoder, record.offset, outcome);
                 if !is_selected {
                     return;
                 }
@@ -429,7 +438,7 @@ impl IngestWorker {
                     .context
                     .metrics
                     .input_problems
-                    .observe(decoder, &record, outcome, is_new)
+                    .observe(record_decoder, &record, outcome, is_new)
                     .map(InputQuotation::reveal);
                 if writes_dead_letters {
                     dead_letters.extend(dead_letter(partition, &record, outcome, late, explanation));
@@ -460,29 +469,34 @@ impl IngestWorker {
             }
         }
 
-        // Ticket 0 always counts as written.
+        self.queue_decoded(dead_letters);
+        if let Err(error) = polled
+            && let Some(partition) = error.halted()
+        {
+            self.halt(partition, &error.to_string());
+        }
+    }
+
+    /// Submits the dead letters of a poll, and queues its chunks, each with the ticket that it must wait for.
+    fn queue_decoded(&mut self, dead_letters: Vec<DeadLetter>) {
         let ticket = match &self.context.dead_letters {
             Some(writer) if !dead_letters.is_empty() => writer.submit(dead_letters),
-            _ => 0,
+            _ => NO_DEAD_LETTERS,
         };
 
-        if let Some(writer) = self.context.dead_letters.as_ref().filter(|_| !self.has_backlog) {
+        if !self.has_backlog
+            && let Some(writer) = &self.context.dead_letters
+        {
             writer.hurry();
         }
 
         for state in self.feeds.values_mut() {
             for chunk in state.feed.decoded() {
                 let has_dead_letters = chunk.deltas.late + chunk.deltas.dead_lettered > 0;
-                state.decoded.push_back((chunk, if has_dead_letters { ticket } else { 0 }));
+                state.decoded.push_back((chunk, if has_dead_letters { ticket } else { NO_DEAD_LETTERS }));
             }
             state.count_rounding(&self.context);
             state.count();
-        }
-
-        if let Err(error) = polled
-            && let Some(partition) = error.halted()
-        {
-            self.halt(partition, &error.to_string());
         }
     }
 
@@ -603,7 +617,8 @@ impl IngestWorker {
     }
 
     fn attach(&mut self, mut positions: RangePositions) {
-        // Either set of ranges may predate a split, so both are brought to the finer division.
+        // Either set of ranges may predate a split, so both are brought to the finer division. The ranges of one set
+        // all have the same number of hash `bits`, and more bits mean smaller ranges.
         let bits = self.attached.keys().take(1).chain(positions.keys().take(1)).map(|range| range.bits).max();
         for ranges in [&mut self.attached, &mut positions] {
             split_keys(ranges, bits.unwrap_or(0));

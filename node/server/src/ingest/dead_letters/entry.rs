@@ -32,6 +32,7 @@ impl StoredRecord for LetterHead<'_> {
     const NAME: &'static str = "dead letter";
 }
 
+/// The head of one dead letter in a batch.
 #[derive(Debug, Serialize, Deserialize)]
 struct BatchedHead<'a> {
     offset: Offset,
@@ -39,6 +40,7 @@ struct BatchedHead<'a> {
     head: LetterHead<'a>,
 }
 
+/// The head of an entry with several dead letters. An entry with a single one has only a `LetterHead`.
 #[derive(Debug, Serialize, Deserialize)]
 struct BatchHead<'a>(Vec<BatchedHead<'a>>);
 
@@ -86,14 +88,14 @@ pub(super) fn encode(letters: &[&DeadLetter], entry: &mut Vec<u8>) -> Result<(),
         payload_bytes: payload(dead_letter).len(),
         head: head(dead_letter),
     });
-    let head = match letters {
+    let encoded_head = match letters {
         [only] => codec::encode(&head(only))?,
         _ => codec::encode(&BatchHead(batched.collect()))?,
     };
 
     entry.clear();
-    entry.extend_from_slice(&(head.len() as u32).to_le_bytes());
-    entry.extend_from_slice(&head);
+    entry.extend_from_slice(&(encoded_head.len() as u32).to_le_bytes());
+    entry.extend_from_slice(&encoded_head);
     for dead_letter in letters {
         entry.extend_from_slice(payload(dead_letter));
     }
@@ -104,11 +106,12 @@ pub(super) fn encode(letters: &[&DeadLetter], entry: &mut Vec<u8>) -> Result<(),
 pub(super) fn decode(partition: PartitionId, last: Offset, entry: &[u8]) -> Result<Vec<DeadLetter>, CodecError> {
     const TRUNCATED: CodecError = CodecError::Incomplete(LetterHead::NAME);
     let (length, rest) = entry.split_first_chunk().ok_or(TRUNCATED)?;
-    let (head, mut payloads) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(TRUNCATED)?;
-    let heads = match codec::decode(head) {
+    let (encoded_head, mut payloads) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(TRUNCATED)?;
+    let heads = match codec::decode::<LetterHead<'_>>(encoded_head) {
+        Ok(head) => vec![BatchedHead { offset: last, payload_bytes: payloads.len(), head }],
         // A head of another record kind is the head of a batch.
-        Err(CodecError::Kind { .. }) => codec::decode::<BatchHead<'_>>(head)?.0,
-        only => vec![BatchedHead { offset: last, payload_bytes: payloads.len(), head: only? }],
+        Err(CodecError::Kind { .. }) => codec::decode::<BatchHead<'_>>(encoded_head)?.0,
+        Err(error) => return Err(error),
     };
 
     let dead_letter = |BatchedHead { offset, payload_bytes, head }| {

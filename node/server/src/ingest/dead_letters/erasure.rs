@@ -1,4 +1,5 @@
-//! Recognizes the dead letters of erased keys, and keeps them out of the store (PROTOCOLS X R4 and R6).
+//! Recognizes the dead letters of erased keys, and keeps them out of the store (`docs/internals/protocols.md`, section
+//! X, rules R4 and R6).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

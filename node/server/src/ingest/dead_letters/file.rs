@@ -168,8 +168,8 @@ fn insert(
         }
         overlapped.push(letters);
     }
-    for last in overlapped.iter().filter_map(|letters| letters.last()) {
-        table.remove((partition, last.offset))?;
+    for last_of_entry in overlapped.iter().filter_map(|letters| letters.last()) {
+        table.remove((partition, last_of_entry.offset))?;
     }
 
     // The sort is stable, so an added dead letter replaces a stored one with the same offset.
@@ -178,16 +178,15 @@ fn insert(
     merged.dedup_by_key(|dead_letter| dead_letter.offset);
 
     // Older releases can read only entries with a single dead letter.
-    let len_of = |remaining: &[&DeadLetter]| {
-        if level >= FormatLevel::DEAD_LETTER_BATCHES { entry::batch_len(remaining) } else { 1 }
-    };
+    let allows_batches = level >= FormatLevel::DEAD_LETTER_BATCHES;
     let mut remaining = merged.as_slice();
     let mut bytes = Vec::new();
     let mut entries = 0;
-    // The length is at least 1, so the split fails when nothing remains.
-    while let Some((letters @ [.., last], rest)) = remaining.split_at_checked(len_of(remaining)) {
-        entry::encode(letters, &mut bytes).map_err(damaged)?;
-        table.insert((partition, last.offset), bytes.as_slice())?;
+    while !remaining.is_empty() {
+        let count = if allows_batches { entry::batch_len(remaining) } else { 1 };
+        let (batch, rest) = remaining.split_at(count);
+        entry::encode(batch, &mut bytes).map_err(damaged)?;
+        table.insert((partition, batch[count - 1].offset), bytes.as_slice())?;
         entries += 1;
         remaining = rest;
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_base::clock;
 use featuregrid_base::log::{EventLog, LogError, LogEvent, RecordHeader, RecordRefusal};
 use featuregrid_kafka::{DeadLetterRecord, KafkaCluster, KafkaLog, SourceTopics};
@@ -144,7 +145,8 @@ impl DeadLetterTopic {
             // Omit the payload. If it was omitted already, omit the key and the headers too.
             return self.send(&oversized, Omissions { payload: true, key_and_headers: omitted.payload, ..omitted });
         }
-        // Brokers refuse whole batches, so only a record that was sent alone is known to be too large.
+        // Brokers refuse whole batches, so only a record that was sent alone is known to be too large. Halve the batch
+        // until such records are isolated.
         let (first, second) = oversized.split_at(oversized.len() / 2);
         self.send(first, omitted)?;
         self.send(second, omitted)
@@ -172,22 +174,9 @@ impl DeadLetterStore for DeadLetterTopic {
                 reader.poll(WAIT, &mut |event| match event {
                     LogEvent::Record(_, record) => {
                         next = record.offset + 1;
-                        let headers = record.headers.to_vec();
-                        let Some((partition, offset, reason)) = self.parse(&headers) else { return };
-                        let is_new = seen.insert((partition, offset));
-                        if is_done || !is_new {
-                            return;
+                        if !is_done && let Some(dead_letter) = self.read_unseen(&record, &mut seen) {
+                            is_done = !take(dead_letter);
                         }
-                        is_done = !take(DeadLetter {
-                            partition,
-                            offset,
-                            reason: reason.into(),
-                            timestamp: original_timestamp(&headers).unwrap_or(record.log_timestamp),
-                            key: record.key.map(<[u8]>::to_vec),
-                            payload: record.payload.map(<[u8]>::to_vec),
-                            headers: original_headers(headers),
-                            explanation: None,
-                        });
                     }
                     LogEvent::End(_, end) => next = next.max(end),
                 })?;
@@ -201,6 +190,28 @@ impl DeadLetterStore for DeadLetterTopic {
 }
 
 impl DeadLetterTopic {
+    /// Converts a record of the topic to its dead letter, and adds the original position to `seen`. Returns `None` for
+    /// a duplicate, and for a record from another producer.
+    fn read_unseen(&self, record: &RawRecord<'_>, seen: &mut BTreeSet<(PartitionId, Offset)>) -> Option<DeadLetter> {
+        let headers = record.headers.to_vec();
+        let (partition, offset, reason) = self.parse(&headers)?;
+        let is_new = seen.insert((partition, offset));
+        if !is_new {
+            return None;
+        }
+
+        Some(DeadLetter {
+            partition,
+            offset,
+            reason: reason.into(),
+            timestamp: original_timestamp(&headers).unwrap_or(record.log_timestamp),
+            key: record.key.map(<[u8]>::to_vec),
+            payload: record.payload.map(<[u8]>::to_vec),
+            headers: original_headers(headers),
+            explanation: None,
+        })
+    }
+
     /// The original position and the reason; `None` for records from other producers.
     fn parse(&self, headers: &[RecordHeader]) -> Option<(PartitionId, Offset, String)> {
         let text = |name: &str| {

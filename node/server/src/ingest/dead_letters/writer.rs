@@ -34,12 +34,15 @@ pub type DeadLetterTicket = u64;
 struct Queue {
     dead_letters: Vec<DeadLetter>,
     bytes: usize,
+    /// The ticket of the latest submission.
     submitted: DeadLetterTicket,
     /// The submissions up to this one are written without delay.
     urgent: DeadLetterTicket,
     /// The threads to unpark when the queued dead letters are written.
     submitters: Vec<Thread>,
+    /// Set when the handle is dropped, to stop the thread.
     closed: bool,
+    /// Set by the thread when it has stopped and released the store.
     has_ended: bool,
 }
 
@@ -47,6 +50,7 @@ struct Queue {
 struct WriterState {
     queue: Mutex<Queue>,
     changed: Condvar,
+    /// The ticket of the latest submission that is durable.
     written: AtomicU64,
     is_failing: AtomicBool,
 }
@@ -149,12 +153,14 @@ fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
     loop {
         shared.changed.wait_while(&mut queue, |queue| is_done(queue) && !queue.closed);
         if is_done(&queue) {
+            // The queue is closed, and everything is written.
             return;
         }
 
         // Wait for more dead letters, unless an urgent submission is still unwritten.
         let may_linger = |queue: &mut Queue| queue.urgent <= shared.written.load(Ordering::Acquire) && !queue.closed;
         shared.changed.wait_while_for(&mut queue, may_linger, BACKLOG_LINGER);
+        // Even an urgent submission waits for `WRITE_SPACING`.
         shared.changed.wait_while_until(&mut queue, |queue| !queue.closed, next_write);
         next_write = Instant::now() + WRITE_SPACING;
 

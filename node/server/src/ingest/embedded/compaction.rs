@@ -7,7 +7,8 @@ use redb::{Database, ReadableDatabase, ReadableTable};
 use super::{META, table, table_name};
 use crate::disk::database;
 
-/// The entry of the table `meta` with the shortest retention that any compaction has used, in microseconds.
+/// The entry of the table `meta` with the shortest retention of tombstones (records that delete a row) that any
+/// compaction has used, in microseconds.
 const TOMBSTONE_RETENTION: &str = "tombstone_retention";
 
 pub(super) fn tombstone_retention(database: &Database) -> Result<Option<Span>, redb::Error> {

@@ -27,6 +27,7 @@ struct LogCopy<'a, 'f> {
     partitions: u32,
     /// The next offset to copy in each partition.
     next: BTreeMap<PartitionId, Offset>,
+    /// Returns the new content of a record, or `None` to leave the record unchanged.
     replace: &'a mut VisitRecord<'f, Option<TableRecord>>,
 }
 
@@ -111,18 +112,19 @@ impl LogCopy<'_, '_> {
         drop(meta);
 
         let mut bytes = 0;
-        let count = self.partitions;
+        let per_source = self.partitions;
         // Go through the partitions of source 0, 1 and so on until a table is missing, because the file may have more
         // sources than this process has asked for.
-        for partition in (0..).map_while(|at: u32| PartitionId::of(SourceId((at / count) as u16), at % count)) {
+        for partition in (0..).map_while(|at: u32| PartitionId::of(SourceId((at / per_source) as u16), at % per_source))
+        {
             let name = table_name(partition);
-            let rows = match reading.open_table(table(&name)) {
+            let original = match reading.open_table(table(&name)) {
                 Err(TableError::TableDoesNotExist(_)) => break,
                 opened => opened?,
             };
 
             let mut copied = writing.open_table(table(&name))?;
-            let mut rows = rows.range(self.next.get(&partition).copied().unwrap_or(0)..)?;
+            let mut rows = original.range(self.next.get(&partition).copied().unwrap_or(0)..)?;
             while bytes < COMMIT_BYTES
                 && let Some((offset, stored)) = rows.next().transpose()?
             {

@@ -1,7 +1,8 @@
 //! Deletes the oldest records of a partition of the embedded log.
 //!
-//! The last deleted record is replaced by an empty value, the *trim marker*, which keeps the partition's offsets. A
-//! release without trimming reads all later records, and reports the marker as damage instead of skipping the gap.
+//! The last deleted record is replaced by an empty value, the *trim marker*, so that a partition retains its end offset
+//! even if all its records are deleted. An older release without trimming can still read the later records. If such a
+//! release reads the marker, it reports damage instead of silently skipping the deleted records.
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::OffsetVector;

@@ -36,7 +36,8 @@ impl IngestWorker {
                         .record_backpressure(BackpressureCause::Shards, clock::monotonic() - wait_start);
                     done
                 }
-                taken => taken.map(drop),
+                Ok(true) => Ok(()),
+                Err(stopped) => Err(stopped),
             };
             // A command delivers the restarted shard; until then its ranges get no frames.
             if done == Err(ShardStopped) {

@@ -34,27 +34,28 @@ struct ExaminedEntries {
 
 struct ExpiryLimit {
     now: Timestamp,
+    /// Dead letters from before this time have expired.
     cutoff: Timestamp,
-    /// The dead letters before these offsets were seen before the cutoff.
-    undated_ends: OffsetVector,
+    /// The dead letters before these offsets were first seen before the cutoff, so even undated ones have expired.
+    expired_ends: OffsetVector,
 }
 
 impl ExpiryLimit {
     fn read(database: &Database, now: Timestamp, keep: Span) -> Result<Self, redb::Error> {
         let cutoff = now - keep;
-        let mut undated_ends = OffsetVector::default();
+        let mut expired_ends = OffsetVector::default();
         for noted in database.begin_read()?.open_table(FIRST_SEEN)?.iter()? {
             let (key, seen) = noted?;
             let (partition, end) = key.value();
             if Timestamp(seen.value()) < cutoff {
-                undated_ends.0.insert(PartitionId(partition), end);
+                expired_ends.0.insert(PartitionId(partition), end);
             }
         }
-        Ok(Self { now, cutoff, undated_ends })
+        Ok(Self { now, cutoff, expired_ends })
     }
 
     fn has_expired(&self, dead_letter: &DeadLetter) -> bool {
-        dead_letter.timestamp < self.cutoff || dead_letter.offset < self.undated_ends.get(dead_letter.partition)
+        dead_letter.timestamp < self.cutoff || dead_letter.offset < self.expired_ends.get(dead_letter.partition)
     }
 }
 
@@ -74,7 +75,7 @@ impl DeadLetterFile {
             undated_ends.raise(&examined.undated_ends);
 
             let Some(last) = examined.last else {
-                // `delete` is a write that waits for any running copy of the file, which removing old notes requires.
+                // The whole file is examined. `note_first_seen` also removes old notes, so it must run as a deletion.
                 let note = |database: &Database| note_first_seen(database, &undated_ends, now, limit.cutoff);
                 return self.file.delete(note).map_err(failed);
             };

@@ -1,6 +1,6 @@
-//! Starts erasures, completes them in the background, and reports on them (PROTOCOLS X). An erasure is a control log
-//! entry that removes the entities of some keys immediately. Afterwards their data must also be purged from the
-//! snapshots, the other stored objects and each node's data folder.
+//! Starts erasures, completes them in the background, and reports on them (`docs/internals/protocols.md`, section X).
+//! An erasure is a control log entry that removes the entities of some keys immediately. Afterwards their data must
+//! also be purged from the snapshots, the other stored objects and each node's data folder.
 //!
 //! - `request`: carries out a request, after the `checks` and a search for `unknown_keys`.
 //! - `proposal`: proposes and activates the control entry.
@@ -39,6 +39,7 @@ pub(crate) struct ErasureService {
     pub(crate) local: LocalData,
     /// The latest erasure that was seen complete; `None` before the first poll.
     complete: Mutex<Option<ControlIndex>>,
+    /// The cached status, while all erasures are complete.
     settled: Mutex<SettledErasures>,
     /// Allows one erasure request at a time, so that one does not resume the table loaders that another has paused.
     proposals: Semaphore,
@@ -48,15 +49,14 @@ pub(crate) struct ErasureService {
 
 impl ErasureService {
     pub(crate) fn new(services: Arc<NodeServices>, tables: Arc<NodeTables>, local: LocalData) -> Arc<Self> {
-        let [proposals, searches] = [1; 2].map(Semaphore::new);
         Arc::new(Self {
             services,
             tables,
             local,
             complete: Mutex::default(),
             settled: Mutex::default(),
-            proposals,
-            searches,
+            proposals: Semaphore::new(1),
+            searches: Semaphore::new(1),
         })
     }
 }

@@ -1,5 +1,6 @@
-//! Removes erased records from this node's data folder (PROTOCOLS X R6): from the eviction files, the dead-letter file,
-//! the embedded log and the snapshot cache. A marker file records the last erasure that was completed here.
+//! Removes erased records from this node's data folder (`docs/internals/protocols.md`, section X, rule R6): from the
+//! eviction files, the dead-letter file, the embedded log and the snapshot cache. A marker file records the last
+//! erasure that was completed here.
 //!
 //! An *erasure* deletes all data of some keys up to certain log offsets, and is identified by its index in the control
 //! log. A component has *passed* an erasure when it has processed all records before those offsets.
@@ -47,14 +48,8 @@ impl LocalData {
         let history = self.services.plans.wait_for(erasure).await;
         let stored_marker = std::fs::read_to_string(self.data.last_erasure()).unwrap_or_default();
         // Nothing is left to do if the marker names this erasure or a later one.
-        if history
-            .latest()
-            .plan
-            .erasures
-            .all()
-            .iter()
-            .any(|later| later.index >= erasure && marker(later) == stored_marker)
-        {
+        let known = history.latest().plan.erasures.all();
+        if known.iter().any(|other| other.index >= erasure && marker(other) == stored_marker) {
             return Ok(());
         }
 
@@ -71,6 +66,7 @@ impl LocalData {
     async fn clean_shards(&self, erasure: ControlIndex) -> Result<(), ClassifiedError> {
         for shard in self.services.router.handles() {
             let mut backoff = RetryPolicy::TRANSITION.backoff();
+            // The wait begins when the shard first answers that it is not ready.
             let mut deadline = None;
             while !shard.clean(erasure).await.map_err(ClassifiedError::unavailable)? {
                 let until = *deadline.get_or_insert_with(|| Instant::now() + SHARD_WAIT);
@@ -91,8 +87,10 @@ impl LocalData {
         // A write that began before the erasure was known may still add dead letters of the erased keys.
         self.dead_letters.await_write();
         let mut eraser = DeadLetterEraser::new(plan, &plans.history(), objects);
-        self.dead_letter_file
-            .rewrite(|dead_letter| check(is_cancelled).and_then(|()| Ok(eraser.filter(dead_letter)?)))?;
+        self.dead_letter_file.rewrite(|dead_letter| {
+            check(is_cancelled)?;
+            Ok(eraser.filter(dead_letter)?)
+        })?;
 
         if let Some(log) = log.local() {
             LogEraser::new(&self.services, plan, is_cancelled)?.rewrite(log)?;

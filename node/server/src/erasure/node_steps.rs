@@ -1,6 +1,6 @@
-//! The steps that every node takes for an erasure (PROTOCOLS X R6). The node waits until its replicas have *passed* the
-//! erasure (applied all records before its activation), takes new snapshots without the erased entities, and cleans its
-//! data folder. The node records its progress in the object store.
+//! The steps that every node takes for an erasure (`docs/internals/protocols.md`, section X, rule R6). The node waits
+//! until its replicas have *passed* the erasure (applied all records before its activation), takes new snapshots
+//! without the erased entities, and cleans its data folder. The node records its progress in the object store.
 
 use featuregrid_actors::erasure::{ErasureRetries, ErasureState};
 use featuregrid_actors::ports::ObjectKey;
@@ -36,7 +36,9 @@ pub(super) async fn run(
         }
 
         let began = clock::monotonic();
-        if let Some(index) = state.due_cleaning(progress).filter(|due| retries.allows(*due, began)) {
+        if let Some(index) = state.due_cleaning(progress)
+            && retries.allows(index, began)
+        {
             progress.problem = local.clean(index).await.err().map(|error| error.to_string());
             match &progress.problem {
                 None => progress.cleaned = index,
@@ -67,14 +69,22 @@ async fn passed(services: &NodeServices) -> Option<ControlIndex> {
         return None;
     }
 
-    // The offsets that every replica has reached. A node without replicas has passed all erasures.
-    let reached = progress.with_starts(offsets(&common(positions.values())));
-    Some(if positions.is_empty() { plan.erasures.last_index() } else { plan.erasures.last_passed(&reached) })
+    // A node without replicas has passed all erasures.
+    if positions.is_empty() {
+        return Some(plan.erasures.last_index());
+    }
+    let reached_by_all = progress.with_starts(offsets(&common(positions.values())));
+    Some(plan.erasures.last_passed(&reached_by_all))
 }
 
 /// Whether the snapshot of some owned range predates the erasure.
 fn lacks_snapshots(services: &NodeServices, erasure: ControlIndex) -> bool {
     let owned = services.ownership.owned().all();
-    owned.values().any(|manifest| manifest.precedes_erasure(erasure))
-        || services.plans.latest().erasures.last_passed(&durable(&owned, &services.progress)) < erasure
+    if owned.values().any(|manifest| manifest.precedes_erasure(erasure)) {
+        return true;
+    }
+
+    let plan = services.plans.latest();
+    let snapshot_offsets = durable(&owned, &services.progress);
+    plan.erasures.last_passed(&snapshot_offsets) < erasure
 }

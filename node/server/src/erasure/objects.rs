@@ -1,4 +1,4 @@
-//! Removes erased records from the objects in the store (PROTOCOLS X R5).
+//! Removes erased records from the objects in the store (`docs/internals/protocols.md`, section X, rule R5).
 //!
 //! The rewrite must wait until the event history and the sinks have processed all records before the erasure. Then a
 //! *pass* visits all objects in path order, and stores checkpoints from which it can resume. A pass is invalid if it
@@ -61,17 +61,20 @@ async fn check_history(services: &NodeServices, plan: &Plan, erasure: &Erasure) 
         get_stored(&*services.objects, &ObjectKey::HistoryCoverage).await?.unwrap_or_default();
     for (partition, end) in ends(services, erasure) {
         let id = partition.source();
+        let Some(source) = plan.source(id) else { continue };
         // Even with the history turned off, it is written for tables, derived sources and the sources that these read.
-        let Some(source) = plan.source(id).filter(|_| services.has_history || plan.derivations().needs_history(id))
-        else {
+        let has_history = services.has_history || plan.derivations().needs_history(id);
+        if !has_history {
             continue;
-        };
-        let written = if plan.derivations().is_removed_derived(id) {
+        }
+
+        let history_end = if plan.derivations().is_removed_derived(id) {
             chain_end(services, &source.name, partition).await.map_err(ClassifiedError::unavailable)?
         } else {
-            coverage.sources.get(&source.name).map(|written| written.end(partition.number()))
+            coverage.sources.get(&source.name).map(|covered| covered.end(partition.number()))
         };
-        if written < Some(end) {
+        let is_written = history_end.is_some_and(|history_end| history_end >= end);
+        if !is_written {
             let name = plan.sources.partition_name(partition);
             return Err(ClassifiedError::unavailable(format!("waiting for the event history of {name}")));
         }
@@ -99,16 +102,17 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
         stored.merge(get_stored(&*services.objects, &listed.key).await?.unwrap_or_default());
     }
 
+    // Sinks that are triggered by reads, or were added after the erasure, have no earlier records to deliver.
+    let has_earlier_records = |sink: &SinkPlan| sink.follows_log() && sink.since < erasure.index;
     // A sink matters if it may still send an erased key. A sink also matters if its source is stored as segments in the
     // object store, because it may still need the erased records there for other entities.
     let is_concerned = |sink: &SinkPlan| {
         plan.sources.has_segments(sink.source)
             || plan.erasure_rules().sink_keys(sink).any(|key| plan.erasures.join_keys().contains(key.name))
     };
-    // Sinks that are triggered by reads, or were added after the erasure, have no earlier records to deliver.
-    for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && sink.since < erasure.index && is_concerned(sink))
-    {
+    for sink in plan.sinks.iter().filter(|sink| has_earlier_records(sink) && is_concerned(sink)) {
         let positions = stored.0.remove(&(sink.name.clone(), sink.since)).unwrap_or_default();
+        // The offset up to which the sink has delivered a partition's records for one key range.
         let delivered = |range, partition| {
             let cursor = positions.get(range).and_then(|(_, position)| position.cursors.get(&partition));
             cursor.map_or(sink.start.offsets.get(partition), |cursor| cursor.next)
@@ -164,9 +168,9 @@ fn resume(services: &NodeServices, pass: &ObjectPass<'_>, erasure: ControlIndex)
     pass.rewrite(plan, &PassCheckpoints { done: &done.unwrap_or_default(), save: &save, on_erased: &on_erased })
 }
 
-/// Whether a fill has run at or after the control entry `since`. A fill copies looked-up values into new blocks, which
-/// a running pass has not listed. An earlier checkpoint stays valid, because the values of the records before it were
-/// already erased when they were copied.
+/// Whether a fill has run at or after the control entry `since`. A fill copies looked-up values into new objects, which
+/// a running pass has not listed and would miss. A checkpoint from before the fill stays valid, because the values of
+/// the records before that checkpoint were already erased when the fill copied them.
 fn has_fill(history: &ActivationHistory, since: ControlIndex) -> bool {
     let activations = history.iter().filter(|activation| activation.index >= since);
     activations.filter_map(|activation| activation.plan.backfill()).any(|backfill| !backfill.fills.is_empty())

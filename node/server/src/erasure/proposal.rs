@@ -1,4 +1,4 @@
-//! Proposes and activates the control entry of an erasure (PROTOCOLS X R1).
+//! Proposes and activates the control entry of an erasure (`docs/internals/protocols.md`, section X, rule R1).
 //!
 //! The entry removes all records of some keys before its activation offsets. So the proposer first waits until the
 //! cluster has read its logs to the end. It then *holds* (pauses) the loaders of the affected tables, so that they
@@ -27,6 +27,7 @@ use crate::cluster::ownership::ApplyError;
 use crate::services::NodeServices;
 
 enum AttemptError {
+    /// The attempt has certainly failed.
     NotErased(ClassifiedError),
     /// The entry may still be activated.
     Undecided(String),
@@ -62,10 +63,15 @@ pub(super) async fn has_broken_hold(services: &NodeServices, index: ControlIndex
     let Some(erasure) = history.plan(index).and_then(|plan| plan.erasures.all().last()) else { return Ok(false) };
     for (table, held) in &erasure.request.tables {
         let log = services.segment_logs.of(*table);
-        // Each segment records the last erasure that its loader knew. Check the first one after the hold.
-        if log.refresh().await?.end > held.log_end
-            && log.segment_with(held.log_end).await?.is_none_or(|next| next.head.cursor.ledger.last_erasure < index)
-        {
+        let has_appended = log.refresh().await?.end > held.log_end;
+        if !has_appended {
+            continue;
+        }
+
+        // Each segment records the last erasure that its loader knew.
+        let first_after_hold = log.segment_with(held.log_end).await?;
+        let knew_erasure = first_after_hold.is_some_and(|segment| segment.head.cursor.ledger.last_erasure >= index);
+        if !knew_erasure {
             return Ok(true);
         }
     }

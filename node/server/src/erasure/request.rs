@@ -1,5 +1,5 @@
-//! Carries out a request to erase keys (PROTOCOLS X R1). Preparing the request changes nothing, so a dry run ends after
-//! that step.
+//! Carries out a request to erase keys (`docs/internals/protocols.md`, section X, rule R1). Preparing the request
+//! changes nothing, so a dry run ends after that step.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! The steps that the coordinator (the owner of the first range) takes for erasures (PROTOCOLS X R3 and R5).
+//! The steps that the coordinator (the owner of the first range) takes for erasures (`docs/internals/protocols.md`,
+//! section X, rules R3 and R5).
 //!
 //! For each step, `ErasureProgress` stores the control index of the latest erasure that has completed it:
 //!
@@ -49,8 +50,8 @@ pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch:
         if collected < rebased
             && let Some(parts) = try_list(&*services.objects, ObjectPrefix::Parts).await
         {
-            // The lowest erasure that all remaining parts include. The store's self-test objects are named like parts,
-            // and are ignored.
+            // The latest erasure, up to `rebased`, that no remaining part predates. The store's self-test objects
+            // (*trials*) are named like parts, and are ignored.
             collected = passed_by_parts(parts.into_iter().map(|part| part.key).filter(|key| !is_trial(key)), rebased);
         }
 
@@ -103,18 +104,23 @@ struct ObjectSteps {
     /// that is down for days.
     flushes: ErasureRetries,
     rewritten: ControlIndex,
+    /// Why the last pass did not complete.
     failures: Vec<String>,
     /// The backoff for passes over the objects.
     passes: ErasureRetries,
 }
 
 impl ObjectSteps {
-    /// Returns the awaited erasure. When that one is archived, moves on to `durable`.
+    /// Returns the awaited erasure. When that one is archived, moves on to `durable`, the result of `last_durable`.
     fn next_to_archive(&mut self, durable: Option<Arc<Erasure>>) -> Option<Arc<Erasure>> {
-        self.awaited = self.awaited.take().into_iter().chain(durable).find(|erasure| erasure.index > self.archived);
+        let is_pending = |erasure: &Arc<Erasure>| erasure.index > self.archived;
+        if !self.awaited.as_ref().is_some_and(is_pending) {
+            self.awaited = durable.filter(is_pending);
+        }
         self.awaited.clone()
     }
 
+    /// Advances `archived` if nothing blocks the awaited erasure. Otherwise requests a flush of the event history.
     async fn follow_archives(&mut self, services: &NodeServices) {
         self.obstacle = None;
         let Some(erasure) = self.next_to_archive(last_durable(services)) else { return };
@@ -164,6 +170,7 @@ impl ObjectSteps {
         }
     }
 
+    /// Merges this node's progress into the stored record. Replaces the stored problems, except for the checkpoint.
     fn write_to(&self, stored: &mut ErasureProgress) {
         stored.archived = stored.archived.max(self.archived);
         stored.rewritten = stored.rewritten.max(self.rewritten);
@@ -201,10 +208,12 @@ fn last_durable(services: &NodeServices) -> Option<Arc<Erasure>> {
 async fn passed_by_manifests(services: &NodeServices, limit: ControlIndex) -> Option<ControlIndex> {
     let keys = Vec::from_iter(RangeId::split_evenly(services.router.ranges()).into_iter().map(ObjectKey::Manifest));
     let stored = get_all(&*services.objects, keys.clone()).await.ok()?;
-    keys.iter().try_fold(limit, |least, key| {
+    let mut passed = limit;
+    for key in &keys {
         let manifest: Manifest = codec::decode(stored.get(key)?).ok()?;
-        Some(passed_by_parts(manifest.parts.iter().map(|part| ObjectKey::of_part(&manifest, part)), least))
-    })
+        passed = passed_by_parts(manifest.parts.iter().map(|part| ObjectKey::of_part(&manifest, part)), passed);
+    }
+    Some(passed)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Counts the keys of a request that have no entity, because erasing a misspelled key looks like a success.
+//! Counts the keys of an erasure request that have no entity, because erasing a misspelled key looks like a success.
+//! Each key consists of a join key and a value, such as `user_id` and `42`.
 
 use std::time::{Duration, Instant};
 
@@ -28,11 +29,12 @@ pub(super) async fn warnings(
     let deadline = now + TIMEOUT.min(deadline.saturating_duration_since(now) / 4);
 
     let mut warnings = Vec::new();
-    for keys in keys.chunk_by(|one, next| one.join_key == next.join_key) {
-        if let Ok(Some(unknown @ 1..)) =
-            timeout_at(deadline.into(), count_unknown(services, plan, keys, deadline)).await
+    for group in keys.chunk_by(|one, next| one.join_key == next.join_key) {
+        let counted = timeout_at(deadline.into(), count_unknown(services, plan, group, deadline)).await;
+        if let Ok(Some(unknown)) = counted
+            && unknown > 0
         {
-            let name = &keys[0].join_key;
+            let name = &group[0].join_key;
             let advice = "check the spelling; a computed key takes its computed value";
             warnings.push(format!("no entity was found for {unknown} of the values of `{name}`; {advice}"));
         }
@@ -43,13 +45,15 @@ pub(super) async fn warnings(
 /// Counts the values of one join key for which no view has an entity. Returns `None` if no view has only that join key,
 /// or if a read fails.
 async fn count_unknown(services: &NodeServices, plan: &Plan, keys: &[ErasureKey], deadline: Instant) -> Option<usize> {
-    let fits = |view: &usize| matches!(&plan.views[*view].keys[..], [(name, _)] if *name == keys[0].join_key);
-    let views = Vec::from_iter((0..plan.views.len()).filter(fits));
+    let has_only_this_key =
+        |view: &usize| matches!(&plan.views[*view].keys[..], [(name, _)] if *name == keys[0].join_key);
+    let views = Vec::from_iter((0..plan.views.len()).filter(has_only_this_key));
     if views.is_empty() {
         return None;
     }
 
     let ends = services.all_log_ends().await.ok()?;
+    // A value above the length limit cannot have an entity, so it counts as unknown without a read.
     let mut unknown = Vec::from_iter(keys.iter().filter(|key| key.value.len() <= KEY_PART_BYTES_MAX).map(entity));
     let too_long = keys.len() - unknown.len();
 

@@ -33,7 +33,7 @@ const NOT_CHANGED: [&str; 5] = [
 ];
 
 impl ErasureService {
-    /// Checks the keys, and searches for them (PROTOCOLS X R7).
+    /// Checks the keys, and searches for them (`docs/internals/protocols.md`, section X, rule R7).
     pub(crate) async fn verify(&self, keys: &[ErasureKey]) -> Result<v1::VerifyErasureResponse, ClassifiedError> {
         require_level(&self.services)?;
         let checked = CheckedKeys::to_search(&self.services.plans.latest(), keys).map_err(ClassifiedError::invalid)?;
@@ -42,11 +42,13 @@ impl ErasureService {
 
     async fn search_everywhere(&self, CheckedKeys { keys, mut warnings }: CheckedKeys) -> v1::VerifyErasureResponse {
         let _permit = self.searches.acquire().await;
-        let nodes = join_all(self.services.live_members().into_iter().map(|member| self.search_node(member, &keys)));
-        let (mut all, nodes, absent) =
-            tokio::join!(objects::search(&self.services, &keys), nodes, records::absent_members(&self.services));
+        let node_searches =
+            join_all(self.services.live_members().into_iter().map(|member| self.search_node(member, &keys)));
+        let store_search = objects::search(&self.services, &keys);
+        let (mut all, node_findings, absent) =
+            tokio::join!(store_search, node_searches, records::absent_members(&self.services));
 
-        for findings in nodes {
+        for findings in node_findings {
             all.merge(findings);
         }
         all.merge(self.search_control_log(&keys));

@@ -29,19 +29,22 @@ impl<'a> LogEraser<'a> {
 
         // If several tables read one topic, the embedded log stores its records under only one of their sources, the
         // *holder*. Group the tables by holder. All sources of an embedded log have the same topic id.
-        let mut tables: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
-        let mut topic = TopicId::default();
+        let mut tables_by_holder: BTreeMap<SourceId, Vec<SourceId>> = BTreeMap::new();
+        let mut topic_id = TopicId::default();
         for id in plan.sources.ids() {
-            tables.entry(id).or_default();
+            tables_by_holder.entry(id).or_default();
             if plan.sources.has_table_log(id) {
                 let (log, holder) = services.table_sources.producer(&plan, id)?;
-                topic = log.topic(PartitionId::of_table(holder));
-                tables.entry(holder).or_default().push(id);
+                topic_id = log.topic(PartitionId::of_table(holder));
+                tables_by_holder.entry(holder).or_default().push(id);
             }
         }
 
         Ok(Self {
-            topics: tables.iter().map(|(id, tables)| (*id, TopicEraser::new(&plan, topic, tables))).collect(),
+            topics: tables_by_holder
+                .iter()
+                .map(|(holder, tables)| (*holder, TopicEraser::new(&plan, topic_id, tables)))
+                .collect(),
             schemas: OfflineSchemas::new(Some(Arc::clone(&services.objects)), None),
             is_cancelled,
         })
@@ -55,19 +58,19 @@ impl<'a> LogEraser<'a> {
         record: &RawRecord<'_>,
     ) -> anyhow::Result<Option<&mut TopicEraser>> {
         check(self.is_cancelled)?;
-        let Some(topic) = self.topics.get_mut(&partition.source()) else { return Ok(None) };
-        topic.prepare(partition, record, |needed| self.schemas.get(needed))?;
-        Ok(Some(topic))
+        let Some(eraser) = self.topics.get_mut(&partition.source()) else { return Ok(None) };
+        eraser.prepare(partition, record, |needed| self.schemas.get(needed))?;
+        Ok(Some(eraser))
     }
 
     /// Rewrites the log. For a source with a row key, read-only passes (*surveys*) first find the affected rows.
     pub(super) fn rewrite(mut self, log: &dyn LocalLog) -> Result<(), ClassifiedError> {
         let surveys =
-            self.topics.iter().flat_map(|(source, topic)| topic.surveys().iter().map(|survey| (*source, *survey)));
+            self.topics.iter().flat_map(|(source, eraser)| eraser.surveys().iter().map(|survey| (*source, *survey)));
         for (source, survey) in Vec::from_iter(surveys) {
             let surveyed = log.for_each(source, &mut |partition, record| {
-                if let Some(topic) = self.prepare(partition, record)? {
-                    topic.survey(survey, partition, record);
+                if let Some(eraser) = self.prepare(partition, record)? {
+                    eraser.survey(survey, partition, record);
                 }
                 Ok(())
             });
@@ -75,7 +78,7 @@ impl<'a> LogEraser<'a> {
         }
 
         Ok(log.rewrite(&mut |partition, record| {
-            Ok(self.prepare(partition, record)?.and_then(|topic| topic.remains(partition, record)))
+            Ok(self.prepare(partition, record)?.and_then(|eraser| eraser.remains(partition, record)))
         })?)
     }
 }

@@ -171,12 +171,12 @@ impl<'a> LocalSearch<'a> {
     fn cache(&mut self) -> anyhow::Result<()> {
         let services = &self.local.services;
         // Each cached snapshot file is read under the definitions that it was written with, identified by `head.index`.
-        let mut owners = BTreeMap::new();
+        let mut owners_by_plan = BTreeMap::new();
         for part in services.objects.snapshot_cache().into_iter().flat_map(|cache| cache.parts()) {
             let RangeSnapshot { head, pages } = RangeSnapshot::decode(&part)?;
             let history = services.plans.history();
             let plan = history.plan(head.index).context("it has a part of another cluster; delete parts.redb")?;
-            let owners = owners.entry(head.index).or_insert_with(|| PageOwners::new(plan, self.keys));
+            let owners = owners_by_plan.entry(head.index).or_insert_with(|| PageOwners::new(plan, self.keys));
             self.count_pages(CACHE, owners, head.range, pages.iter())?;
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! Runs derived sources (PROTOCOLS L). The decision logic is in `featuregrid_actors::derived`.
+//! Runs derived sources (`docs/internals/protocols.md`, section L). The decision logic is in
+//! `featuregrid_actors::derived`.
 //!
 //! A derived source consists of the events of another source, its *parent*, enriched with fields that are looked up in
 //! tables or views. Each lookup is made once and written to a *derived log* in the object store, so that all replicas
@@ -42,7 +43,7 @@ use crate::routing::LoaderStatus;
 use crate::services::NodeServices;
 use crate::tables::NodeTables;
 
-/// Bounds the time in which a partition has no loader after a move or a change.
+/// Limits how long a partition has no loader after its ownership or the definitions have changed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node's share of the work on derived sources.
@@ -74,11 +75,12 @@ impl DerivedSources {
         let mut loaders: BTreeMap<SourceId, ThreadHandle> = BTreeMap::new();
         loop {
             let plan = plans.latest();
-            // Stop the loader of a source that neither the definitions in force nor a running backfill declares. With
-            // an expected end of 0, its logs are never behind.
+            // Stop the loader of a source that neither the definitions in force nor a running backfill declares.
+            // Dropping the handle stops the thread.
             let obsolete = loaders.extract_if(.., |source, _| plan.derivations().declaring(*source).next().is_none());
             for (removed, _) in obsolete {
                 for log in self.logs(removed) {
+                    // The log is then never behind, so it stops polling.
                     log.expected_end.store(0, Ordering::Relaxed);
                 }
             }
@@ -86,9 +88,8 @@ impl DerivedSources {
             for source in plan.derivations().loaded_derived() {
                 segment_logs.set_pause(source, every(&plan, source));
                 for log in self.logs(source) {
-                    // The root partition is the parent's partition with the same number.
-                    log.expected_end
-                        .store(progress.log_end(plan.sources.root_partition(log.partition)), Ordering::Relaxed);
+                    let parent_partition = plan.sources.root_partition(log.partition);
+                    log.expected_end.store(progress.log_end(parent_partition), Ordering::Relaxed);
                 }
 
                 let Entry::Vacant(absent) = loaders.entry(source) else { continue };
@@ -103,12 +104,13 @@ impl DerivedSources {
     }
 
     /// Whether this node may write the log of a partition now: it must hold a lease, and own the range to which the
-    /// source name and partition number hash (PROTOCOLS L R2).
+    /// source name and partition number hash (`docs/internals/protocols.md`, section L, rule R2).
     fn may_load(&self, source: &str, partition: PartitionId) -> bool {
         let replicas = self.services.router.replicas();
-        let view = replicas.view();
-        let range = view.range_of(KeyHash::of(format!("{source}/{}", partition.number()).as_bytes()));
-        view.rights.epoch_if_leased(range).is_some() && replicas.is_leased()
+        let ownership = replicas.view();
+        let range = ownership.range_of(KeyHash::of(format!("{source}/{}", partition.number()).as_bytes()));
+        let owns_range = ownership.rights.epoch_if_leased(range).is_some();
+        owns_range && replicas.is_leased()
     }
 
     fn logs(&self, source: SourceId) -> Vec<Arc<SegmentLog>> {
@@ -150,6 +152,7 @@ impl DerivedSources {
     ) -> Option<RowBatch> {
         let NodeServices { visible, segment_logs, schemas, .. } = &*self.services;
         let log = segment_logs.of_derived(partition);
+        // Returns `None` if the rows are not available yet, or a request has failed.
         let attempt = async || {
             if log.end() <= offset {
                 // Ask the store only if this node has already applied the record.
@@ -162,13 +165,14 @@ impl DerivedSources {
             let segment = log.segment_with(offset).await.ok()??;
             // The segment may have no record at this offset, in which case there are no rows.
             let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-            if let Some((place, record)) =
-                segment.records_from(offset).next().filter(|(place, _)| place.offset == offset)
+            if let Some((place, stored)) = segment.records_from(offset).next()
+                && place.offset == offset
             {
-                let record = RawRecord::at(place, record);
+                let record = RawRecord::at(place, stored);
                 decoder.schemas().load(&record, |needed| schemas.get(needed)).ok()?;
                 decoder.record(&record);
             }
+            // `cut` returns the rows decoded so far.
             Some(decoder.cut().map(|chunk| chunk.rows).unwrap_or_default())
         };
 

@@ -41,8 +41,9 @@ impl ScanBounds {
         &self.plan.sources[self.source]
     }
 
-    /// The event time before which the log need not be read. Earlier events are too old or were replaced by an import,
-    /// and their ids have expired, so they do not affect deduplication either.
+    /// The event time before which the log need not be read. Events before `log_needed_from` are too old, or were
+    /// replaced by an import. Reading begins `id_retention` earlier, because an event from that time can make a needed
+    /// event a duplicate.
     fn skip_before(&self) -> Timestamp {
         let source = self.source();
         source.log_needed_from(self.from) - source.id_retention()

@@ -72,6 +72,7 @@ type PlanSeries = Vec<Vec<HealthSeries>>;
 pub struct HealthMonitor {
     pub sampler: ReadSampler,
     pub(crate) settings: HealthSettings,
+    /// Identifies this node and this run of its process.
     me: Incarnation,
     plans: Arc<PlanRegistry>,
     objects: Arc<dyn ObjectStore>,
@@ -81,6 +82,7 @@ pub struct HealthMonitor {
     own: Mutex<BTreeMap<HealthHour, (HourProfiles, bool)>>,
     /// The last hour whose profiles were too large to store.
     oversized_hour: AtomicU32,
+    /// The profiles that were last read from the object store.
     stored: Mutex<Arc<StoredProfiles>>,
     exchange: tokio::sync::Mutex<StoreExchange>,
     timeline: tokio::sync::Mutex<report::PastHours>,
@@ -117,7 +119,9 @@ impl HealthMonitor {
     /// The series of the definitions with this version number, or `None` if that version was never in force.
     fn series(&self, index: ControlIndex) -> Option<Arc<PlanSeries>> {
         let mut cached = self.series.lock();
-        if let Some((_, series)) = cached.as_ref().filter(|(known, _)| *known == index) {
+        if let Some((cached_index, series)) = cached.as_ref()
+            && *cached_index == index
+        {
             return Some(Arc::clone(series));
         }
 
@@ -125,13 +129,13 @@ impl HealthMonitor {
         let written = WrittenDefinitions::parse(&self.plans.text(index));
         let views = plan.reads().readable_views().map(|view| {
             let scope = written.scope(view.name());
-            let series = |feature: &str| HealthSeries {
+            let series_of = |feature: &str| HealthSeries {
                 view: view.name().to_owned(),
                 feature: feature.to_owned(),
                 definition: xxh3_64(format!("{scope}; {}", written.result(view.name(), feature)).as_bytes()),
             };
             // The staleness series has an empty feature name.
-            view.results().chain([""]).map(series).collect()
+            view.results().chain([""]).map(series_of).collect()
         });
 
         let series: Arc<PlanSeries> = Arc::new(views.collect());

@@ -35,6 +35,7 @@ pub use self::writer::{HistoryContext, HistorySettings, HistoryStats, HistoryWri
 /// A failure to read or write a history file. Existing files are unchanged.
 #[derive(Debug, Error)]
 pub enum EventHistoryError {
+    /// A schema that a record refers to cannot be loaded.
     #[error("{0}")]
     Schema(String),
     #[error("{0} does not belong to a source of the active definitions")]
@@ -70,7 +71,7 @@ pub enum EventHistoryError {
     /// An object is truncated or is not a history file.
     #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
     Damaged(String, String, String),
-    /// The bookmark cannot be encoded.
+    /// The bookmark, which points at the end of a partition's files, cannot be encoded.
     #[error(transparent)]
     Bookmark(CodecError),
     /// The start of a partition cannot be recorded.

@@ -48,19 +48,21 @@ impl JanitorTask {
             tokio::time::sleep(pause).await;
             pause = interval.min(2 * pause);
 
+            let on_deleted = |objects: usize| _ = meters.deleted.inc_by(objects as u64);
             loop {
-                match self.sweep(kind, &|objects| _ = meters.deleted.inc_by(objects as u64)).await {
-                    Ok(()) => meters.completed.inc(),
+                match self.sweep(kind, &on_deleted).await {
+                    Ok(()) => {
+                        meters.completed.inc();
+                        break;
+                    }
                     Err(SweepError::Failed(error)) => {
                         tracing::warn!(kind = kind.name(), %error, "cannot delete old objects; trying again later");
-                        meters.failed.inc()
+                        meters.failed.inc();
+                        break;
                     }
-                    Err(SweepError::Superseded) => {
-                        clock::next_tick(CHECK_INTERVAL).await;
-                        continue;
-                    }
-                };
-                break;
+                    // The sweep is still due, so try again soon.
+                    Err(SweepError::Superseded) => clock::next_tick(CHECK_INTERVAL).await,
+                }
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Reads joined views, whose features are computed from several views at read time (PROTOCOLS J).
+//! Reads joined views, whose features are computed from several views at read time (`docs/internals/protocols.md`,
+//! section J).
 //!
 //! A read has up to two rounds. The first reads the *direct* views, whose keys are in the request. The second reads the
 //! joins that have a `key` expression, which may use the results of the first. The features of the joined views are
@@ -40,6 +41,7 @@ pub(crate) struct ReadConditions<'a> {
     pub(crate) plan: &'a Plan,
     /// The evaluation time of each row.
     pub(crate) times: &'a [AsOf],
+    /// The log offsets that every answer must include.
     pub(crate) at_least: &'a OffsetVector,
     pub(crate) max_staleness: Option<Span>,
     pub(crate) deadline: Instant,
@@ -139,7 +141,8 @@ impl ReadConditions<'_> {
         let tally = &EvaluationTally::default();
         for ((_, evaluator), sent) in joined_read.joined.iter().zip(sent) {
             for (at, join) in evaluator.view.keyed_joins().filter(|(_, join)| join.view == view) {
-                let key = |row| self.with_row(row, sent, answers, tally, |row| evaluator.key(at, row).map(Arc::from));
+                let key =
+                    |row| self.with_row(row, sent, answers, tally, |inputs| evaluator.key(at, inputs).map(Arc::from));
                 joins.push(JoinKeys { read: join.read, keys: (0..answers.rows).map(key).collect() });
             }
         }
@@ -147,7 +150,7 @@ impl ReadConditions<'_> {
     }
 
     /// Reads one view for its keyed joins, and returns a table for each join. A key that a row has already read is not
-    /// read again (trace J1).
+    /// read again (`docs/internals/protocols.md`, trace J1).
     async fn read_keyed(
         &self,
         selection: &ResultSelection,
@@ -160,10 +163,11 @@ impl ReadConditions<'_> {
             (answers.groups[group].keys[row] == *key).then(|| answers.direct[group].at(row, column))
         };
 
-        // Map each (row, key) that the first round has not read to its index in the second read.
+        // Collect each distinct (row, key) that the first round has not read. Then number them in sorted order, which
+        // is their order in the second read.
         let keys = joins.iter().flat_map(|join| join.keys.iter().enumerate());
-        let missing = keys
-            .filter_map(|(row, key)| Some((row, key.clone().filter(|key| first_round_answer(row, key).is_none())?)));
+        let non_null = keys.filter_map(|(row, key)| Some((row, key.clone()?)));
+        let missing = non_null.filter(|(row, key)| first_round_answer(*row, key).is_none());
         let mut entities: BTreeMap<(usize, Arc<[u8]>), usize> = missing.map(|entity| (entity, 0)).collect();
         for (index, slot) in entities.values_mut().enumerate() {
             *slot = index;
@@ -172,20 +176,20 @@ impl ReadConditions<'_> {
         let second_round =
             self.route(std::slice::from_ref(selection), &[sent.rows(&rows)], entities.keys().cloned()).await?;
 
-        let table = |JoinKeys { read: view, keys }: JoinKeys| {
+        let table_of = |join: JoinKeys| {
             let mut table = AnswerTable::default();
-            for (row, key) in keys.into_iter().enumerate() {
+            for (row, key) in join.keys.into_iter().enumerate() {
+                let Some(key) = key else {
+                    table.push(self.nothing_read(row, answers), &Arc::default());
+                    continue;
+                };
                 // The second round reads a single view, so its answers are in column 0.
-                match key.map(|key| {
-                    first_round_answer(row, &key).unwrap_or_else(|| second_round.at(entities[&(row, key)], 0))
-                }) {
-                    Some(answer) => table.push_answer(answer),
-                    None => table.push(self.nothing_read(row, answers), &Arc::default()),
-                }
+                let answer = first_round_answer(row, &key).unwrap_or_else(|| second_round.at(entities[&(row, key)], 0));
+                table.push_answer(answer);
             }
-            (ResultSelection { view, ..selection.clone() }, table)
+            (ResultSelection { view: join.read, ..selection.clone() }, table)
         };
-        Ok(joins.into_iter().map(table).collect())
+        Ok(joins.into_iter().map(table_of).collect())
     }
 
     /// Computes the features of one joined view for all rows, and charges their memory to the request.
@@ -208,7 +212,7 @@ impl ReadConditions<'_> {
             let has_null_key = direct.any(|(group, _)| answers.groups[group].keys[row].is_empty());
             let results = match has_null_key {
                 true => vec![FeatureReading::NOT_FOUND; evaluator.view.derived.len()],
-                false => self.with_row(row, sent, answers, tally, |row| evaluator.results(row)),
+                false => self.with_row(row, sent, answers, tally, |inputs| evaluator.results(inputs)),
             };
             if tally.is_exhausted() {
                 return Err(ReadError::TooManySteps);

@@ -16,6 +16,7 @@ pub fn cores() -> usize {
 /// as a bound, because a small container without a CPU limit sees all cores of its machine.
 #[must_use]
 pub fn affordable(wanted: usize) -> usize {
+    // The memory limit divided by `WORKER_BYTES`, but at most `wanted`.
     memory::share(WORKER_BYTES, wanted)
 }
 
@@ -25,7 +26,7 @@ pub fn memory_budget(configured: Option<usize>) -> usize {
     configured.unwrap_or_else(|| memory::limit() / 2)
 }
 
-/// The bound for snapshots that wait for their upload.
+/// The bound for snapshots that wait for their upload: 1/16 of the memory limit, up to `PENDING_UPLOAD_BYTES_MAX`.
 #[must_use]
 pub fn pending_upload_bytes_max() -> usize {
     memory::share(16, PENDING_UPLOAD_BYTES_MAX)

@@ -258,8 +258,8 @@ impl Node {
     }
 
     /// Like [`NodeServices::reaches`], but returns the reason for a failure as an error.
-    pub async fn catch_up(&self, v: &OffsetVector, deadline: Instant) -> Result<(), CatchUpError> {
-        if self.reaches(v, deadline).await {
+    pub async fn catch_up(&self, goal: &OffsetVector, deadline: Instant) -> Result<(), CatchUpError> {
+        if self.reaches(goal, deadline).await {
             return Ok(());
         }
         Err(CatchUpError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
@@ -356,8 +356,8 @@ impl Node {
             tracing::warn!("the lease was not released");
         }
 
-        // The dead-letter file must be closed on return, so that the next start can open it. Holding the last reference
-        // guarantees that, whereas another thread might still be closing the file when the count reaches zero.
+        // The dead-letter file must be closed on return, so that the next start can open it. This function therefore
+        // waits until it holds the last reference, and closes the file itself by dropping that reference.
         let file = Arc::clone(&self.dead_letter_file);
         // The history writer uses the object store, so it must end before the runtime does.
         let history_writer = self.history_writer.take().or(self.table_history.take()).map(HistoryWriter::stop);

@@ -16,10 +16,11 @@ pub fn schema() -> Value {
             property = json!({ "anyOf": [property, { "type": "null" }] });
         }
         property["description"] = json!(setting.meaning);
-        let section = sections.entry(section).or_insert_with(|| object(Map::new()));
-        section["properties"][key] = property;
+        let section_schema = sections.entry(section).or_insert_with(|| object(Map::new()));
+        section_schema["properties"][key] = property;
     }
 
+    // The user chooses the names of connections, and each connection has the same keys.
     let keys = CONNECTION_KEYS.into_iter().map(|(key, kind, _)| (key.to_owned(), kind_schema(kind)));
     sections
         .insert("connections".to_owned(), json!({ "type": "object", "additionalProperties": object(keys.collect()) }));
@@ -61,6 +62,7 @@ fn kind_schema(kind: SettingKind) -> Value {
             json!({ "enum": allowed })
         }
         SettingKind::SomeOf(words) => {
+            // A comma-separated list of the words, such as `read, define`.
             json!({ "type": "string", "pattern": format!("^(({})(, ?|$))+$", words.join("|")) })
         }
         SettingKind::Number => json!({ "type": "number", "exclusiveMinimum": 0 }),

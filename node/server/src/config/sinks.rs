@@ -38,10 +38,11 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| SCHEMES.contains(scheme)) else {
         return Err(refused("url", &format!("write a URL that begins with one of {}://", SCHEMES.join("://, "))));
     };
-    if scheme.starts_with("http") && rest.split('/').next().is_some_and(|host| host.contains('@')) {
+    let is_http = scheme.starts_with("http");
+    if is_http && rest.split('/').next().is_some_and(|host| host.contains('@')) {
         return Err(refused("url", "remove the credentials from the URL, and set `user` and `password`"));
     }
-    if let Some(key) = ["proxy", "headers"].into_iter().find(|key| text(key).is_some() && !scheme.starts_with("http")) {
+    if !is_http && let Some(key) = ["proxy", "headers"].into_iter().find(|key| text(key).is_some()) {
         return Err(refused(key, "this is only for a URL with http:// or https://; remove it"));
     }
 
@@ -50,7 +51,7 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     let secret = |key| {
         text(key).as_deref().map(ReloadedValue::line).transpose().map_err(|why| refused(key, &format!("{why:#}")))
     };
-    let headers = text("headers").map(|setting| ReloadedValue::secret(&setting, parse_headers)).transpose();
+    let headers = text("headers").map(|lines| ReloadedValue::secret(&lines, parse_headers)).transpose();
     Ok(ConnectionSettings {
         user: text("user"),
         password: secret("password")?,
@@ -77,8 +78,8 @@ fn parse_headers(lines: &str) -> anyhow::Result<ConnectionHeaders> {
         anyhow::Ok((name.trim().parse::<HeaderName>().context("it is too long")?, value))
     };
 
-    let lines = (1..).zip(lines.lines()).filter(|(_, line)| !line.trim().is_empty());
-    lines.map(|(number, line)| header(line).with_context(|| format!("line {number}"))).collect()
+    let numbered = (1..).zip(lines.lines()).filter(|(_, line)| !line.trim().is_empty());
+    numbered.map(|(number, line)| header(line).with_context(|| format!("line {number}"))).collect()
 }
 
 #[cfg(test)]

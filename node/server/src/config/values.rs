@@ -27,6 +27,7 @@ pub enum SettingKind {
     PowerOfTwo(u32),
     /// An integer within the given inclusive bounds.
     Count(u32, u32),
+    /// A number of bytes, such as `4096` or `64MiB`.
     Size,
     /// `half`, or a size.
     Budget,
@@ -40,7 +41,8 @@ pub enum SettingKind {
     Switch,
     /// One of these words.
     OneOf(&'static [&'static str]),
-    /// The first of these words, or some of the others, separated by commas.
+    /// Either the first word alone, or a comma-separated list of the other words. For example, `["auto", "read",
+    /// "define"]` accepts `auto` and `read,define`.
     SomeOf(&'static [&'static str]),
     /// A finite number above 0.
     Number,

@@ -1,5 +1,6 @@
-//! Runs the fills of a backfill (PROTOCOLS L R12). A *fill* computes the lookups of a derived source's past events from
-//! the event history, and stores the values with an index. The backfill's readers wait for that index.
+//! Runs the fills of a backfill (`docs/internals/protocols.md`, section L, rule R12). A *fill* computes the lookups of
+//! a derived source's past events from the event history, and stores the values with an index. The backfill's readers
+//! wait for that index.
 //!
 //! Only the coordinator, the owner of the first range, starts a fill. The fill first waits until the history contains
 //! everything that the lookups depend on.
@@ -62,6 +63,7 @@ struct RunningFill<'a> {
     services: &'a NodeServices,
     served: &'a Arc<Plan>,
     backfill: &'a Arc<BackfillPlan>,
+    /// The derived source that is filled.
     source: SourceId,
     name: &'a str,
     /// When this node began the fills. All events before the backfill's control entry had arrived by then.
@@ -90,13 +92,8 @@ impl DerivedSources {
     /// Fills the sources one after the other. An error that is not retried fails the backfill.
     async fn fill_all(&self, served: &Arc<Plan>, backfill: &Arc<BackfillPlan>) {
         let began = clock::monotonic();
-        for source in backfill
-            .target
-            .derivations()
-            .derived_sources()
-            .into_iter()
-            .filter(|source| backfill.fills.contains_key(source))
-        {
+        let derived_sources = backfill.target.derivations().derived_sources();
+        for source in derived_sources.into_iter().filter(|source| backfill.fills.contains_key(source)) {
             let name = &backfill.target.sources[source].name;
             let fill = RunningFill { node: self, services: &self.services, served, backfill, source, name, began };
             while let Err(error) = fill.run().await {
@@ -107,6 +104,8 @@ impl DerivedSources {
                 }
 
                 tracing::error!(source = name, %error, "the fill has failed; the definitions stay as they are");
+                // Repeat until the entry that ends the backfill is activated, at which point `run_fills` drops this
+                // future.
                 loop {
                     self.backfills.fail(backfill, format!("the lookups of `{name}`: {error}").into()).await;
                 }
@@ -174,22 +173,28 @@ impl RunningFill<'_> {
 
     /// The offsets up to which the history of a looked-up view is needed. An error describes what is not ready yet.
     async fn ends_of(&self, view: &ViewPlan) -> Result<OffsetVector, ClassifiedError> {
-        // `stages` holds for a table that the backfill reloads. Any other view is needed up to the current end of its
-        // source, and up to the ends that the backfill has recorded for a new source.
-        if !self.backfill.stages(view) {
-            let mut ends = self.backfill.request.ends.clone();
-            ends.0.retain(|partition, _| partition.source() == view.source);
-            let loads_files = false;
-            ends.raise(&self.node.ends_after(clock::monotonic(), &self.backfill.target, view, loads_files).await?);
-            let is_loaded = !self.served.sources.has_table_log(view.source)
-                || self.services.progress.first_loads.read().contains_key(&view.source);
-            if !is_loaded {
-                return Err(ClassifiedError::unavailable(format!("the first load of `{}`", view.name)));
-            }
-            return Ok(ends);
-        }
+        let is_reloaded_by_backfill = self.backfill.stages(view);
+        if is_reloaded_by_backfill { self.end_of_reload(view) } else { self.current_ends(view).await }
+    }
 
-        // The backfill itself loads this table, so the fill needs the end of that load.
+    /// The current end offsets of the view's source, or the ends that the backfill has recorded for it if those are
+    /// higher.
+    async fn current_ends(&self, view: &ViewPlan) -> Result<OffsetVector, ClassifiedError> {
+        let mut ends = self.backfill.request.ends.clone();
+        ends.0.retain(|partition, _| partition.source() == view.source);
+        let loads_files = false;
+        ends.raise(&self.node.ends_after(clock::monotonic(), &self.backfill.target, view, loads_files).await?);
+
+        let awaits_first_load = self.served.sources.has_table_log(view.source)
+            && !self.services.progress.first_loads.read().contains_key(&view.source);
+        if awaits_first_load {
+            return Err(ClassifiedError::unavailable(format!("the first load of `{}`", view.name)));
+        }
+        Ok(ends)
+    }
+
+    /// The offset in a table's log at which the backfill's own load of that table (its *stage*) ends.
+    fn end_of_reload(&self, view: &ViewPlan) -> Result<OffsetVector, ClassifiedError> {
         let log = self.services.segment_logs.of(view.source);
         let table = self.backfill.target.table_of(view.source);
         let end = match table.and_then(|table_view| TableStaging::of(self.served, &table_view.name)) {
@@ -259,8 +264,9 @@ impl RunningFill<'_> {
             let job =
                 FillJob { history: &history, backfill: &backfill, source, reader, registry, memory, threads: cores() };
             let index = job.run(&job_progress).map_err(PastError::of)?;
-            // An addition only adds imported rows to the served views, so it cannot change the values of events that
-            // they already contain. `corrected` counts such events.
+            // An *addition* is a backfill that only adds imported rows to the served views. An addition cannot update
+            // the events that those views already contain, so it fails if the fill has `corrected` any of their
+            // lookups.
             if backfill.is_addition() && index.corrected > 0 {
                 return Err(ClassifiedError::refused(
                     "events have arrived whose lookups see the new rows; repeat the import",

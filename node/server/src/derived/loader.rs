@@ -123,11 +123,7 @@ impl LoaderThread<'_> {
         let began = Instant::now();
         self.follow_cluster()?;
 
-        // There is no work if the parent has no new records, and the stored log has all that the loader has read.
-        let is_unwritten = |partition: &PartitionId| {
-            Some(self.services.segment_logs.of_derived(*partition).end()) < self.loader.next_offset(*partition)
-        };
-        if !self.parent.is_ahead(&self.loader, &self.partitions) && !self.partitions.iter().any(is_unwritten) {
+        if !self.parent.is_ahead(&self.loader, &self.partitions) && !self.has_unwritten_records() {
             if self.partitions.is_empty() {
                 self.must_reload_files = true;
                 return Ok(CHECK_INTERVAL);
@@ -145,17 +141,30 @@ impl LoaderThread<'_> {
         }
         self.round = None;
 
-        let every = every(self.loader.plan(), self.source);
+        let segment_interval = every(self.loader.plan(), self.source);
         let is_full = self.loader.bytes() >= SEGMENT_BYTES.min(self.node.buffer_bytes);
-        let is_due = is_full || self.written.is_none_or(|written| began - written >= every);
+        let is_due = is_full || self.written.is_none_or(|written| began - written >= segment_interval);
         let has_written = if is_due { self.write()? } else { false };
         if has_written {
             self.written = Some(began);
         }
 
         read_result?;
+        // If a full buffer has just been emptied, more records are probably waiting, so do not pause.
         let has_backlog = is_full && has_written && self.loader.bytes() < SEGMENT_BYTES;
-        Ok(if has_backlog { Duration::ZERO } else { every.min(ROUND_INTERVAL).saturating_sub(began.elapsed()) })
+        Ok(if has_backlog {
+            Duration::ZERO
+        } else {
+            segment_interval.min(ROUND_INTERVAL).saturating_sub(began.elapsed())
+        })
+    }
+
+    /// Whether the loader has read beyond the end of the stored log in any partition.
+    fn has_unwritten_records(&self) -> bool {
+        self.partitions.iter().any(|partition| {
+            let stored_end = self.services.segment_logs.of_derived(*partition).end();
+            self.loader.next_offset(*partition).is_some_and(|next| next > stored_end)
+        })
     }
 
     /// Restarts the loader after a definitions change, and starts or stops partitions as range ownership moves.

@@ -45,9 +45,9 @@ pub(super) struct ParentReader<'a> {
     history: Option<SourceHistory>,
     /// The partitions that are not read until the node has applied more than this offset.
     held: BTreeMap<PartitionId, Offset>,
-    /// The parent's visible offsets at some earlier time. A lookup that finds nothing may be repeated a configured
-    /// `wait` after its record arrived. All records below these offsets count as arrived by that earlier time, so a
-    /// backlog waits only a single time.
+    /// A sample of the parent's visible offsets, with its time. All records below these offsets count as having arrived
+    /// by that time. The arrival time matters because a lookup that finds nothing may be repeated `wait` after it. With
+    /// one arrival time, a whole backlog shares a single `wait`.
     backlog: Option<LogEndSample>,
 }
 
@@ -103,10 +103,8 @@ impl<'a> ParentReader<'a> {
             return;
         }
         for (partition, offset) in visible.0 {
-            // All visible records are written, and the loader has read beyond them.
-            if self.services.segment_logs.of_derived(partition).end() >= offset
-                && loader.next_offset(partition) > Some(offset)
-            {
+            let is_visible_part_written = self.services.segment_logs.of_derived(partition).end() >= offset;
+            if is_visible_part_written && loader.next_offset(partition).is_some_and(|next| next > offset) {
                 loader.stop(partition);
                 self.held.insert(partition, offset);
                 self.reassign();
@@ -132,6 +130,7 @@ impl<'a> ParentReader<'a> {
             outcome = outcome.and(result);
             match loader.next_offset(partition) {
                 Some(next) if next < earliest => _ = self.truncated.insert(partition, earliest),
+                // The partition has reached the log, or was stopped.
                 _ => self.reassign(),
             }
         }
@@ -159,16 +158,16 @@ impl<'a> ParentReader<'a> {
 
         let goal = self.visible(loader, partitions);
         let began = Instant::now();
-        let mut taken = Ok(());
+        let mut loader_result = Ok(());
         while self.is_assigned
             && !has_reached(loader, &goal)
             && loader.bytes() < self.buffer_bytes
             && began.elapsed() < TURN
         {
             let polled = self.consumer.poll(POLL_WAIT, &mut |event| match event {
-                _ if taken.is_err() => {}
+                _ if loader_result.is_err() => {}
                 LogEvent::Record(parent, record) => {
-                    taken = pass_to_loader(
+                    loader_result = pass_to_loader(
                         self.services,
                         self.backlog.as_ref(),
                         loader,
@@ -179,7 +178,7 @@ impl<'a> ParentReader<'a> {
                 LogEvent::End(parent, end) => loader.skip_to(parent.in_source(self.source), LogCursor::start(end)),
             });
             // After a failure, the consumer may be ahead of the loader, and must seek again.
-            self.is_assigned = polled.is_ok() && taken.is_ok();
+            self.is_assigned = polled.is_ok() && loader_result.is_ok();
             match polled {
                 Err(LogError::Retention { partition, earliest, .. }) => {
                     self.truncated.insert(partition.in_source(self.source), earliest);
@@ -188,7 +187,7 @@ impl<'a> ParentReader<'a> {
                 polled => polled?,
             }
         }
-        taken
+        loader_result
     }
 
     /// Reads one batch of history files, towards the offset `earliest` at which the log begins.
@@ -200,18 +199,19 @@ impl<'a> ParentReader<'a> {
     ) -> Result<(), PastError> {
         let plan = Arc::clone(loader.plan());
         let parent = plan.sources.root_partition(partition);
-        let Some(first) = loader.next_offset(partition).filter(|_| loader.bytes() < self.buffer_bytes) else {
+        let Some(first) = loader.next_offset(partition) else { return Ok(()) };
+        if loader.bytes() >= self.buffer_bytes {
             return Ok(());
-        };
+        }
 
-        let history = match &mut self.history {
+        let source_history = match &mut self.history {
             Some(opened) => opened,
             unopened => {
                 let name = &plan.sources[parent.source()].name;
                 unopened.insert(self.services.runtime.block_on(self.services.history_of(&plan, name))?)
             }
         };
-        let history = history.partition(parent.number());
+        let history = source_history.partition(parent.number());
         let lacks = |offset, detail: String| {
             let advice = "restore its files, or remove the derived source and add it again";
             PastError::Unreadable(format!(
@@ -250,6 +250,7 @@ impl<'a> ParentReader<'a> {
     }
 }
 
+/// Whether the loader has read up to `goal` in all partitions that it is running.
 fn has_reached(loader: &DerivedLoader, goal: &OffsetVector) -> bool {
     goal.0.iter().all(|(partition, end)| loader.next_offset(*partition).is_none_or(|next| next >= *end))
 }

@@ -1,8 +1,9 @@
 //! Makes the lookups of a derived source, whose events are enriched with values read from tables and views. The
 //! source's *loader* buffers the events, and requests their lookups in *rounds*.
 //!
-//! A lookup must see everything that the looked-up source contained when the event arrived (PROTOCOLS L R6). So each
-//! round first determines the current end offsets of those sources, and its reads wait for these offsets.
+//! A lookup must see everything that the looked-up source contained when the event arrived
+//! (`docs/internals/protocols.md`, section L, rule R6). So each round first determines the current end offsets of those
+//! sources, and its reads wait for these offsets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ pub(super) struct LookupRound {
     loads_files: bool,
     /// Where the logs of `sources` ended after `began`.
     ends: OffsetVector,
+    /// The looked-up sources whose ends this round has determined.
     sources: BTreeSet<SourceId>,
 }
 
@@ -68,9 +70,9 @@ impl LookupRound {
             }
 
             // Only two batches at a time, so that the shards can serve client reads during a backlog.
-            for batches in batches.chunks(2) {
-                let answers = join_all(batches.iter().map(|batch| read(&node.services, plan, batch, &self.ends))).await;
-                for (batch, answers) in batches.iter().zip(answers) {
+            for pair in batches.chunks(2) {
+                let results = join_all(pair.iter().map(|batch| read(&node.services, plan, batch, &self.ends))).await;
+                for (batch, answers) in pair.iter().zip(results) {
                     let view = &plan.views[batch.selection.view].name;
                     loader.accept(batch, answers.map_err(|error| classify(view, &error))?);
                 }
@@ -114,19 +116,23 @@ impl DerivedSources {
     ) -> Result<OffsetVector, ClassifiedError> {
         let name = &plan.source_of(view).name;
         let has_files = plan.source_of(view).files().is_some();
-        // A table from a topic is always loaded, and one from files only on request. A table that a backfill is
-        // reloading (`stages`) is not waited for; lookups in it are marked for a later repair. An end of 0 falls back
-        // to `known_end` below.
-        let must_load = (loads_files || !has_files) && !plan.backfill().is_some_and(|backfill| backfill.stages(view));
-        let loaded =
-            if must_load { self.tables.catch_up(view.source, Instant::now() + LOAD_TIMEOUT).await } else { Ok(0) };
-        let end = match loaded {
-            // Files have no arrival time. While they are rejected or missing, the last good rows are used.
-            Err(_) if has_files => 0,
-            loaded => loaded.map_err(|error| error.map_message(|state| format!("table `{name}` is {state}")))?,
-        };
+        // A table from a topic is always loaded, and one from files only on request.
+        let wants_load = !has_files || loads_files;
+        // Lookups do not wait for a table that a backfill is reloading. Such lookups are marked for a later repair.
+        let is_reloading = || plan.backfill().is_some_and(|backfill| backfill.stages(view));
+
+        let mut loaded_end = 0;
+        if wants_load && !is_reloading() {
+            match self.tables.catch_up(view.source, Instant::now() + LOAD_TIMEOUT).await {
+                Ok(end) => loaded_end = end,
+                // While a table's files are rejected or missing, its last good rows are used.
+                Err(_) if has_files => {}
+                Err(error) => return Err(error.map_message(|state| format!("table `{name}` is {state}"))),
+            }
+        }
+
         let known_end = self.services.segment_logs.of(view.source).end();
-        Ok(OffsetVector([(PartitionId::of_table(view.source), end.max(known_end))].into()))
+        Ok(OffsetVector([(PartitionId::of_table(view.source), known_end.max(loaded_end))].into()))
     }
 }
 
@@ -167,26 +173,26 @@ async fn read(
     let present = AsOf::Now { clock: clock::wall() };
     let entity =
         |read: &LookupRead| EntityLookup { key: read.key[..].into(), as_of: read.time.map_or(present, AsOf::At) };
-    let request_values = 0..plan.views[batch.selection.view].request.len();
+    let request_fields = 0..plan.views[batch.selection.view].request.len();
 
     let mut answers = Vec::with_capacity(batch.reads.len());
     let mut chunk_size = batch.reads.len();
     while let Some(reads) = batch.reads[answers.len()..].chunks(chunk_size).next() {
         // `sent` has the values of the view's request fields. Each lookup has one row of them, whereas the router
         // expects one column for each field.
-        let column = |value| reads.iter().map(|read| read.sent.row(0).get(value).clone()).collect();
-        let read = RoutedRead {
+        let column = |field| reads.iter().map(|read| read.sent.row(0).get(field).clone()).collect();
+        let request = RoutedRead {
             index: plan.index,
             selections: [batch.selection.clone()].into(),
-            sent: [request_values.clone().map(column).collect()].into(),
+            sent: [request_fields.clone().map(column).collect()].into(),
             entities: reads.iter().map(entity).collect(),
             at_least: batch.at_least(plan, ends),
             deadline: Instant::now() + READ_TIMEOUT,
             ticket: None,
         };
-        match services.router.read(read).await {
+        match services.router.read(request).await {
             Err(ReadError::TooManySteps) if chunk_size > 1 => chunk_size /= 2,
-            read => answers.extend(read?.of_selection(0).map(ViewAnswer::to_reading)),
+            result => answers.extend(result?.of_selection(0).map(ViewAnswer::to_reading)),
         }
     }
     Ok(answers)

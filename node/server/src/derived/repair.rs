@@ -1,5 +1,5 @@
-//! Starts repairs of derived sources (PROTOCOLS L R11), which enrich the events of a *parent* source with looked-up
-//! values and store them in a *derived log*.
+//! Starts repairs of derived sources (`docs/internals/protocols.md`, section L, rule R11), which enrich the events of a
+//! *parent* source with looked-up values and store them in a *derived log*.
 //!
 //! A lookup that could not be made exactly for its event's time, for example after an outage, is stored with a *mark*.
 //! A repair is an automatic backfill that recomputes such lookups. Only the coordinator, the owner of the first range,
@@ -28,6 +28,7 @@ use crate::services::DEFAULT_ACTIVATION;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 struct SourceRepairs {
+    /// Decides when the next repair may begin.
     schedule: RepairSchedule,
     /// The parent's end offsets when the marks were found. The repair waits until the derived log reaches them, because
     /// it would otherwise miss most of a backlog.
@@ -62,6 +63,7 @@ impl SourceRepairs {
             return node.report(name, TaskKind::Repairs, None);
         };
 
+        // `with_derived_ends` assigns each derived partition the end offset of its parent's partition.
         let backlog =
             self.backlog.get_or_insert_with(|| served.derivations().with_derived_ends(services.progress.log_ends()));
         let has_caught_up = node.log_ends(source).0.iter().all(|(partition, end)| *end >= backlog.get(*partition));
@@ -111,12 +113,13 @@ async fn repair(
     let index = begun.map_err(ClassifiedError::unavailable)?.index;
     tracing::info!(source, %index, "a repair replaces approximate lookups");
 
+    // The next entry in the control log ends the backfill.
     let history = services.plans.wait_for(ControlIndex(index.0 + 1)).await;
-    let end = history
+    let next_entry = history
         .iter()
         .find(|activation| activation.index > index)
         .and_then(|activation| services.plans.entry(activation.index));
-    outcome_of(end.as_ref().map(|active| &active.entry.change))
+    outcome_of(next_entry.as_ref().map(|active| &active.entry.change))
 }
 
 /// The outcome of a repair, given the next change in the control log. A transient error causes a prompt retry.

@@ -73,6 +73,7 @@ impl DerivedSources {
             completes_change: due.is_some_and(|due| due.completes.is_some()),
             // 0 if there has been no fill.
             fill_index: source.past.derived.fill.unwrap_or_default().0,
+            // Set by `summarize`.
             filled: 0,
             missed,
         };
@@ -107,8 +108,8 @@ impl DerivedSources {
 
             // Add the results of the last fill, which computed the lookups of past events.
             if derived.fill_index > 0 {
-                let index = StoredFills::index(&*self.services.objects, name, ControlIndex(derived.fill_index));
-                match tokio::time::timeout(REPLY_TIMEOUT, index).await {
+                let request = StoredFills::index(&*self.services.objects, name, ControlIndex(derived.fill_index));
+                match tokio::time::timeout(REPLY_TIMEOUT, request).await {
                     Ok(Ok(index)) => {
                         derived.filled = index.computed;
                         warnings.extend(index.warnings);
@@ -131,10 +132,12 @@ fn add_statuses(summary: &mut v1::TableSummary, statuses: &[(String, LoaderStatu
     let mut nodes = BTreeSet::new();
     for (node, status) in statuses.iter().filter(|(_, status)| status.table == *name) {
         match &status.outcome {
+            // The repair has failed permanently.
             Some(Err(LoadError::Refused(why))) if derived.needs_repair => {
                 derived.completes_change = false;
                 warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));
             }
+            // A loader is blocked. Only the first reason is shown.
             Some(Err(LoadError::Waiting(why))) if reason.is_empty() => {
                 "waiting".clone_into(state);
                 reason.clone_from(why);

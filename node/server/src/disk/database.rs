@@ -27,11 +27,12 @@ pub(crate) struct DatabaseFile {
     path: PathBuf,
     cache_bytes: usize,
     state: Mutex<FileState>,
-    /// Held during a write, and while a copy takes the place of the file. The rename of such a copy must be synced
-    /// before the next write.
+    /// Held during a write, and while `replace` renames a copy over the file. Contains that rename until it is synced,
+    /// which must happen before the next write.
     writing: Mutex<PendingRename>,
     /// Held while a copy is made.
     replacing: Mutex<()>,
+    /// Shows a disk problem in the node's status.
     obstacle: ObstacleReporter,
 }
 
@@ -74,6 +75,7 @@ impl DatabaseFile {
         let done = act(&database);
         if let Err(error @ (redb::Error::Io(_) | redb::Error::PreviousIo)) = &done {
             let mut state = self.state.lock();
+            // Another thread may have reopened or replaced the database meanwhile, and the new one must stay open.
             if let FileState::Open(current, due) = &*state
                 && Arc::ptr_eq(current, &database)
             {
@@ -135,8 +137,9 @@ fn open(path: &Path, cache_bytes: usize) -> Result<Database, redb::Error> {
     let mut builder = Builder::new();
     builder.set_cache_size(cache_bytes);
     // redb may panic here, because it trusts some numbers in its header, which has no checksum.
-    let open = std::panic::AssertUnwindSafe(|| Ok(builder.set_check_integrity_on_open(true).open(path)?));
-    std::panic::catch_unwind(open).unwrap_or_else(|_| Err(redb::Error::Corrupted("its header is not valid".to_owned())))
+    let attempt = std::panic::AssertUnwindSafe(|| Ok(builder.set_check_integrity_on_open(true).open(path)?));
+    std::panic::catch_unwind(attempt)
+        .unwrap_or_else(|_| Err(redb::Error::Corrupted("its header is not valid".to_owned())))
 }
 
 /// Commits, and then adds an empty commit. If the latest commit is damaged later, redb falls back to one that still has

@@ -156,12 +156,12 @@ impl StretchReader<'_> {
         let earliest = retained.earliest.max(self.bounds.source().past.derived.start_of(partition).next);
         let start = first.max(earliest).min(end);
         let mut next_switch_at = self.start_decoder(LogCursor { next: start, ..cursors.start }, DecoderInput::Log);
-        // An upper bound for the times of the events before `start`, which are at most `max_skew` ahead of the first
-        // record's timestamp.
+        // An upper bound for the event times of the skipped records, which are those before `start`. The first record
+        // that is read tightens the bound: no earlier event is more than `max_skew` ahead of its log timestamp.
         let mut newest_skipped = cursors.end.max;
         let mut is_first = true;
         let result = past.read_log(partition, start..end, &mut |record| {
-            if let Some(logged) = record.visible_at.filter(|_| is_first) {
+            if is_first && let Some(logged) = record.visible_at {
                 newest_skipped = newest_skipped.min(logged + self.bounds.source().max_skew);
             }
             is_first = false;
@@ -174,15 +174,19 @@ impl StretchReader<'_> {
             }
             // Skip the time checks for a derived log: the parent source has already accepted each record, under the
             // rules of its time.
-            match record.raw().filter(|_| self.bounds.source().is_derived()) {
-                Some(raw) => self.decode_record(&PastRecord::of_log(&RawRecord { admit: true, ..*raw })),
-                None => self.decode_record(record),
+            match record.raw() {
+                Some(raw) if self.bounds.source().is_derived() => {
+                    self.decode_record(&PastRecord::of_log(&RawRecord { admit: true, ..*raw }))
+                }
+                _ => self.decode_record(record),
             }
         });
 
         // Report a gap if the skipped records may have affected the value.
-        if start > cursors.start.next && newest_skipped >= self.bounds.skip_before() {
-            self.report.gap = Some(match first > earliest {
+        let has_skipped = start > cursors.start.next;
+        if has_skipped && newest_skipped >= self.bounds.skip_before() {
+            let is_cut_by_limit = first > earliest;
+            self.report.gap = Some(match is_cut_by_limit {
                 true => limit_reason(self.bounds),
                 false => format!(
                     "the offsets {} to {} in {name} are deleted from the log, and are not in the event history",

@@ -85,19 +85,22 @@ fn within_limit(
 ) -> Vec<ScanStretch> {
     partitions.sort_by_key(|stretches| stretches.iter().map(ScanStretch::records).sum::<u64>());
     let mut budget = bounds.records_max;
-    for (partitions_left, stretches) in (1..=partitions.len() as u64).rev().zip(&mut partitions) {
-        let mut share = budget / partitions_left;
+    let partition_count = partitions.len();
+    for (done, stretches) in partitions.iter_mut().enumerate() {
+        let mut share = budget / (partition_count - done) as u64;
         // Select stretches from the newest backwards. A file must fit whole, whereas a log stretch can be shortened.
         let mut skipped = stretches.len();
         for stretch in stretches.iter_mut().rev() {
             let records = stretch.records();
-            match &mut stretch.content {
-                _ if records <= share => {}
-                StretchContent::Log { first } if share > 0 => *first = stretch.cursors.end.next - share,
-                _ => break,
+            if records > share {
+                match &mut stretch.content {
+                    StretchContent::Log { first } if share > 0 => *first = stretch.cursors.end.next - share,
+                    _ => break,
+                }
             }
-            budget -= records.min(share);
-            share -= records.min(share);
+            let selected = records.min(share);
+            budget -= selected;
+            share -= selected;
             skipped -= 1;
         }
 
@@ -165,7 +168,7 @@ struct BackwardWalk<'b> {
     bounds: &'b ScanBounds,
     partition: PartitionId,
     end: Offset,
-    /// Everything from here on is covered, or not needed.
+    /// The position that the walk has reached. All later records are selected already, or are not needed.
     later: LogCursor,
     /// The number of records in the files selected so far.
     records: u64,

@@ -53,6 +53,49 @@ pub fn profile(
     views: &[String],
     notation: &TableNotation,
 ) -> anyhow::Result<ReferenceProfiles> {
+    let mut builder = ReferenceBuilder { features: select_features(description, views)?, rows: 0 };
+
+    let known: Vec<String> =
+        builder.features.iter().flat_map(|feature| [feature.name.to_owned(), feature.full_name()]).collect();
+    let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
+    for file in input::list_files(path)? {
+        let file_path = &file.path;
+        match input::open(file_path, &expected)? {
+            FileRows::Json(rows) => builder.add_json(file_path, rows)?,
+            FileRows::Csv(mut table) => {
+                let columns = builder.columns(&table.names).with_context(|| file_path.display().to_string())?;
+                let numbers =
+                    columns.iter().filter(|column| builder.features[column.feature].measure == ProfileMeasure::Number);
+                // Convert numbers from the user's notation, such as a decimal comma.
+                table.rewrite(numbers.map(|column| (column.value, ColumnKind::Number)), notation);
+                for batch in table {
+                    builder.add_batch(&columns, &batch?, |line| RowLocation::Line(file_path, line))?;
+                }
+            }
+            FileRows::Parquet(table) => {
+                let names: Vec<String> = table.schema().fields().iter().map(|field| field.name().clone()).collect();
+                let columns = builder.columns(&names).with_context(|| file_path.display().to_string())?;
+                for batch in table.batches(file_path, (0..names.len()).collect())? {
+                    builder.add_batch(&columns, &batch?, |row| RowLocation::Row(file_path, row))?;
+                }
+            }
+        }
+    }
+
+    let file = path.display();
+    let ReferenceBuilder { features, rows } = builder;
+    ensure!(rows >= SCORED_ROWS_MIN, "{file} has {rows} rows; a reference needs at least 1,000");
+    let found = features.into_iter().filter(|feature| feature.profile.sampled > 0);
+    let profiles: BTreeMap<_, _> = found
+        .map(|feature| ((feature.view.to_owned(), feature.name.to_owned()), (feature.measure, feature.profile)))
+        .collect();
+    ensure!(!profiles.is_empty(), "{file} has no column of a feature; use the output of `featuregrid training-set`");
+    let file_name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
+    Ok(ReferenceProfiles { file: file_name, rows, stored: clock::wall(), features: profiles })
+}
+
+/// The features of the named views, or of all views if `views` is empty. Fails if a name is unknown.
+fn select_features<'d>(description: &'d Description, views: &[String]) -> anyhow::Result<Vec<KnownFeature<'d>>> {
     let stored = description.views.iter().map(|view| (&view.name, &view.features));
     let all: Vec<_> = stored.chain(description.joined_views.iter().map(|view| (&view.name, &view.features))).collect();
     if let Some(unknown) = views.iter().find(|name| all.iter().all(|(known, _)| known != name)) {
@@ -63,55 +106,21 @@ pub fn profile(
         }
     }
 
-    let features =
-        all.iter().filter(|(view, _)| views.is_empty() || views.contains(view)).flat_map(|(view, features)| {
-            features.iter().map(|feature| KnownFeature {
-                view,
-                name: &feature.name,
-                measure: measure(feature.r#type.unwrap_or_default()),
-                is_vector: feature.r#type.is_some_and(|data_type| data_type.dimension > 0),
-                profile: FeatureProfile::default(),
-            })
-        });
-    let mut builder = ReferenceBuilder { features: features.collect(), rows: 0 };
-
-    let known: Vec<String> =
-        builder.features.iter().flat_map(|feature| [feature.name.to_owned(), feature.full_name()]).collect();
-    let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
-    for file in input::list_files(path)? {
-        let path = &file.path;
-        match input::open(path, &expected)? {
-            FileRows::Json(rows) => builder.add_json(path, rows)?,
-            FileRows::Csv(mut table) => {
-                let columns = builder.columns(&table.names).with_context(|| path.display().to_string())?;
-                let numbers =
-                    columns.iter().filter(|column| builder.features[column.feature].measure == ProfileMeasure::Number);
-                // Convert numbers from the user's notation, such as a decimal comma.
-                table.rewrite(numbers.map(|column| (column.value, ColumnKind::Number)), notation);
-                for batch in table {
-                    builder.add_batch(&columns, &batch?, |line| RowLocation::Line(path, line))?;
-                }
-            }
-            FileRows::Parquet(table) => {
-                let names: Vec<String> = table.schema().fields().iter().map(|field| field.name().clone()).collect();
-                let columns = builder.columns(&names).with_context(|| path.display().to_string())?;
-                for batch in table.batches(path, (0..names.len()).collect())? {
-                    builder.add_batch(&columns, &batch?, |row| RowLocation::Row(path, row))?;
-                }
+    let mut selected = Vec::new();
+    for (view, features) in all {
+        if views.is_empty() || views.contains(view) {
+            for feature in features {
+                selected.push(KnownFeature {
+                    view,
+                    name: &feature.name,
+                    measure: measure(feature.r#type.unwrap_or_default()),
+                    is_vector: feature.r#type.is_some_and(|data_type| data_type.dimension > 0),
+                    profile: FeatureProfile::default(),
+                });
             }
         }
     }
-
-    let file = path.display();
-    let ReferenceBuilder { features, rows } = builder;
-    ensure!(rows >= SCORED_ROWS_MIN, "{file} has {rows} rows; a reference needs at least 1,000");
-    let found = features.into_iter().filter(|feature| feature.profile.sampled > 0);
-    let features: BTreeMap<_, _> = found
-        .map(|feature| ((feature.view.to_owned(), feature.name.to_owned()), (feature.measure, feature.profile)))
-        .collect();
-    ensure!(!features.is_empty(), "{file} has no column of a feature; use the output of `featuregrid training-set`");
-    let file = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
-    Ok(ReferenceProfiles { file, rows, stored: clock::wall(), features })
+    Ok(selected)
 }
 
 fn measure(data_type: DataType) -> ProfileMeasure {
@@ -172,6 +181,7 @@ impl ReferenceBuilder<'_> {
         for row in rows {
             let (line, text) = row?;
             let mut add = || -> anyhow::Result<()> {
+                // The file may begin with a byte order mark.
                 let mut members = input::members(text.trim_start_matches('\u{feff}'))?;
                 if let Some(values) = members.get("features") {
                     let statuses = members.get("status").map(|json| input::members(json.get())).transpose()?;

@@ -39,6 +39,13 @@ type SummaryBasis = (Option<Timestamp>, u64);
 #[derive(Default)]
 pub(super) struct PastHours(BTreeMap<HealthHour, (SummaryBasis, BTreeMap<HealthSeries, v1::HealthHour>)>);
 
+/// One feature's entry in the report.
+struct FeatureReport {
+    health: v1::FeatureHealth,
+    /// Advice for the user, if the feature's profiles are too coarse to detect all drift.
+    coarse_advice: Option<&'static str>,
+}
+
 impl HealthMonitor {
     /// Reports on one view, or on all views if `view` is `None`. If `result` selects one feature of the view, the
     /// report also has its histogram and hourly timeline.
@@ -87,79 +94,38 @@ impl HealthMonitor {
         let mut features = Vec::new();
         // The features whose profiles are too coarse to detect all drift, grouped by the advice for them.
         let mut coarse: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (view_index, series) in
-            all.iter().enumerate().filter(|(view_index, _)| view.is_none_or(|view| view == *view_index))
-        {
-            let Some((staleness, results)) = series.split_last() else { continue };
-            let staleness = self.profile(&stored, &now.current(), staleness).values;
-            for (result_index, series) in results
-                .iter()
-                .enumerate()
-                .filter(|(result_index, _)| result.is_none_or(|result| result == *result_index))
-            {
-                let result_type = plan.reads().readable(view_index).result_type(result_index);
-                let measure = ProfileMeasure::of(result_type);
-                let served = self.profile(&stored, &now.current(), series);
-                let (kind, reference) =
-                    match stored.reference.as_ref().and_then(|profiles| profiles.of(series, measure)) {
-                        Some(reference) => ("stored", reference.clone()),
-                        None => ("previous_day", self.profile(&stored, &now.previous_day(), series)),
-                    };
-                let psi = stability_index(&served, &reference, measure);
+        for (view_index, view_series) in all.iter().enumerate() {
+            if view.is_some_and(|selected| selected != view_index) {
+                continue;
+            }
+            let Some((staleness_series, feature_series)) = view_series.split_last() else { continue };
+            let staleness = self.profile(&stored, &now.current(), staleness_series).values;
 
-                // Texts and vectors need the details that profiles have from format level 4 on. After an upgrade, older
-                // profiles leave the current period within two hours, and that of the previous day within 26.
-                let is_vector = matches!(result_type, ResultType::Vector(_));
-                if psi.is_some()
-                    && (is_vector || measure == ProfileMeasure::Text)
-                    && !(served.has_details() && reference.has_details())
-                {
-                    let advice = match kind {
-                        _ if self.plans.format_level() < FormatLevel::HEALTH_DETAILS => "run `featuregrid upgrade`",
-                        _ if reference.has_details() => "this ends two hours after the upgrade",
-                        "stored" => "store the reference again",
-                        _ => "this ends 26 hours after the upgrade",
-                    };
+            for (result_index, series) in feature_series.iter().enumerate() {
+                if result.is_some_and(|selected| selected != result_index) {
+                    continue;
+                }
+                let result_type = plan.reads().readable(view_index).result_type(result_index);
+                let with_histogram = result.is_some();
+                let FeatureReport { health, coarse_advice } =
+                    self.feature_report(&stored, now, series, result_type, with_histogram);
+                if let Some(advice) = coarse_advice {
                     coarse.entry(advice).or_default().push(format!("{}:{}", series.view, series.feature));
                 }
-
-                // A vector feature is shown by the distribution of its norms, if both profiles have them.
-                let (shown, served, reference) = match served.of_norms().zip(reference.of_norms()) {
-                    Some((served, reference)) if is_vector => ("norm", served, reference),
-                    _ => (measure.name(), served, reference),
-                };
-                // Only the report of a single feature has a histogram.
-                let bars = result.iter().flat_map(|_| bars(&served, &reference));
                 features.push(v1::FeatureHealth {
-                    view: series.view.clone(),
-                    feature: series.feature.clone(),
-                    measure: shown.to_owned(),
-                    served: Some(summary(&served, measure)),
-                    reference: (reference.sampled > 0).then(|| summary(&reference, measure)),
-                    reference_kind: if reference.sampled > 0 { kind } else { "" }.to_owned(),
-                    psi,
-                    has_drifted: psi.is_some_and(|psi| psi > self.settings.threshold),
                     staleness_micros_p50: staleness.quantile(50).map(|micros| micros as i64),
                     staleness_micros_p99: staleness.quantile(99).map(|micros| micros as i64),
-                    bars: bars
-                        .map(|bar| v1::HealthBar {
-                            from: bar.from,
-                            to: bar.to,
-                            share: bar.share,
-                            reference_share: bar.reference_share,
-                        })
-                        .collect(),
-                    hours: Vec::new(),
+                    ..health
                 });
             }
         }
 
         let is_oversized = stored.is_partial || HealthHour(self.oversized_hour.load(Relaxed)) >= now.earlier(1);
         let mut warnings = Vec::from_iter(is_oversized.then(|| PROFILES_TOO_LARGE.to_owned()));
-        for (advice, features) in coarse {
+        for (advice, coarse_features) in coarse {
             warnings.push(format!(
                 "drift of {} may go unnoticed, because profiles from before format level 4 have only 16 buckets of texts and the length of vectors; {advice}",
-                names::listed(features.iter())
+                names::listed(coarse_features.iter())
             ));
         }
 
@@ -173,6 +139,77 @@ impl HealthMonitor {
                 stored_micros: profiles.stored.0,
             }),
             warnings,
+        }
+    }
+
+    /// Compares a feature's current profile with its reference. Leaves the staleness and the timeline empty.
+    fn feature_report(
+        &self,
+        stored: &StoredProfiles,
+        now: HealthHour,
+        series: &HealthSeries,
+        result_type: ResultType,
+        with_histogram: bool,
+    ) -> FeatureReport {
+        let measure = ProfileMeasure::of(result_type);
+        let served = self.profile(stored, &now.current(), series);
+        let (kind, reference) = match stored.reference.as_ref().and_then(|profiles| profiles.of(series, measure)) {
+            Some(reference) => ("stored", reference.clone()),
+            None => ("previous_day", self.profile(stored, &now.previous_day(), series)),
+        };
+        let psi = stability_index(&served, &reference, measure);
+
+        // Texts and vectors need the details that profiles have from format level 4 on.
+        let is_vector = matches!(result_type, ResultType::Vector(_));
+        let needs_details = is_vector || measure == ProfileMeasure::Text;
+        let has_details = || served.has_details() && reference.has_details();
+        let is_coarse = psi.is_some() && needs_details && !has_details();
+        let coarse_advice = is_coarse.then(|| self.coarse_advice(kind, &reference));
+
+        // A vector feature is shown by the distribution of its norms, if both profiles have them.
+        let (shown_measure, shown_served, shown_reference) = match (served.of_norms(), reference.of_norms()) {
+            (Some(served_norms), Some(reference_norms)) if is_vector => ("norm", served_norms, reference_norms),
+            _ => (measure.name(), served, reference),
+        };
+        let mut histogram = Vec::new();
+        if with_histogram {
+            for bar in bars(&shown_served, &shown_reference) {
+                histogram.push(v1::HealthBar {
+                    from: bar.from,
+                    to: bar.to,
+                    share: bar.share,
+                    reference_share: bar.reference_share,
+                });
+            }
+        }
+
+        let has_reference = shown_reference.sampled > 0;
+        let health = v1::FeatureHealth {
+            view: series.view.clone(),
+            feature: series.feature.clone(),
+            measure: shown_measure.to_owned(),
+            served: Some(summary(&shown_served, measure)),
+            reference: has_reference.then(|| summary(&shown_reference, measure)),
+            reference_kind: if has_reference { kind } else { "" }.to_owned(),
+            psi,
+            has_drifted: psi.is_some_and(|psi| psi > self.settings.threshold),
+            bars: histogram,
+            ..v1::FeatureHealth::default()
+        };
+        FeatureReport { health, coarse_advice }
+    }
+
+    /// The advice for a feature whose served or reference profile lacks details. After an upgrade, such profiles leave
+    /// the current period within two hours, and the previous day's period within 26.
+    fn coarse_advice(&self, reference_kind: &str, reference: &FeatureProfile) -> &'static str {
+        if self.plans.format_level() < FormatLevel::HEALTH_DETAILS {
+            "run `featuregrid upgrade`"
+        } else if reference.has_details() {
+            "this ends two hours after the upgrade"
+        } else if reference_kind == "stored" {
+            "store the reference again"
+        } else {
+            "this ends 26 hours after the upgrade"
         }
     }
 
@@ -193,17 +230,18 @@ impl HealthMonitor {
         let now = HealthHour::of(clock::wall());
         let stored = Arc::clone(&self.stored.lock());
         let all = self.series(plan.index).unwrap_or_default();
-        let Some(series) = all.get(view).and_then(|series| series.get(result)) else { return (Vec::new(), true) };
+        let Some(requested) = all.get(view).and_then(|view_series| view_series.get(result)) else {
+            return (Vec::new(), true);
+        };
 
-        // The last series of each view is its staleness, which is skipped.
-        let measures: BTreeMap<&HealthSeries, ProfileMeasure> = (all.iter().zip(plan.reads().readable_views()))
-            .flat_map(|(series, view)| {
-                series[..series.len() - 1]
-                    .iter()
-                    .zip(0..)
-                    .map(move |(feature, nth)| (feature, ProfileMeasure::of(view.result_type(nth))))
-            })
-            .collect();
+        // The cache has the summaries of all features, so the measures of all are needed.
+        let mut measures: BTreeMap<&HealthSeries, ProfileMeasure> = BTreeMap::new();
+        for (view_series, readable) in all.iter().zip(plan.reads().readable_views()) {
+            let Some((_staleness, feature_series)) = view_series.split_last() else { continue };
+            for (index, series) in feature_series.iter().enumerate() {
+                measures.insert(series, ProfileMeasure::of(readable.result_type(index)));
+            }
+        }
 
         let summarize =
             |hour: HealthHour, series: &HealthSeries, served: &FeatureProfile, day_before: Option<&FeatureProfile>| {
@@ -229,14 +267,14 @@ impl HealthMonitor {
                     .iter()
                     .filter(|listed| matches!(listed.key, ObjectKey::Health(of, _) if of == hour.0));
                 let reference_time = stored.reference.as_ref().map(|profiles| profiles.stored);
-                let version = (reference_time, objects.map(|listed| listed.bytes).sum());
-                if past.0.get(&hour).is_none_or(|(known, _)| *known != version) {
+                let basis = (reference_time, objects.map(|listed| listed.bytes).sum());
+                if past.0.get(&hour).is_none_or(|(known, _)| *known != basis) {
                     let served = self.whole_hour(&stored, hour).await?;
                     let before = self.whole_hour(&stored, hour.earlier(24)).await?;
                     let summaries = served.0.iter().filter_map(|(series, profile)| {
                         Some((series.clone(), summarize(hour, series, profile, before.0.get(series))?))
                     });
-                    past.0.insert(hour, (version, summaries.collect()));
+                    past.0.insert(hour, (basis, summaries.collect()));
                 }
             }
             Some(())
@@ -244,10 +282,11 @@ impl HealthMonitor {
         let is_whole = matches!(tokio::time::timeout(STORE_TIMEOUT, loading).await, Ok(Some(())));
 
         let current = now.current().into_iter().filter_map(|hour| {
-            let [served, before] = [hour, hour.earlier(24)].map(|hour| self.profile(&stored, &[hour], series));
-            summarize(hour, series, &served, Some(&before))
+            let [served, before] = [hour, hour.earlier(24)].map(|hour| self.profile(&stored, &[hour], requested));
+            summarize(hour, requested, &served, Some(&before))
         });
-        (past.0.values().filter_map(|(_, summaries)| summaries.get(series).copied()).chain(current).collect(), is_whole)
+        let cached = past.0.values().filter_map(|(_, summaries)| summaries.get(requested).copied());
+        (cached.chain(current).collect(), is_whole)
     }
 
     /// Loads the profiles of an hour from the store, and merges this node's own into them.

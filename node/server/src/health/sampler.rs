@@ -46,8 +46,10 @@ impl SampleRate {
 
 /// Sampled rows of one view.
 pub(super) struct SampleBatch {
+    /// The version of the definitions to which the indexes of the view and its features refer.
     pub(super) index: ControlIndex,
     pub(super) view: usize,
+    /// The number of served rows that each sampled row represents.
     pub(super) weight: u64,
     /// The sampled values with the index of their feature. The column with `None` holds the view's staleness.
     pub(super) columns: Vec<(Option<usize>, Vec<SampledValue>)>,
@@ -142,13 +144,7 @@ impl ReadSampler {
     ) {
         for (selection, answers) in selections.iter().zip(answers) {
             let view = selection.view;
-            // With `None`, tests whether any result of the view is requested.
-            let is_requested = |result: Option<usize>| {
-                requested
-                    .iter()
-                    .any(|wanted| wanted.view == view && result.is_none_or(|result| wanted.result == result))
-            };
-            if !is_requested(None) {
+            if !requested.iter().any(|wanted| wanted.view == view) {
                 continue;
             }
             let Some((rows, weight)) = self.pick(view, answers.len()) else { continue };
@@ -162,12 +158,17 @@ impl ReadSampler {
                 });
                 (Some(*result), values.collect())
             };
-            let results = selection.results.iter().enumerate().filter(|(_, result)| is_requested(Some(**result)));
+            let is_requested =
+                |result: usize| requested.iter().any(|wanted| wanted.view == view && wanted.result == result);
+            let results = selection.results.iter().enumerate().filter(|(_, result)| is_requested(**result));
             let mut columns: Vec<_> = results.map(column).collect();
 
-            // The rows of a read come from nearly the same offsets, so the first row's staleness is used for all.
-            let staleness =
-                plan.views.get(view).and_then(|view| progress.staleness(view.source, sampled().next()?.token));
+            // A row's `token` has the log offsets at which it was read. All rows of a read have nearly the same
+            // offsets, so the first row's staleness is used for all.
+            let staleness = plan
+                .views
+                .get(view)
+                .and_then(|view_plan| progress.staleness(view_plan.source, sampled().next()?.token));
             if let Some(age) = staleness {
                 let value = SampledValue {
                     measured: MeasuredValue::Number(age.0 as f64),
@@ -183,8 +184,12 @@ impl ReadSampler {
     /// Samples the features that a sink sends to its model. A sink record does not show whether a value is a default,
     /// so the status is inferred from the value.
     pub(crate) fn sample_model_inputs(&self, plan: &Plan, batch: &SinkBatch) {
+        let Some(model) = batch.sink.model.as_ref() else { return };
         // A batch from earlier definitions is skipped, because its indexes may not match `plan`.
-        let Some(model) = batch.sink.model.as_ref().filter(|_| plan.sinks.contains(&batch.sink)) else { return };
+        if !plan.sinks.contains(&batch.sink) {
+            return;
+        }
+
         for view in &batch.sink.views {
             // Pairs of a feature's index in the view and its slot among the values of a sink record.
             let inputs =

@@ -72,16 +72,7 @@ impl HealthMonitor {
             .collect();
 
         for (hour, profiles) in changed {
-            let level = self.plans.format_level();
-            let body = profiles.encode(level).or_else(|| {
-                let last_warned_hour = self.oversized_hour.fetch_max(hour.0, Relaxed);
-                if last_warned_hour < hour.0 {
-                    tracing::warn!("{PROFILES_TOO_LARGE}");
-                }
-                // An empty object tells the other nodes that this hour is incomplete.
-                HourProfiles::default().encode(level)
-            });
-            let Some(body) = body else { continue };
+            let Some(body) = self.encode_hour(hour, &profiles) else { continue };
             match self.replace(ObjectKey::Health(hour.0, self.me), body).await {
                 Ok(()) => {
                     // The profiles may have changed again during the write.
@@ -92,6 +83,21 @@ impl HealthMonitor {
                 Err(error) => tracing::debug!(%error, "the health profiles are stored later"),
             }
         }
+    }
+
+    /// Encodes the profiles of an hour. If they are too large, encodes an empty object instead, which tells the other
+    /// nodes that this hour is incomplete.
+    fn encode_hour(&self, hour: HealthHour, profiles: &HourProfiles) -> Option<Vec<u8>> {
+        let level = self.plans.format_level();
+        if let Some(body) = profiles.encode(level) {
+            return Some(body);
+        }
+
+        let last_warned_hour = self.oversized_hour.fetch_max(hour.0, Relaxed);
+        if last_warned_hour < hour.0 {
+            tracing::warn!("{PROFILES_TOO_LARGE}");
+        }
+        HourProfiles::default().encode(level)
     }
 
     async fn replace(&self, key: ObjectKey, body: Vec<u8>) -> Result<(), ClassifiedError> {
@@ -140,11 +146,14 @@ impl HealthMonitor {
     /// does not answer.
     pub(super) async fn load_hour(&self, listing: &[ListedObject], hour: HealthHour) -> Option<StoredHour> {
         let in_memory = self.own.lock().contains_key(&hour);
-        let keys = listing.iter().map(|listed| &listed.key);
-        let keys = keys.filter(
-            |key| matches!(key, ObjectKey::Health(key_hour, node) if *key_hour == hour.0 && !(in_memory && *node == self.me)),
-        );
-        let requests: Vec<_> = keys.map(|key| self.get::<HourProfiles>(key)).collect();
+        let mut requests = Vec::new();
+        for listed in listing {
+            let ObjectKey::Health(key_hour, node) = &listed.key else { continue };
+            let is_own_copy = in_memory && *node == self.me;
+            if *key_hour == hour.0 && !is_own_copy {
+                requests.push(self.get::<HourProfiles>(&listed.key));
+            }
+        }
 
         let mut merged = StoredHour::default();
         for profiles in try_join_all(requests).await.ok()?.iter().flatten() {

@@ -13,6 +13,7 @@ use crate::state::progress::IngestProgress;
 pub(crate) async fn record_backlog(store: &dyn ObjectStore, plan: &Plan, progress: &IngestProgress) {
     let mut backlog = FirstBacklog::default();
     for (partition, end) in progress.last_log_end_sample().map(|sample| sample.ends.0).unwrap_or_default() {
+        // Tables and derived sources are read from segments in the object store, not from a topic.
         if let Some(source) = plan.source(partition.source())
             && !source.has_segments()
             && end > progress.start_offset(partition)

@@ -135,17 +135,16 @@ impl HistoryChain {
 
     /// Moves the bookmark to the end. On failure, the next writer only has a few more files to follow.
     async fn advance_bookmark(&mut self) {
-        if self.bookmark.is_none() {
-            let found = bookmark(&*self.store, self.partition).await;
-            // Never move the bookmark backwards.
-            self.bookmark =
-                found.ok().flatten().filter(|(stored, _)| stored.link.next <= self.end.next).map(|(_, etag)| etag);
+        // Without a known version, read the bookmark. Use it only if the write would not move it backwards.
+        if self.bookmark.is_none()
+            && let Ok(Some((stored, etag))) = bookmark(&*self.store, self.partition).await
+            && stored.link.next <= self.end.next
+        {
+            self.bookmark = Some(etag);
         }
 
-        let (Some(etag), Ok(body)) = (self.bookmark.take(), encode_bookmark(self.partition, self.end, self.last))
-        else {
-            return;
-        };
+        let Some(etag) = self.bookmark.take() else { return };
+        let Ok(body) = encode_bookmark(self.partition, self.end, self.last) else { return };
         let key = ObjectKey::Bookmark(self.partition);
         if let PutOutcome::Done(etag) = try_put(&*self.store, &key, body, PutCondition::Matches(etag)).await {
             self.bookmark = Some(etag);

@@ -18,8 +18,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The coverage of a history whose files end at `written`.
 ///
-/// A source is complete until the time of the newest sample of log ends that the files cover. A sample reads the clock
-/// before the ends; in the other order, the time would cover a record that was appended in between.
+/// The node regularly samples the end offsets of the log. A source is complete until the time of the newest sample
+/// whose offsets the files have reached. `staleness` returns the age of that sample.
+///
+/// A sample's time is read before its offsets, so the offsets include every record that was appended before that time.
 pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVector) -> HistoryCoverage {
     let written = progress.with_starts(written);
     let now = clock::wall();
@@ -30,8 +32,10 @@ pub(super) fn measure(plan: &Plan, progress: &IngestProgress, written: OffsetVec
             ends: ends.map(|(partition, end)| (partition.number(), *end)).collect(),
         };
         // The partitions of a new source may not have been found yet.
-        (!coverage.ends.is_empty() && !plan.derivations().is_removed_derived(id))
-            .then(|| (source.name.clone(), coverage))
+        if coverage.ends.is_empty() || plan.derivations().is_removed_derived(id) {
+            return None;
+        }
+        Some((source.name.clone(), coverage))
     });
     HistoryCoverage { sources: sources.collect() }
 }

@@ -70,6 +70,7 @@ pub(super) struct EventEncoder {
     applied_at: TimestampMicrosecondBuilder,
     admit: BooleanBuilder,
     raw: RawColumns,
+    /// All declared fields of the source, indexed by slot.
     declared: Vec<FieldPlan>,
     /// The number of rows in the current batch.
     rows: usize,
@@ -86,6 +87,7 @@ enum ColumnBuilder {
     Int(Int64Builder),
     Float(Float64Builder),
     Decimal(NumericDomain, Decimal128Builder),
+    /// A decimal of more than 64 bits, with its scale.
     WideDecimal(u8, Decimal128Builder),
     Timestamp(TimestampMicrosecondBuilder),
 }
@@ -196,7 +198,8 @@ impl EventEncoder {
     pub(super) fn push_remains(&mut self, remains: &RawRecord<'_>, applied_at: Timestamp) -> Result<(), ParquetError> {
         let RawRecord { offset, log_timestamp, admit, .. } = *remains;
         let event_time = Some(remains.erased_times().map_or(applied_at, |times| times.newest));
-        let fields = vec![DecodedField::Missing; self.id_slot.map_or(self.declared.len(), |slot| slot + 1)];
+        let slot_count = self.id_slot.map_or(self.declared.len(), |last_slot| last_slot + 1);
+        let fields = vec![DecodedField::Missing; slot_count];
         self.push(&ParsedRecord { offset, log_timestamp, admit, event_time, fields: &fields }, applied_at, 0, remains)
     }
 
@@ -219,7 +222,8 @@ impl EventEncoder {
         columns.extend(self.row.as_mut().map(|row| Arc::new(row.finish()) as ArrayRef));
         columns.extend(self.raw.finish());
 
-        (self.rows, self.payload_bytes) = (0, 0);
+        self.rows = 0;
+        self.payload_bytes = 0;
         self.writer.write(&RecordBatch::try_new(Arc::clone(&self.schema), columns)?)?;
         self.bytes = self.writer.bytes_written() + self.writer.in_progress_size();
         Ok(())

@@ -74,23 +74,25 @@ impl HistoryFileBuilder {
     /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
     /// day closes the file and is not added.
     pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
-        let remains = self.eraser.as_mut().and_then(|eraser| eraser.erasure_matcher().remains(record));
+        // `Some` if a later erasure applies to the record.
+        let later_remains = self.eraser.as_mut().and_then(|eraser| eraser.erasure_matcher().remains(record));
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let mut row = 0;
+        // The closure is called for each accepted event. One record may contain several.
         let step = self.segment.record(record, applied_at, |event, applied| {
-            if failed.is_none() && remains.is_none() {
+            if failed.is_none() && later_remains.is_none() {
                 *failed = encoder.push(event, applied, row, record).err();
                 row += 1;
             }
         });
 
-        // An accepted (`Archived`) record without a row was erased, either by a later erasure or under the file's own
-        // plan. Store its remains instead.
-        if step == SegmentStep::Archived
-            && row == 0
+        // An accepted record without a row was erased, either by a later erasure or under the file's own plan. Store
+        // its remains instead.
+        let is_accepted_without_row = step == SegmentStep::Archived && row == 0;
+        if is_accepted_without_row
             && failed.is_none()
-            && let Some(remains) = remains.or_else(|| self.segment.decoder().erased().cloned())
+            && let Some(remains) = later_remains.or_else(|| self.segment.decoder().erased().cloned())
         {
             *failed = encoder.push_remains(&record.with_content(&remains), self.segment.applied_at()).err();
         }

@@ -10,6 +10,7 @@ use featuregrid_protocol::position::OffsetVector;
 
 #[derive(Debug, Default)]
 pub(super) struct HistoryHandover {
+    /// The members at the last update.
     members: Vec<PlacementMember>,
     /// The offsets up to which this node has to write early.
     goals: OffsetVector,
@@ -22,7 +23,9 @@ impl HistoryHandover {
         let is_known =
             |member: &&PlacementMember| self.members.iter().any(|known| known.incarnation == member.incarnation);
         let earlier: Vec<_> = members.iter().filter(is_known).map(|member| member.candidate(false)).collect();
-        if earlier.len() < members.len() {
+        let has_new_member = earlier.len() < members.len();
+        if has_new_member {
+            // `reader_of` assigns each partition to one of the members that were already running.
             let share = visible.0.into_iter().filter(|(partition, _)| reader_of(*partition, &earlier) == Some(me));
             self.goals.0.extend(share);
         }

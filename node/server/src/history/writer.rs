@@ -267,9 +267,9 @@ enum ScanItem<'r, 'a> {
 impl WriterThread<'_> {
     fn run(mut self) {
         let every = self.settings.interval.to_duration();
-        // The goals of the last two rounds, oldest first. A partition is left to another node as long as that node has
-        // reached the older goal.
-        let mut earlier_goals = <[OffsetVector; 2]>::default();
+        // A partition is left to another node as long as that node has reached the goal of the round before the last.
+        let mut last_goal = OffsetVector::default();
+        let mut goal_before_last = OffsetVector::default();
 
         let mut last_round = Instant::now();
         let mut last_follow = last_round;
@@ -283,11 +283,10 @@ impl WriterThread<'_> {
             if is_flush || last_round.elapsed() >= every {
                 let mut partitions = self.context.progress.partitions();
                 if !is_flush {
-                    partitions = self.unfollowed(partitions, &earlier_goals[0]);
+                    partitions = self.unfollowed(partitions, &goal_before_last);
                 }
                 self.write(partitions, &goal);
-                earlier_goals.rotate_left(1);
-                earlier_goals[1] = goal;
+                goal_before_last = std::mem::replace(&mut last_goal, goal);
                 self.publish_coverage();
                 self.counters.round_ended.notify_waiters();
                 last_round = Instant::now();
@@ -345,7 +344,10 @@ impl WriterThread<'_> {
         let HistoryContext { plans, progress, store, .. } = &*self.context;
         let plan = plans.latest();
         let is_shared = progress.is_fed_remotely(partition) && self.visibility.lock().contains_key(&partition);
-        let Some(source) = plan.source(partition.source()).filter(|_| is_shared) else { return false };
+        if !is_shared {
+            return false;
+        }
+        let Some(source) = plan.source(partition.source()) else { return false };
         let Ok(Some(chain)) = self.runtime.block_on(HistoryChain::find(Arc::clone(store), &source.name, partition))
         else {
             return false;
@@ -391,6 +393,7 @@ impl WriterThread<'_> {
             tracing::warn!(%error, "cannot record how far the event history is complete");
             return;
         }
+        // The result is `None` if the time of any source is unknown, because `None` is the minimum.
         *self.counters.complete_until.lock() =
             covered.sources.values().map(|source| source.complete_until).min().flatten();
     }
@@ -502,10 +505,15 @@ impl WriterThread<'_> {
         }
 
         // A file has the columns of one plan.
-        let switch = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
+        let next_plan_at = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
+        let mut until = visibility.next().min(next_plan_at);
         // A file also ends at the start of a derived source, because readers use the parent's files before that offset.
-        let start = plan.source(partition.source()).map(|source| source.past.derived.start_of(partition).next);
-        let until = visibility.next().min(switch).min(start.filter(|start| *start > from.next).unwrap_or(Offset::MAX));
+        if let Some(source) = plan.source(partition.source()) {
+            let derived_start = source.past.derived.start_of(partition).next;
+            if derived_start > from.next {
+                until = until.min(derived_start);
+            }
+        }
 
         // These records have been applied, so their schemas are stored.
         let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.context.store)), None);
@@ -553,25 +561,28 @@ impl WriterThread<'_> {
             first_time.is_none()
         })?;
 
-        // A chain normally begins with its first record, but two cases do not wait for one:
-        // - Earlier events were deleted, so `max` is set. Readers must learn that the history lacks them.
-        // - A derived source depends on this history. The backfill of such a source reads no log, and so needs a file
-        //   for every offset.
-        let is_needed =
+        // A chain normally begins with its first record, but two cases do not wait for one.
+        // If `max`, the newest event time before `next`, is set, readers must learn that the history lacks events.
+        let has_deleted_events = max > Timestamp::MIN;
+        // The backfill of a derived source reads no log, and so needs a file for every offset.
+        let is_needed_for_backfill =
             visibility.next() > next && !source.has_table_log() && plan.derivations().needs_history(partition.source());
-        let begins_without_record = is_whole && (max > Timestamp::MIN || is_needed);
-        let Some(logged) = first_time.or_else(|| begins_without_record.then(clock::wall)) else {
-            // Offsets without records, such as those of aborted transactions, need no file.
-            if is_whole {
+        let logged = match first_time {
+            Some(time) => time,
+            // The writer was stopped.
+            None if !is_whole => return Ok(None),
+            None if has_deleted_events || is_needed_for_backfill => clock::wall(),
+            None => {
+                // Offsets without records, such as those of aborted transactions, need no file.
                 self.counters.ends.lock().insert(partition, next.max(visibility.next()));
+                return Ok(None);
             }
-            return Ok(None);
         };
 
         tracing::info!(%partition, from = next, "the event history starts");
         // `applied` is a lower bound for the next `applied_at`, and a new chain has none.
-        let begin = HistoryLink { next, max, logged, applied: Timestamp::MIN };
-        self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
+        let first_link = HistoryLink { next, max, logged, applied: Timestamp::MIN };
+        self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, first_link)).map(Some)
     }
 
     /// The position at which the history resumes after the log deleted records: the earliest snapshot position that the

@@ -45,6 +45,7 @@ impl ReadPort {
         let response = match &self.shortcut {
             Some(read) if is_read => read(request, Arc::clone(unsent)),
             _ => {
+                // Short calls run in the connection's task. Any other call gets its own, so that it cannot delay them.
                 let is_short = is_read || request.uri().path() == HEALTH_CHECK;
                 request.extensions_mut().extend(caller.clone());
                 let routed = self.routes.clone().oneshot(request).map(|Ok(response)| response);
@@ -82,7 +83,7 @@ pub(crate) fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
     timeout(headers.get(&GRPC_TIMEOUT)?.to_str().ok()?)
 }
 
-/// Parses a timeout in gRPC's notation: at most eight digits and a unit.
+/// Parses a timeout in gRPC's notation: at most eight digits and a unit, such as `250m` for 250 milliseconds.
 fn timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let count: u64 = digits.parse().ok().filter(|_| digits.len() <= 8)?;

@@ -70,8 +70,8 @@ impl ClockCheck {
                 // When a verified time last arrived, and how far this node's clock was ahead of it.
                 let confirmation = members.as_ref().and_then(|members| members.ahead_of_verified_time());
                 let recent = confirmation.filter(|(at, _)| clock::monotonic() - *at < CONFIRMATION_LIFETIME);
-                let is_wrong = recent.is_some_and(|(_, ahead)| is_wrong(offset, ahead));
-                *self.0.write() = is_wrong.then_some(WrongClock(offset));
+                let is_confirmed = recent.is_some_and(|(_, ahead_of_peer)| is_wrong(offset, ahead_of_peer));
+                *self.0.write() = is_confirmed.then_some(WrongClock(offset));
             }
             clock::next_tick(CHECK_INTERVAL).await;
         }
@@ -85,6 +85,7 @@ impl ClockCheck {
 
 /// How far the node's clock is ahead of the store's, if known. A store in a local folder has no clock.
 pub fn clock_offset(objects: &dyn ObjectStore) -> Option<Span> {
+    // `clock_ahead` is how far the store's clock is ahead, so the sign is reversed.
     objects.usage().clock_ahead.map(|ahead| Span(-ahead.0))
 }
 

@@ -30,6 +30,7 @@ pub(super) struct RecordBlocks {
     /// A read transaction that is reused until the next write.
     reading: Option<ReadOnlyTable<u64, &'static [u8]>>,
     database: Database,
+    /// The masks of each stored block, under the same key as in `BLOCKS`.
     blocks: BTreeMap<u64, BlockRecords>,
     bytes: u64,
 }
@@ -50,20 +51,20 @@ impl RecordBlocks {
         let writing = self.database.begin_write()?;
         let mut table = writing.open_table(BLOCKS)?;
 
-        let mut records = records.iter().peekable();
+        let mut remaining = records.iter().peekable();
         let mut block = Vec::new();
-        while let Some(&&(first, _)) = records.peek() {
+        while let Some(&&(first, _)) = remaining.peek() {
             block.clear();
             let mut live: u64 = 0;
-            while let Some(&(number, record)) = records.peek() {
-                let fits =
-                    number - first < u64::from(u64::BITS) && block.len() + LENGTH_BYTES + record.len() <= BLOCK_BYTES;
+            while let Some(&(number, record)) = remaining.peek() {
+                let fits_mask = number - first < u64::from(u64::BITS);
                 // The first record of a block is accepted whatever its size.
-                if live != 0 && !fits {
+                let fits_block = block.is_empty() || block.len() + LENGTH_BYTES + record.len() <= BLOCK_BYTES;
+                if !fits_mask || !fits_block {
                     break;
                 }
 
-                records.next();
+                remaining.next();
                 append(&mut block, record);
                 live |= 1 << (number - first);
                 self.bytes += record.len() as u64;
@@ -80,11 +81,11 @@ impl RecordBlocks {
     }
 
     fn remove(&mut self, table: &mut Table<'_, u64, &[u8]>, number: u64) -> Result<(), redb::Error> {
-        let Some((first, records)) = self.find(number) else { return Ok(()) };
-        let live = records.live & !(1 << (number - first));
+        let Some((first, masks)) = self.find(number) else { return Ok(()) };
+        let live = masks.live & !(1 << (number - first));
         // While more than half of the stored records are live, only the mask changes.
-        if 2 * live.count_ones() > records.stored.count_ones() {
-            self.blocks.insert(first, BlockRecords { live, ..records });
+        if 2 * live.count_ones() > masks.stored.count_ones() {
+            self.blocks.insert(first, BlockRecords { live, ..masks });
             return Ok(());
         }
 
@@ -118,8 +119,9 @@ impl RecordBlocks {
         };
 
         let mut records = Vec::with_capacity(numbers.len());
-        for same_block in located.chunk_by(|one, other| one.0 == other.0) {
-            let Some(block) = table.get(same_block[0].0)? else { return Ok(None) };
+        for same_block in located.chunk_by(|(key, _), (next_key, _)| key == next_key) {
+            let (key, _) = same_block[0];
+            let Some(block) = table.get(key)? else { return Ok(None) };
             let mut stored = (0_u64..).zip(split(block.value()));
             for (_, wanted) in same_block {
                 if let Some((_, record)) = stored.find(|(index, _)| index == wanted) {
@@ -127,7 +129,7 @@ impl RecordBlocks {
                 }
             }
         }
-        Ok(Some(records).filter(|records| records.len() == numbers.len()))
+        Ok((records.len() == numbers.len()).then_some(records))
     }
 
     /// Moves the last blocks of `older` into this file, without their removed records. Returns whether `older` has more
@@ -163,9 +165,9 @@ impl RecordBlocks {
 
     /// The key and the masks of the block that contains a record, or `None` if the record is absent or removed.
     fn find(&self, number: u64) -> Option<(u64, BlockRecords)> {
-        let (first, records) = self.blocks.range(..=number).next_back()?;
-        let is_live = number - first < u64::BITS.into() && (records.live >> (number - first)) & 1 == 1;
-        is_live.then_some((*first, *records))
+        let (first, masks) = self.blocks.range(..=number).next_back()?;
+        let is_live = number - first < u64::BITS.into() && (masks.live >> (number - first)) & 1 == 1;
+        is_live.then_some((*first, *masks))
     }
 }
 

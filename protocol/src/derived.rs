@@ -1,4 +1,5 @@
-//! Stored formats of derived sources (PROTOCOLS L), which enrich each event with values looked up in tables or views.
+//! Stored formats of derived sources, which enrich each event with values looked up in tables or views
+//! (`docs/internals/protocols.md`, section L).
 //!
 //! This file defines the values that are stored with a record. A value that is not an exact read at the event's time
 //! has a mark. A fill recomputes lookups from past data, and a repair is an automatic backfill that runs a fill to
@@ -89,6 +90,7 @@ impl RecordLookups {
     pub const HEADER: &'static str = "featuregrid-lookups";
     const NAME: &'static str = "lookups of a record";
 
+    /// The values for the event with index `row` in the record.
     #[must_use]
     pub fn of_row(&self, row: usize) -> &[LookupValue] {
         self.0.get(row).map_or(&[], Vec::as_slice)

@@ -1,4 +1,4 @@
-//! Erasures, which remove the entities and the earlier records of some keys (PROTOCOLS X).
+//! Erasures, which remove the entities and the earlier records of some keys (`docs/internals/protocols.md`, section X).
 //!
 //! An erasure is an entry of the control log, the numbered list of changes to a cluster. The entry is first proposed,
 //! and then either aborted or activated at agreed offsets. The entry stores only a salted digest of each erased key,
@@ -59,6 +59,7 @@ pub struct ErasureRequest {
     /// the previous erasure.
     pub time: Timestamp,
     pub salt: ErasureSalt,
+    /// The names of the join keys whose values are erased, such as `user_id`.
     pub join_keys: BTreeSet<String>,
     /// The digests of the erased keys, sorted and without duplicates.
     pub digests: Vec<KeyDigest>,
@@ -86,6 +87,7 @@ pub struct HeldTopic {
 /// An erasure that is in force.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Erasure {
+    /// The number of the erasure's entry in the control log.
     pub index: ControlIndex,
     pub request: ErasureRequest,
     /// The activation offsets.

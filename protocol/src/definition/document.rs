@@ -74,8 +74,10 @@ fn remove_duplicates(node: &mut YamlNode, end: Option<TextLocation>, errors: &mu
         }
         YamlValue::Map(entries) => {
             let mut seen: BTreeMap<String, TextLocation> = BTreeMap::new();
-            let all = std::mem::take(entries).into_iter();
-            for (key, mut value) in all.take_while(|(_, value)| end.is_none_or(|end| value.at < end)) {
+            for (key, mut value) in std::mem::take(entries) {
+                if end.is_some_and(|end| value.at >= end) {
+                    break;
+                }
                 remove_duplicates(&mut value, end, errors);
                 if let Some((_, before)) = entries.last_mut() {
                     let was_joined = complete_decimal_type(before, &key);

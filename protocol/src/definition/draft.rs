@@ -341,29 +341,32 @@ pub(super) fn read(
     let entities = entities.and_then(|node| section(node, "entities", "an entity", errors, entity));
 
     // A file with tables needs neither sources nor feature views.
-    let mut require_unless_tables = |key, example| match is_part || file.get("tables").is_some() {
+    let has_tables = file.get("tables").is_some();
+    let mut require_unless_tables = |key, example| match is_part || has_tables {
         true => file.get(key),
         false => file.require(key, example, errors),
     };
-    let sources =
+    let sources_node =
         require_unless_tables("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }");
-    let views = require_unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
+    let views_node = require_unless_tables("feature_views", "feature_views: { user_spend: { entity: user, ... } }");
 
     // With tables, an omitted section is empty. Without tables it is `None`, like an invalid section.
-    let mut sources = sources.map_or(file.get("tables").map(|_| Vec::new()), |node| {
-        section(node, "sources", "a source", errors, |name, node, errors| {
+    let mut sources = match sources_node {
+        Some(node) => section(node, "sources", "a source", errors, |name, node, errors| {
             // Only a derived source has a parent (`from`) or lookups (`with`).
             match node.member("from").or(node.member("with")) {
                 Some(_) => derived_source::read(name, node, text, errors),
                 None => source::read(name, node, text, errors),
             }
-        })
-    });
-    let views = views.map_or(file.get("tables").map(|_| Vec::new()), |node| {
-        section(node, "feature_views", "a feature view", errors, |name, node, errors| {
+        }),
+        None => has_tables.then(Vec::new),
+    };
+    let views = match views_node {
+        Some(node) => section(node, "feature_views", "a feature view", errors, |name, node, errors| {
             view::read(name, node, text, errors)
-        })
-    });
+        }),
+        None => has_tables.then(Vec::new),
+    };
 
     if let Some(node) = file.get("tables") {
         errors.require_level(FormatLevel::THREE, node.at, "`tables`");

@@ -72,14 +72,16 @@ impl<'p> EntryCompiler<'p> {
     }
 }
 
-/// Whether `target`, which follows `served`, differs from it in metadata, and in nothing else.
+/// Whether the next plan, `target`, differs from the `served` plan only in metadata. Always false during a backfill.
 #[must_use]
 pub fn is_amendment(served: &Plan, target: &Plan) -> bool {
-    // These three fields are copied into `target` below, which excludes them from the comparison.
+    if served.backfill().is_some() || served.metadata.objects == target.metadata.objects {
+        return false;
+    }
+
+    // Compare the plans, ignoring these three fields.
     let Plan { index, metadata, backfills, .. } = served.clone();
-    served.backfill().is_none()
-        && served.metadata.objects != target.metadata.objects
-        && *served == Plan { index, metadata, backfills, ..target.clone() }
+    *served == Plan { index, metadata, backfills, ..target.clone() }
 }
 
 /// Applies the amendment in entry `index`: returns `served` with the metadata of the definitions `text`.

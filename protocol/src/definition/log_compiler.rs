@@ -28,6 +28,7 @@ const PARSED_TEXTS_MAX: usize = 4;
 /// A caching compiler that returns the same plans as [`next_plan`](super::next_plan).
 #[derive(Clone, Debug, Default)]
 pub struct ControlLogCompiler {
+    /// Every text seen so far; see `intern`.
     texts: BTreeSet<Arc<str>>,
     /// Most recently used first.
     parsed: VecDeque<ParsedText>,
@@ -73,8 +74,11 @@ impl ControlLogCompiler {
         at: &ActivationPoint,
     ) -> Result<Plan, DefinitionErrors> {
         let mut plan = next_plan_with(previous, entry, level, at, |compiler, text| {
-            // After an error, compile again without the cache to get the messages and their locations.
-            self.compile(compiler, text).map_or_else(|| compiler.compile(text, CLUSTER_FILE), Ok)
+            match self.compile(compiler, text) {
+                Some(plan) => Ok(plan),
+                // After an error, compile again without the cache to get the messages and their locations.
+                None => compiler.compile(text, CLUSTER_FILE),
+            }
         })?;
         if let Some(previous) = previous {
             share_equal_parts(&mut plan, previous);
@@ -88,8 +92,11 @@ impl ControlLogCompiler {
         self.parse(text)?;
         let parsed = self.parsed.front_mut()?;
         // A backfill request is a further input of the compiler, so such entries are never reused.
-        let plain_previous = previous.filter(|_| backfill.is_none());
-        if let Some(plan) = plain_previous.and_then(|previous| parsed.repeat_after(previous, index)) {
+        let is_cacheable = backfill.is_none();
+        if is_cacheable
+            && let Some(previous) = previous
+            && let Some(plan) = parsed.repeat_after(previous, index)
+        {
             return Some(plan);
         }
 
@@ -104,7 +111,10 @@ impl ControlLogCompiler {
             share_equal_parts(&mut plan, earlier);
         }
 
-        parsed.unchanged_from = plain_previous.filter(|previous| have_same_state(previous, &plan)).cloned();
+        parsed.unchanged_from = match previous {
+            Some(previous) if is_cacheable && have_same_state(previous, &plan) => Some(previous.clone()),
+            _ => None,
+        };
         parsed.plan = Some(plan.clone());
         Some(plan)
     }

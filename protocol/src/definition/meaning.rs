@@ -18,7 +18,8 @@ pub fn result_meaning(source: &SourcePlan, view: &ViewPlan, result: usize) -> St
         FormulaInput::Result(used) => Some(format!("\n{} {}", view.results().nth(used)?, meanings[used])),
         FormulaInput::Request(_) => None,
     });
-    meanings[result].clone() + &String::from_iter(BTreeSet::from_iter(inputs))
+    let sorted_inputs = BTreeSet::from_iter(inputs);
+    meanings[result].clone() + &String::from_iter(sorted_inputs)
 }
 
 /// The meaning of each result, without those of its inputs. Adding or changing other results does not affect it.
@@ -36,6 +37,7 @@ pub(super) fn own_meanings(source: &SourcePlan, view: &ViewPlan) -> Vec<String> 
 
 /// The meaning of each field of a table: the origin of the rows, the settings that select a row, and the field's value.
 fn table_meanings(source: &SourcePlan, view: &ViewPlan, row: &TableRow) -> Vec<String> {
+    // A slot is the index of a field in its source.
     let field = |slot| source.slots().nth(slot).map(field_meaning).unwrap_or_default();
     let keys = view.keys.iter().map(|(name, key)| match key {
         JoinKey::Field(slot) => format!("{name} {}", field(*slot)),
@@ -43,10 +45,10 @@ fn table_meanings(source: &SourcePlan, view: &ViewPlan, row: &TableRow) -> Vec<S
     });
     // `dated` is set if the rows have a timestamp of their own.
     let dated = source.table().and_then(|table| table.dated);
-    let dated =
+    let time_settings =
         dated.map(|times| format!("{:?} {:?} {}", times.delay, times.ttl, field_meaning(&source.event_timestamp)));
-    let row_settings: Vec<_> =
-        keys.chain(row.delete_if.iter().map(|condition| canonical(condition, &field))).chain(dated).collect();
+    let delete_if = row.delete_if.as_ref().map(|condition| canonical(condition, &field));
+    let row_settings: Vec<_> = keys.chain(delete_if).chain(time_settings).collect();
 
     let values = row.fields.iter().map(|result| match &result.value {
         TableValue::Scalar(value) => canonical(value, &field),

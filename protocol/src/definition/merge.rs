@@ -29,7 +29,9 @@ pub(super) struct MergedFiles {
     pub(super) has_resolved_keys: bool,
     /// The concatenated texts of all files.
     pub(super) text: String,
+    /// Where each file begins in `text`.
     pub(super) starts: Vec<FileStart>,
+    /// The number of lines in `text`.
     lines: usize,
 }
 
@@ -45,6 +47,7 @@ impl MergedFiles {
             lines: 0,
         };
 
+        // The size of all substituted values, which is limited across the files.
         let mut inserted_bytes = 0;
         for file in files {
             let Some(mut root) = merged.parse(&file.name, &file.text, errors) else { continue };

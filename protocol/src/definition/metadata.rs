@@ -1,4 +1,7 @@
 //! Reads the metadata of all objects and features: `description`, `owner`, `tags`, `protected` and `deprecated`.
+//!
+//! An object is a named entry of a top-level section, such as a source or a view. On a YAML node, `items` is empty
+//! unless the node is a list, and `entries` and `members` are empty unless it is a map.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,6 +104,7 @@ fn of_results(
         let metadata = declared(node, errors);
         match features.clone().find(|feature| feature.name == *name) {
             Some(feature) => results.extend(feature.result_names().map(|result| (result.value, metadata.clone()))),
+            // A derived feature or a table field has one result, under its own name.
             None => results.extend([(name.value.clone(), metadata)]),
         }
     }

@@ -97,7 +97,9 @@ pub(super) fn find<'n>(root: &'n YamlNode, reference: ObjectReference<'_>) -> Op
 pub(super) fn select(root: &YamlNode, is_kept: impl Fn(WrittenObject<'_>) -> bool) -> YamlNode {
     let mut entries = Vec::new();
     for (key, mut value) in root.entries().iter().cloned() {
-        if let Some((section, objects)) = section(&key.value).zip(value.entries_mut()) {
+        if let Some(section) = section(&key.value)
+            && let Some(objects) = value.entries_mut()
+        {
             objects.retain(|(name, node)| is_kept(WrittenObject { section, name, node }));
             if objects.is_empty() {
                 continue;
@@ -157,21 +159,26 @@ impl<'n> WrittenObject<'n> {
         // `from` names the parent of a derived source, or the sink that another sink inherits from.
         let parent = if self.is_derived_source() { ObjectKind::Source } else { ObjectKind::Sink };
         let keys = [("entity", ObjectKind::Entity), ("source", ObjectKind::Source), ("from", parent)];
-        let single =
-            keys.into_iter().filter_map(|(key, kind)| Some(ObjectReference { kind, name: node.member(key)?.text()? }));
+        let mut references: Vec<_> = keys
+            .into_iter()
+            .filter_map(|(key, kind)| Some(ObjectReference { kind, name: node.member(key)?.text()? }))
+            .collect();
 
         // A join or a lookup (`with`) is written as `NAME: VIEW` or as `NAME: { view: VIEW }`.
         let joins = ["joins", "with"].into_iter().filter_map(|key| node.member(key)).flat_map(YamlNode::members);
         let joined = joins.map(|(_, join)| join.member("view").unwrap_or(join));
         // Services and sinks list `VIEW` or `VIEW:FEATURE` under `features`. A service may also be the list itself.
-        let listed =
-            joined.chain(node.member("features").unwrap_or(node).items()).filter_map(YamlNode::text).map(|name| {
-                let service = ObjectReference { kind: ObjectKind::Service, name };
-                match self.is(ObjectKind::Sink) && roots.iter().any(|root| find(root, service).is_some()) {
-                    true => service,
-                    false => ObjectReference { kind: ObjectKind::View, name: name.split(':').next().unwrap_or(name) },
-                }
-            });
-        single.chain(listed).collect()
+        let listed = node.member("features").unwrap_or(node).items();
+
+        for name in joined.chain(listed).filter_map(YamlNode::text) {
+            let service = ObjectReference { kind: ObjectKind::Service, name };
+            if self.is(ObjectKind::Sink) && roots.iter().any(|root| find(root, service).is_some()) {
+                references.push(service);
+            } else {
+                let view = name.split(':').next().unwrap_or(name);
+                references.push(ObjectReference { kind: ObjectKind::View, name: view });
+            }
+        }
+        references
     }
 }

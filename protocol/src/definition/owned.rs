@@ -1,5 +1,8 @@
 //! Implements `apply --only`: replaces the objects of one owner (a team) in the definitions of a cluster, and leaves
 //! all other objects unchanged.
+//!
+//! An object is a named entry of a top-level section, such as a source or a view. The namesake of an object is the
+//! object with the same name in another YAML tree.
 
 use super::merge::MergedFiles;
 use super::shape::reject;
@@ -53,9 +56,14 @@ pub(super) fn is_in(files: &YamlNode, owner: &str, cluster: &YamlNode) -> bool {
 }
 
 /// Merges the owner's `files` with the objects of all other owners from `cluster`. All errors are located in `files`.
-pub(super) fn replace(files: &MergedFiles, owner: &str, cluster: &str, errors: &mut ErrorCollector) -> MergedFiles {
+pub(super) fn replace(
+    files: &MergedFiles,
+    owner: &str,
+    cluster_text: &str,
+    errors: &mut ErrorCollector,
+) -> MergedFiles {
     let mut merged = files.clone();
-    let Some(cluster) = merged.parse(CLUSTER_FILE, cluster, errors) else { return merged };
+    let Some(cluster) = merged.parse(CLUSTER_FILE, cluster_text, errors) else { return merged };
 
     // The owner must not take the names of others, but may adopt an object without an owner if only its metadata
     // changes. `parts` describes an object without its metadata.
@@ -106,9 +114,11 @@ pub(super) fn replace(files: &MergedFiles, owner: &str, cluster: &str, errors: &
 /// Orders the objects as in `earlier`, with new ones last, so that the two texts differ only where something changed.
 fn keep_order(root: &mut YamlNode, earlier: &YamlNode) {
     for (key, section) in root.entries_mut().into_iter().flatten() {
-        let Some((objects, earlier)) = section.entries_mut().zip(earlier.member(&key.value)) else { continue };
+        let (Some(objects), Some(earlier_section)) = (section.entries_mut(), earlier.member(&key.value)) else {
+            continue;
+        };
         objects.sort_by_cached_key(|(name, _)| {
-            earlier.members().position(|(known, _)| known == name.value).unwrap_or(usize::MAX)
+            earlier_section.members().position(|(known, _)| known == name.value).unwrap_or(usize::MAX)
         });
     }
 }

@@ -42,9 +42,12 @@ impl ChangeRights<'_> {
         // Check the objects that are added or changed.
         for object in objects::all(&after).filter(|object| !object.is_unchanged_in(&before)) {
             let earlier = object.namesake(&before);
-            // In a sink's `features`, a new service would shadow a view of the same name.
-            let view = objects::find(&before, ObjectReference { kind: ObjectKind::View, name: &object.name.value });
-            let displaced = earlier.or(view.filter(|_| object.is(ObjectKind::Service)));
+            let displaced = if earlier.is_none() && object.is(ObjectKind::Service) {
+                // In a sink's `features`, a new service would shadow a view of the same name.
+                objects::find(&before, ObjectReference { kind: ObjectKind::View, name: &object.name.value })
+            } else {
+                earlier
+            };
             if !object.is_covered(self.define) || displaced.is_some_and(|other| !other.is_covered(self.define)) {
                 return Err(format!(
                     "define {}; its grant is for {}, and it cannot take the names of others",
@@ -109,9 +112,9 @@ impl ChangeRights<'_> {
             false => (ObjectKind::View, &table.name),
         });
         let derived = target.derivations().declared_derived().map(|(source, _)| (ObjectKind::Source, &source.name));
+        let sinks = target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name));
 
-        for (kind, name) in tables.chain(derived).chain(target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name)))
-        {
+        for (kind, name) in tables.chain(derived).chain(sinks) {
             // The latest plan that declared an object of this name. A removed source stays in `sources`, so a source is
             // declared only if its table or its derivation is.
             let last = history.iter().rev().find_map(|&plan| match kind {
@@ -139,11 +142,16 @@ impl ChangeRights<'_> {
             self.define.covers(target, kind, name) || self.read.is_none_or(|read| read.covers(target, kind, name))
         };
         let services = target.services.iter().filter(|service| may_read(ObjectKind::Service, &service.name));
-        let earlier = served.sink(&sink.name).into_iter().flat_map(|before| &before.views).map(|view| &view.name);
-        for view in sink.views.iter().filter(|view| earlier.clone().all(|name| *name != view.name)) {
+        let earlier_views = served.sink(&sink.name).into_iter().flat_map(|before| &before.views);
+        for view in &sink.views {
+            let is_new = earlier_views.clone().all(|earlier| earlier.name != view.name);
+            if !is_new || may_read(ObjectKind::View, &view.name) {
+                continue;
+            }
+
             // A view is also allowed if a readable service includes one of its results.
             let mut service_results = services.clone().flat_map(|service| &service.results);
-            if !may_read(ObjectKind::View, &view.name) && service_results.all(|result| result.view != view.view) {
+            if !service_results.any(|result| result.view == view.view) {
                 return Err(format!("read all views of sink `{}`; check its `features`", sink.name));
             }
         }
@@ -157,8 +165,8 @@ impl ChangeRights<'_> {
             if reference.kind == ObjectKind::Entity || self.read.is_none() {
                 continue;
             }
-            let named = objects::find(after, reference).or_else(|| objects::find(before, reference));
-            if !named.is_some_and(|named| self.may_read(named)) {
+            let referenced = objects::find(after, reference).or_else(|| objects::find(before, reference));
+            if !referenced.is_some_and(|referenced| self.may_read(referenced)) {
                 let named = format!("{} {}", reference.kind.name(), quoted(reference.name));
                 return Err(format!(
                     "read {named}, which {} names, or there is none; check the name, or ask for a grant",
@@ -168,8 +176,11 @@ impl ChangeRights<'_> {
         }
 
         // Without this check of topics and files, a table could read the events of others, and a sink could write them.
-        let is_new = object.namesake(before).is_none_or(|earlier| earlier.place() != object.place());
-        let Some(place) = object.place().filter(|_| is_new) else { return Ok(()) };
+        let Some(place) = object.place() else { return Ok(()) };
+        let has_same_place = object.namesake(before).is_some_and(|earlier| earlier.place() == object.place());
+        if has_same_place {
+            return Ok(());
+        }
         let is_allowed = |other: WrittenObject<'_>| match object.is(ObjectKind::Sink) {
             true => other.is_covered(self.define),
             false => self.may_read(other),

@@ -1,4 +1,7 @@
 //! Definitions as a user submits them: one or more files, possibly with variables, for all owners or for only one.
+//!
+//! An owner is the team that an object, such as a source or a view, belongs to. A plan is the compiled form of
+//! definitions, and `served` is the plan that the cluster currently runs.
 
 use std::sync::Arc;
 
@@ -73,8 +76,11 @@ impl DefinitionSet {
         {
             // A single file that needs no rewriting is stored verbatim.
             let set = Self::of_text(&file.text, &file.name);
-            // After an error, run the compiler, which reports the same errors and possibly more.
-            return if errors.is_empty() { Ok(set) } else { set.plan().map(|_| set) };
+            if !errors.is_empty() {
+                // The compiler reports the same errors and possibly more.
+                set.plan()?;
+            }
+            return Ok(set);
         }
 
         let owner = if is_only && errors.is_empty() { owned::sole_owner(&merged, &mut errors) } else { None };
@@ -193,7 +199,10 @@ impl DefinitionSet {
 
     fn compile(&self, compiler: EntryCompiler<'_>) -> Result<Plan, DefinitionErrors> {
         let compiled = compiler.compile(&self.text, &self.name);
-        let Some(merged) = self.merged.as_ref().filter(|_| compiled.is_err()) else { return compiled };
+        if compiled.is_ok() {
+            return compiled;
+        }
+        let Some(merged) = &self.merged else { return compiled };
 
         // Compile the merged tree too, so that the errors point into the original files.
         let mut errors = ErrorCollector::at_level(compiler.level);
@@ -216,7 +225,8 @@ impl DefinitionSet {
             errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs; keep it until that object has changed");
         }
         // Prefer these errors, and fall back to those of the stored text.
-        merged.check(errors, &self.name).and(compiled)
+        merged.check(errors, &self.name)?;
+        compiled
     }
 }
 

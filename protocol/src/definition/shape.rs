@@ -1,4 +1,6 @@
 //! Typed access to the YAML tree, with syntax checks: sections with known keys, names, durations and paths.
+//!
+//! A word is the text of a scalar with its location. Parameters named `what` say how error messages refer to the value.
 
 use std::ops::RangeInclusive;
 
@@ -9,7 +11,7 @@ use crate::limits;
 use crate::time::Span;
 use crate::yaml::{YamlNode, YamlScalar, YamlValue};
 
-/// Keywords and reserved words of CEL, which are not allowed as names.
+/// Keywords and reserved words of the Common Expression Language (CEL), which are not allowed as names.
 pub const RESERVED: [&str; 21] = [
     "true",
     "false",
@@ -170,9 +172,9 @@ impl YamlNode {
 /// Checks that a name is valid in expressions and result names. Returns false after reporting an error.
 pub(super) fn check_name(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> bool {
     let name = word.value.as_str();
-    let first = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
-    let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    if !(first && rest) {
+    let has_valid_start = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
+    let has_valid_characters = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if !(has_valid_start && has_valid_characters) {
         let advice = "letters, digits and `_`, and do not start with a digit";
         errors.add(word.at, format!("{} is not a valid name for {what}; use {advice}", quoted(name)));
     } else if name.len() > limits::NAME_CHARS_MAX {

@@ -26,18 +26,23 @@ fn changed_nulls(before: &ViewPlan, now: &ViewPlan) -> Option<String> {
     let results = signatures(now).into_iter().enumerate();
     let unchanged = results.filter(|(result, signature)| known.contains(signature) && !now.is_request_only(*result));
     let names: Vec<String> = unchanged.map(|(_, (name, _))| format!("`{name}`")).collect();
-
-    // The old end of a window is rounded down to its `hop`, so the window reaches back by up to `span + hop`.
-    let grows = old_window.is_some_and(|old| new_window.is_none_or(|new| new.span + new.hop > old.span + old.hop));
-    let mut states = ["null (NOT_FOUND)", "the value of an empty window, such as 0"];
-    if !grows {
-        states.reverse();
+    if names.is_empty() {
+        return None;
     }
-    let [from, to] = states;
+
+    let grows = match (old_window, new_window) {
+        (None, _) => false,
+        (Some(_), None) => true,
+        // The old end of a window is rounded down to its `hop`, so the window reaches back by up to `span + hop`.
+        (Some(old), Some(new)) => new.span + new.hop > old.span + old.hop,
+    };
+    let null = "null (NOT_FOUND)";
+    let empty = "the value of an empty window, such as 0";
+    let [from, to] = if grows { [null, empty] } else { [empty, null] };
     // A tumbling window has a span of 0, and its length is the hop.
     let [was, is] = [old_window, new_window]
         .map(|window| window.map_or_else(|| "lifetime".to_owned(), |level| level.span.max(level.hop).to_string()));
-    (!names.is_empty()).then(|| format!(
+    Some(format!(
         "feature view `{}`: its longest window changes from {was} to {is}, so for an entity whose last event lies between the two, {} change from {from} to {to}; use another view, or `missing: empty`",
         now.name,
         names.join(", ")
@@ -64,16 +69,17 @@ fn renamed_columns(old: &Plan, new: &Plan) -> Vec<String> {
         let Some(old_views) = before.get(result) else { continue };
         for view in old_views.intersection(new_views) {
             let full = format!("{view}__{result}");
-            // If another view gains the result, the short name becomes the full one. If it loses the result, the
-            // reverse.
-            let added = new_views.difference(old_views).next().map(|other| (other, *result, &*full));
+            let gained_by = new_views.difference(old_views).next();
             // Views that are removed entirely rename nothing, because requests that name them are refused.
-            let mut lost = old_views.difference(new_views).filter(|other| new.reads().readable_index(other).is_some());
-            if let Some((other, from, to)) = added.or(lost.next().map(|other| (other, &*full, *result))) {
-                lines.push(format!(
-                    "the column `{from}` is renamed to `{to}` where `{view}` and `{other}` are both requested; request full names, which never change"
-                ));
-            }
+            let lost_by = old_views.difference(new_views).find(|other| new.reads().readable_index(other).is_some());
+            let (other, from, to) = match (gained_by, lost_by) {
+                (Some(other), _) => (other, *result, full.as_str()),
+                (None, Some(other)) => (other, full.as_str(), *result),
+                (None, None) => continue,
+            };
+            lines.push(format!(
+"the column `{from}` is renamed to `{to}` where `{view}` and `{other}` are both requested; request full names, which never change"
+));
         }
     }
     lines

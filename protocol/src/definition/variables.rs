@@ -120,7 +120,7 @@ impl FileVariables {
             }
 
             let closed = after.split_once('}').filter(|(inside, _)| !inside.contains("${"));
-            let (inside, after) =
+            let (inside, after_variable) =
                 closed.ok_or("write a variable as `${NAME}` or `${NAME:-default}`, and `$${` for the text `${`")?;
             let value = self.value(inside)?;
             *inserted += value.len();
@@ -128,14 +128,17 @@ impl FileVariables {
                 return Err(format!("the variables insert more than {DEFINITIONS_BYTES_MAX} bytes, the limit"));
             }
             text.push_str(value);
-            rest = after;
+            rest = after_variable;
         }
         Ok(text + rest)
     }
 
     /// Resolves `NAME` or `NAME:-default`. As in a shell, the default also replaces an empty value.
     fn value<'a>(&'a self, written: &'a str) -> Result<&'a str, String> {
-        let (name, default) = written.split_once(":-").map_or((written, None), |(name, default)| (name, Some(default)));
+        let (name, default) = match written.split_once(":-") {
+            Some((name, default)) => (name, Some(default)),
+            None => (written, None),
+        };
         let Some(value) = self.0.get(name) else {
             let advice = suggest::advice(name, self.0.keys().map(String::as_str));
             return Err(format!(
@@ -143,9 +146,12 @@ impl FileVariables {
                 quoted(name)
             ));
         };
-        let value = value.as_deref().filter(|value| !value.is_empty() || default.is_none()).or(default);
-        value.ok_or_else(|| {
-            format!("the variable `{name}` has no value; add --var {name}=VALUE or --vars FILE, or write a default")
-        })
+        match (value.as_deref(), default) {
+            (None | Some(""), Some(default)) => Ok(default),
+            (Some(value), _) => Ok(value),
+            (None, None) => Err(format!(
+                "the variable `{name}` has no value; add --var {name}=VALUE or --vars FILE, or write a default"
+            )),
+        }
     }
 }

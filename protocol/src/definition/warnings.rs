@@ -12,6 +12,7 @@ use crate::plan::{
     PathStep, Plan, RecordPart, ServiceResult, SourcePlan, ViewPlan,
 };
 
+/// The fields in which Debezium, a change data capture tool, writes the time of a change or snapshot.
 const DEBEZIUM_TIMES: [&str; 3] = ["ts_ms", "ts_us", "ts_ns"];
 
 /// Returns all warnings about a plan, one sentence each, sorted and without duplicates.
@@ -106,16 +107,18 @@ fn undeletable(source: &SourcePlan, table: &ViewPlan) -> Option<String> {
 }
 
 fn row_key_warnings(source: &SourcePlan, rows: &ViewPlan) -> impl Iterator<Item = String> {
-    let is_outside = |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from != RecordPart::Key);
-    let key = rows.keys.iter().find(|(_, key)| is_outside(key)).map(|(name, _)| format!(
+    let is_outside_record_key =
+        |key: &JoinKey| key.slots().iter().any(|slot| source.fields[*slot].from != RecordPart::Key);
+    let key_warning = rows.keys.iter().find(|(_, key)| is_outside_record_key(key)).map(|(name, _)| format!(
         "`{name}` of `row_key` is not in the key of the record, so a tombstone may not find its row, and changes in different partitions have no order; read it with `from: key`"
     ));
 
-    let time = source.event_timestamp.path.last().and_then(PathStep::name);
-    let time = time.filter(|name| DEBEZIUM_TIMES.iter().any(|suffix| name.ends_with(suffix))).map(|name| format!(
+    let time_field = source.event_timestamp.path.last().and_then(PathStep::name);
+    let debezium_time = time_field.filter(|name| DEBEZIUM_TIMES.iter().any(|suffix| name.ends_with(suffix)));
+    let time_warning = debezium_time.map(|name| format!(
         "`{name}` is the time of the change or snapshot, so with `row_key` each of them moves the row to the present; use a column such as `created_at` as `event_timestamp`"
     ));
-    key.into_iter().chain(time).map(|doubt| format!("source `{}`: {doubt}", source.name))
+    key_warning.into_iter().chain(time_warning).map(|doubt| format!("source `{}`: {doubt}", source.name))
 }
 
 /// Warns about a view that counts the rows of Debezium snapshots (`op` is `r`). Debezium dates these rows with the time

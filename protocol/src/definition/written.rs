@@ -1,4 +1,7 @@
 //! Features as their author wrote them, for people to read. A plan has only their compiled form.
+//!
+//! A result is one named output of a feature: `spend` with `windows: [5m, 1h]` has the results `spend_5m` and
+//! `spend_1h`.
 
 use super::shape::without_metadata;
 use crate::plan::Operator;
@@ -19,35 +22,12 @@ impl WrittenDefinitions {
     pub fn result(&self, view: &str, result: &str) -> String {
         let sections = ["features", "derived", "fields"].map(|section| self.view(view)?.member(section));
         // A result is named `FEATURE`, or `FEATURE_WINDOW` if the feature has `windows`, so several features can match.
-        let candidates = sections.into_iter().flatten().flat_map(YamlNode::members).filter_map(|(name, node)| {
-            let result = without_field(result, node)?;
-            let window = if name == result { "" } else { result.strip_prefix(name)?.strip_prefix('_')? };
-            // `is_listed`: the suffix appears literally in `windows`, as `5m` does but `tumbling_5m` does not.
-            let windows = node.member("windows").map(|windows| &windows.value);
-            let is_listed =
-                matches!(windows, Some(YamlValue::List(all)) if all.iter().any(|entry| inline(entry) == window));
-            // A result has a window suffix exactly if its feature has `windows`.
-            (window.is_empty() == windows.is_none()).then_some((is_listed, name, window, node))
-        });
+        let features = sections.into_iter().flatten().flat_map(YamlNode::members);
+        let candidates = features.filter_map(|(name, node)| FeatureMatch::new(result, name, node));
 
-        // Prefer an exact match of the name or the window, and then the longest feature name.
-        let best = candidates.max_by_key(|(is_listed, name, window, _)| (*is_listed || window.is_empty(), name.len()));
-        match best {
-            Some((is_listed, _, window, node @ YamlNode { value: YamlValue::Map(_), .. })) => {
-                let entry = |(key, value)| match key {
-                    "windows" if is_listed => format!("window: {window}"),
-                    _ => format!("{key}: {}", inline(value)),
-                };
-                let members: Vec<_> = without_metadata(node).collect();
-                match members[..] {
-                    // Adding metadata forces the long form. Show the short form, so that the definition looks
-                    // unchanged.
-                    [("expr" | "path", short)] if node.entries().len() > 1 => inline(short),
-                    _ => members.into_iter().map(entry).collect::<Vec<_>>().join(", "),
-                }
-            }
-            other => other.map_or_else(String::new, |(.., node)| inline(node)),
-        }
+        // Prefer an exact match, and then the longest feature name.
+        let best = candidates.max_by_key(|candidate| (candidate.is_exact(), candidate.name.len()));
+        best.map_or_else(String::new, |best| best.definition())
     }
 
     /// The settings of a view that apply to all its results, on one line.
@@ -63,6 +43,56 @@ impl WrittenDefinitions {
     }
 }
 
+/// A feature that a result may belong to, judging by the result's name.
+struct FeatureMatch<'a> {
+    name: &'a str,
+    node: &'a YamlNode,
+    /// The window suffix of the result's name, such as `5m`; empty if there is none.
+    window: &'a str,
+    /// Whether the suffix appears literally in the feature's `windows`, as `5m` does but `tumbling_5m` does not.
+    is_listed: bool,
+}
+
+impl<'a> FeatureMatch<'a> {
+    /// Returns `None` if the feature `name`, which `node` defines, cannot have this result.
+    fn new(result: &'a str, name: &'a str, node: &'a YamlNode) -> Option<Self> {
+        let stem = without_field(result, node)?;
+        let window = if name == stem { "" } else { stem.strip_prefix(name)?.strip_prefix('_')? };
+
+        // A result has a window suffix exactly if its feature has `windows`.
+        let windows = node.member("windows");
+        if window.is_empty() != windows.is_none() {
+            return None;
+        }
+
+        let is_listed = windows.is_some_and(|windows| windows.items().iter().any(|entry| inline(entry) == window));
+        Some(Self { name, node, window, is_listed })
+    }
+
+    fn is_exact(&self) -> bool {
+        self.is_listed || self.window.is_empty()
+    }
+
+    fn definition(&self) -> String {
+        let Self { node, window, is_listed, .. } = *self;
+        if !matches!(node.value, YamlValue::Map(_)) {
+            return inline(node);
+        }
+
+        let members: Vec<_> = without_metadata(node).collect();
+        let has_metadata = node.entries().len() > members.len();
+        // Metadata forces the long form `{ expr: a + b }`. Show just `a + b`, so that the definition looks unchanged.
+        if has_metadata && let [("expr" | "path", short)] = members[..] {
+            return inline(short);
+        }
+
+        let entry = |(key, value)| match key {
+            "windows" if is_listed => format!("window: {window}"),
+            _ => format!("{key}: {}", inline(value)),
+        };
+        members.into_iter().map(entry).collect::<Vec<_>>().join(", ")
+    }
+}
 /// Strips the longest suffix `_FIELD` from a result name if the operator of `feature` has a list of fields, as in
 /// `last_n: [item, price]`. Returns `None` if none of those fields matches.
 fn without_field<'r>(result: &'r str, feature: &YamlNode) -> Option<&'r str> {

@@ -1,8 +1,11 @@
-//! The loader state that is stored with each segment of a derived log (PROTOCOLS L R1).
+//! The loader state that is stored with each segment of a derived log (`docs/internals/protocols.md`, section L, rule
+//! R1).
 //!
-//! The loader of a derived source copies the parent's records into that log, together with their looked-up values.
-//! A segment is one file of the log. A value that could not be looked up exactly is marked, and a later repair
-//! recomputes it. A value is unfilled if its view was not ready.
+//! A derived source has the events of another source, its parent, enriched with looked-up values. The loader copies the
+//! parent's records into the derived log, together with these values. A segment is one file of that log.
+//!
+//! A value that could not be looked up exactly is marked, and a later repair recomputes it. A value is unfilled if its
+//! view was not ready.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -16,9 +19,9 @@ use crate::time::Timestamp;
 /// All that the loader of a partition needs to continue at the end of a segment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DerivedCursor {
-    /// The control index of the definitions under which the segment's lookups were made.
+    /// The version of the definitions under which the segment's lookups were made.
     pub index: ControlIndex,
-    /// The maximum event time of the parent, which decides lateness (trace L2).
+    /// The maximum event time of the parent, which decides lateness (trace L2 in `docs/internals/protocols.md`).
     pub max: Timestamp,
     pub counts: LoaderCounts,
     /// For each value, the offset after the last record in which it needs a repair.
@@ -48,7 +51,7 @@ pub struct LoaderCounts {
     pub later: u64,
     /// Lookups whose evaluation time was rounded down.
     pub rounded: u64,
-    /// Lookups with the mark `Unfilled` or `Inherited`.
+    /// Lookups whose view was not ready (`Unfilled`), or whose result was itself flagged (`Inherited`).
     pub unfilled: u64,
     /// Lookups that had a key but found nothing.
     pub missed: u64,

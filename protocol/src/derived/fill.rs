@@ -1,5 +1,6 @@
-//! The stored objects of a fill, which recomputes the lookups of past events. Readers use a fill's values instead of
-//! the values stored in the records (PROTOCOLS L R12).
+//! The stored objects of a fill, which recomputes the lookups of past events. A lookup is a value from a table or a
+//! view with which a derived source enriches an event. Readers use a fill's values instead of the values stored in the
+//! records (`docs/internals/protocols.md`, section L, rule R12).
 //!
 //! ```text
 //! index   all blocks that are in force after one fill, including those of earlier fills
@@ -52,12 +53,13 @@ impl BlockPlace {
     #[must_use]
     pub fn of(source: &SourcePlan, partition: PartitionId, offset: Offset) -> (Self, Offset) {
         // Events that were imported from files form a virtual partition, whose offsets number the rows of all imports.
-        let import = source.past.import.as_ref().filter(|_| partition.is_import());
-        let (sequence, offset) = match import.and_then(|import| import.interval_of_row(offset)) {
-            Some(interval) => (RecordSequence::Import(interval.id), interval.stored_row(offset)),
-            None => (RecordSequence::Partition(partition.number()), offset),
-        };
-        Self::in_sequence(sequence, offset)
+        if partition.is_import()
+            && let Some(import) = &source.past.import
+            && let Some(interval) = import.interval_of_row(offset)
+        {
+            return Self::in_sequence(RecordSequence::Import(interval.id), interval.stored_row(offset));
+        }
+        Self::in_sequence(RecordSequence::Partition(partition.number()), offset)
     }
 
     /// Like [`Self::of`], for a record's number within `sequence`.

@@ -60,6 +60,7 @@ impl fmt::Display for DefinitionErrors {
 #[derive(Debug, Default)]
 pub(crate) struct ErrorCollector {
     list: Vec<(TextLocation, String)>,
+    /// The number of errors that were omitted because `list` is full.
     more: usize,
     /// The format level of the cluster that the file is meant for: the version that all its nodes support. Without one,
     /// all syntax is allowed.

@@ -50,12 +50,12 @@ impl<'t> SourceText<'t> {
         let mut lines = vec![(0, 0)];
         let mut strides = Vec::new();
         let mut before = ' ';
-        for (character, (byte, c)) in text.char_indices().enumerate() {
-            if character % STRIDE == 0 {
+        for (char_offset, (byte, c)) in text.char_indices().enumerate() {
+            if char_offset % STRIDE == 0 {
                 strides.push(byte);
             }
             if before == '\n' || (before == '\r' && c != '\n') {
-                lines.push((byte, character));
+                lines.push((byte, char_offset));
             }
             before = c;
         }
@@ -75,10 +75,11 @@ impl<'t> SourceText<'t> {
 
     /// The text from a location on.
     fn from(&self, at: TextLocation) -> &'t str {
-        let Some((_, start)) = self.lines.get(at.line.wrapping_sub(1)) else { return "" };
-        let character = start + at.column - 1;
-        let rest = self.strides.get(character / STRIDE).map_or("", |byte| &self.text[*byte..]);
-        rest.char_indices().nth(character % STRIDE).map_or("", |(byte, _)| &rest[byte..])
+        let Some((_, line_start)) = self.lines.get(at.line.wrapping_sub(1)) else { return "" };
+        let char_offset = line_start + at.column - 1;
+        // Jump to the last indexed character at or before the location, and count the remaining characters from there.
+        let rest = self.strides.get(char_offset / STRIDE).map_or("", |byte| &self.text[*byte..]);
+        rest.char_indices().nth(char_offset % STRIDE).map_or("", |(byte, _)| &rest[byte..])
     }
 
     /// The location of each character of a scalar, followed by that of its end. `at` is its first character in the file

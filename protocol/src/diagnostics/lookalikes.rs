@@ -12,6 +12,7 @@ pub(super) fn describe(number: usize, line: &str) -> Option<String> {
                 '‘' | '’' | '‚' => ("a typographic quote", "write '"),
                 '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "write -"),
                 '\u{ff01}'..='\u{ff5e}' => ("a full-width character", "write it in ASCII"),
+                // A byte order mark is valid at the start of the file.
                 '\u{feff}' if number == 1 && column == 1 => return None,
                 '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "remove it"),
                 _ if c.is_whitespace() && !c.is_ascii() => ("a typographic space", "write a plain space"),
@@ -23,12 +24,19 @@ pub(super) fn describe(number: usize, line: &str) -> Option<String> {
 }
 
 /// Detects a ` #` inside quotes that YAML still reads as a comment, because the quotes do not enclose the whole value.
+/// Example: `where: tag == "a #1"`.
 fn comment_in_quotes(number: usize, line: &str) -> Option<String> {
-    let (before, _) = line.split_once(" #")?;
-    let (quote, other) =
-        [('"', '\''), ('\'', '"')].into_iter().find(|(quote, _)| before.matches(*quote).count() % 2 == 1)?;
-    let start = before[..before.rfind(quote)?].trim_end();
+    let (before_hash, _) = line.split_once(" #")?;
+    let is_unclosed = |quote: &char| before_hash.matches(*quote).count() % 2 == 1;
+    let quote = ['"', '\''].into_iter().find(is_unclosed)?;
+    let other = if quote == '"' { '\'' } else { '"' };
+
+    // YAML respects a quote that opens the value, or that may be nested in quotes of the other kind.
+    let before_quote = before_hash[..before_hash.rfind(quote)?].trim_end();
+    if before_quote.ends_with(':') || before_quote.contains(other) {
+        return None;
+    }
+
     let advice = format!("put the whole value in {other}...{other}");
-    (!start.ends_with(':') && !start.contains(other))
-        .then(|| format!("in line {number}, ` #` begins a YAML comment, also inside these quotes: {advice}"))
+    Some(format!("in line {number}, ` #` begins a YAML comment, also inside these quotes: {advice}"))
 }

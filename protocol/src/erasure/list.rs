@@ -90,8 +90,12 @@ impl ErasureList {
 
     /// Finds the latest erasure of a value whose control index is in the range `among`.
     pub fn find(&self, join_key: &str, value: &[u8], among: &impl RangeBounds<ControlIndex>) -> Option<&Arc<Erasure>> {
+        if !self.join_keys.contains(join_key) {
+            return None;
+        }
+
         // All erasures have the salt of the first one.
-        let first = self.erasures.first().filter(|_| self.join_keys.contains(join_key))?;
+        let first = self.erasures.first()?;
         let digest = first.request.salt.digest(join_key, value);
 
         // Runs, and equal digests within a run, are oldest first. A reverse scan finds the latest erasure first.
@@ -108,7 +112,8 @@ impl ErasureList {
         self.join_keys.extend(new.request.join_keys.iter().cloned());
         self.erasures.push(Arc::new(new));
 
-        // Like a carry in base 8: each trailing zero of the count merges the last seven runs into the new one.
+        // Every 8th erasure merges the last seven runs, of one erasure each, into the new run. Every 64th then also
+        // merges the seven runs of 8 erasures each, and so on.
         let mut count = self.erasures.len();
         while count.is_multiple_of(MERGED_RUNS) {
             let first_merged = self.runs.len() + 1 - MERGED_RUNS;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::ControlIndex;
 
-/// The progress of the steps in the object store. The owner of the first range writes this record.
+/// The progress of the steps in the object store. The node that owns the first key range writes this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureProgress {
     /// Every key range has a full snapshot from after the erasure, which needs no earlier snapshot file (part).

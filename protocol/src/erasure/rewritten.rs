@@ -1,4 +1,5 @@
-//! Checksums for zstd files that are identified by their hash, but that an erasure must rewrite in place.
+//! Checksums for zstd files that are identified by their hash, but that an erasure (the removal of a key's data) must
+//! rewrite in place.
 //!
 //! A rewritten file no longer matches the hash that refers to it. The rewrite therefore appends a trailer, which zstd
 //! decoders skip, with the original hash and a checksum of the new content:
@@ -9,7 +10,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The magic number of a skippable frame, and its length.
+/// The magic number of a skippable frame, and the length of its content: 16 bytes for the two hashes.
 const FRAME_HEAD: [u8; 8] = [0x5e, 0x2a, 0x4d, 0x18, 16, 0, 0, 0];
 
 /// Appends the trailer that identifies `content` as the replacement of the file with the hash `original`.

@@ -1,4 +1,5 @@
-//! Resolves the `row_key` of a source, and rejects definitions that cannot work with it (PROTOCOLS U R5 and R6).
+//! Resolves the `row_key` of a source, and rejects definitions that cannot work with it (`docs/internals/protocols.md`,
+//! section U, rules R5 and R6).
 //!
 //! In such a source, a record replaces the earlier row with the same key. The earlier row is then retracted (subtracted
 //! from the aggregates), which only some operators and windows support.
@@ -29,6 +30,7 @@ pub(super) fn resolve(
         }
         Some((name.value.clone(), fields.key(name, errors)?))
     });
+    // Collect first, so that all errors are reported.
     let parts: Vec<_> = parts.collect();
 
     let delete_if = view::optional_filter(table.delete_if.as_ref(), fields, errors)?;
@@ -82,37 +84,34 @@ pub(super) fn check_view(draft: &ViewDraft, view: &ResolvedView, errors: &mut Er
 /// Rejects changes of how records are read: a stored record must yield the same row when it is retracted as when it was
 /// added.
 pub(super) fn check_unchanged(draft: &SourceDraft, now: &SourcePlan, before: &SourcePlan, errors: &mut ErrorCollector) {
-    let Some((key, old_key)) = now.row_key().zip(before.row_key()) else { return };
+    let (Some(key), Some(old_key)) = (now.row_key(), before.row_key()) else { return };
     // A source that only a cancelled `apply` has added was never served, so it may change freely.
     if before.past.is_pending && !before.past.was_removed {
         return;
     }
 
     let key_at = draft.row_key().and_then(<[_]>::first).map(|name| name.at);
+    let format_at = draft.format.as_ref().map(|format| format.at);
+    let topic_at = draft.topic.as_ref().map(|topic| topic.at);
+    let timestamp_at = draft.event_timestamp.as_ref().map(|field| field.at);
     let has_other_schemas = now.format.is_binary() && now.topic != before.topic;
-    // For each immutable setting: its location if it has changed, and its name.
-    let changes = [
-        (key_at.filter(|_| key.id != old_key.id), "`row_key`, `delete_if` and their fields"),
-        (
-            draft.format.as_ref().map(|format| format.at).filter(|_| !only_gains_schemas(&before.format, &now.format)),
-            "`format`",
-        ),
-        (draft.topic.as_ref().map(|topic| topic.at).filter(|_| has_other_schemas), "the `topic` of Avro or Protobuf"),
-        (
-            draft
-                .event_timestamp
-                .as_ref()
-                .map(|field| field.at)
-                .filter(|_| now.event_timestamp != before.event_timestamp),
-            "`event_timestamp`",
-        ),
-        ((now.max_skew != before.max_skew).then_some(draft.max_skew.at), "`max_skew`"),
-        ((now.slack != before.slack).then_some(draft.slack.at), "`slack`"),
+    let settings = [
+        (key.id != old_key.id, key_at, "`row_key`, `delete_if` and their fields"),
+        (!only_gains_schemas(&before.format, &now.format), format_at, "`format`"),
+        (has_other_schemas, topic_at, "the `topic` of Avro or Protobuf"),
+        (now.event_timestamp != before.event_timestamp, timestamp_at, "`event_timestamp`"),
+        (now.max_skew != before.max_skew, Some(draft.max_skew.at), "`max_skew`"),
+        (now.slack != before.slack, Some(draft.slack.at), "`slack`"),
     ];
 
-    for (at, what) in changes.into_iter().filter_map(|(at, what)| Some((at?, what))) {
-        let why = "the rows and the history of a source with `row_key` depend on that";
-        errors.add(at, format!("{what} cannot change, because {why}; rename the source, which loads its topic again"));
+    for (has_changed, at, what) in settings {
+        if has_changed && let Some(at) = at {
+            let why = "the rows and the history of a source with `row_key` depend on that";
+            errors.add(
+                at,
+                format!("{what} cannot change, because {why}; rename the source, which loads its topic again"),
+            );
+        }
     }
 }
 

@@ -28,19 +28,21 @@ pub(super) fn resolve(
 ) -> Option<ResolvedRecord> {
     let mut record = ResolvedRecord::default();
     for name in &feature.fields {
-        let mut field = SequenceField { sequence: feature.name.value.clone(), place: None, of: ValueType::Timestamp };
-        if name.value != EVENT_TIME || source.contains(EVENT_TIME) {
-            let Some(value) = value(name, operator, source, errors) else { continue };
-            field.place = Some(record.packed.len() as u8);
-            field.of = value.of;
+        let sequence = feature.name.value.clone();
+        let is_event_time = name.value == EVENT_TIME && !source.contains(EVENT_TIME);
+        if is_event_time {
+            record.fields.push(SequenceField { sequence, place: None, of: ValueType::Timestamp });
+        } else if let Some(value) = field_value(name, operator, source, errors) {
+            record.fields.push(SequenceField { sequence, place: Some(record.packed.len() as u8), of: value.of });
             record.packed.push(value);
         }
-        record.fields.push(field);
     }
-    (record.fields.len() == feature.fields.len()).then_some(record)
+
+    let are_all_valid = record.fields.len() == feature.fields.len();
+    are_all_valid.then_some(record)
 }
 
-fn value(
+fn field_value(
     name: &LocatedText,
     operator: Operator,
     source: &mut FieldResolver<'_>,

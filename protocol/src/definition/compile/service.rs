@@ -1,4 +1,7 @@
 //! Resolves the entries of feature services to ordered lists of results.
+//!
+//! A result is one named output of a view. The entry `card` selects all results of that view, and `card:count_1h`
+//! selects one.
 
 use std::collections::BTreeMap;
 
@@ -36,22 +39,26 @@ pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCol
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in &service.entries {
         let (name, wanted) = split(entry);
-        let Some(at) = plan.reads().readable_index(name) else { continue };
-        let view = plan.reads().readable(at);
+        let Some(view_index) = plan.reads().readable_index(name) else { continue };
+        let view = plan.reads().readable(view_index);
 
         // The name of a sequence (a list of records) selects the results of all its fields.
-        let mut matching = view.results().enumerate().filter(|(index, result)| {
-            wanted.is_none_or(|wanted| wanted == *result || view.sequence_of(*index) == Some(wanted))
-        });
-        let first = matching.next();
-        if let (None, Some(wanted)) = (first, wanted) {
+        let is_selected = |index: usize, result_name: &str| match wanted {
+            Some(wanted) => wanted == result_name || view.sequence_of(index) == Some(wanted),
+            None => true,
+        };
+        let mut selected =
+            view.results().enumerate().filter(|&(index, result_name)| is_selected(index, result_name)).peekable();
+        if let Some(wanted) = wanted
+            && selected.peek().is_none()
+        {
             let message = format!("there is no result {} in feature view {}", quoted(wanted), quoted(name));
             errors.add_unknown(entry.at, message, wanted, view.results());
         }
 
-        for (result, result_name) in first.into_iter().chain(matching) {
-            let first_provider = *seen.entry(result_name).or_insert(at);
-            let is_new = first_provider == at && !results.contains(&ServiceResult { view: at, result });
+        for (result, result_name) in selected {
+            let first_provider = *seen.entry(result_name).or_insert(view_index);
+            let is_new = first_provider == view_index && !results.contains(&ServiceResult { view: view_index, result });
             if !is_new {
                 // Report one duplicate per entry; its other results often have the same error.
                 report_duplicate(
@@ -64,7 +71,7 @@ pub(super) fn resolve(service: &ServiceDraft, plan: &Plan, errors: &mut ErrorCol
                 );
                 break;
             }
-            results.push(ServiceResult { view: at, result });
+            results.push(ServiceResult { view: view_index, result });
         }
     }
     ServicePlan { name: service.name.value.clone(), results }

@@ -22,6 +22,7 @@ use crate::position::ActivationPoint;
 use crate::time::Span;
 
 /// Compiles all sinks and sorts them by name. A sink that continues one of the `previous` plan keeps its start.
+/// `fields` contains one resolver per source.
 pub(super) fn resolve_all(
     drafts: &[SinkDraft],
     plan: &Plan,
@@ -104,8 +105,9 @@ fn resolve(
         return reject(errors, at, format!("{} {why}", quoted(&first.name)));
     }
 
-    // Values can only be computed up to `slack` in the past, and half of that is reserved for takeovers and backlogs.
-    // The mutation is a deliberate bug that only tests enable.
+    // `wait` is how long after its end an interval (`every`) closes. Values can only be computed up to `slack` in the
+    // past, and half of that is reserved for takeovers and backlogs. The mutation is a deliberate bug that only tests
+    // enable.
     let wait_max = if enabled(Mutation::S18WaitWholeSlack) { source.slack } else { Span(source.slack.0 / 2) };
     let wait = record.wait.as_ref().map_or(source.allowed_lateness.min(wait_max), |wait| wait.value);
     let sink = SinkPlan {

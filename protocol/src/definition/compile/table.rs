@@ -27,6 +27,7 @@ pub(super) struct PlanOrigin<'a> {
     pub(super) previous: Option<&'a Plan>,
     /// The control entry of the new plan.
     pub(super) index: ControlIndex,
+    /// The backfill that the entry requests, if any.
     pub(super) backfill: Option<&'a BackfillRequest>,
 }
 
@@ -59,9 +60,9 @@ pub(super) fn resolve(
 
     let delete_if = view::optional_filter(delete_if.as_ref(), fields, errors)?;
     let row = TableRow { fields: results(source, &keys, fields, errors)?, delete_if };
-    let rows = canonical::table_id(name, &keys, &row, plan, &source.event_timestamp.as_ref()?.value, fields);
+    let rows_id = canonical::table_id(name, &keys, &row, plan, &source.event_timestamp.as_ref()?.value, fields);
 
-    let table = ResolvedTable { name: name.clone(), entity: entity.value.clone(), source: id, keys, row, rows };
+    let table = ResolvedTable { name: name.clone(), entity: entity.value.clone(), source: id, keys, row, rows_id };
     Some(plan_view(&file.project.as_ref()?.value, table, origin))
 }
 
@@ -71,7 +72,8 @@ pub(super) fn row_view(project: &str, id: SourceId, source: &SourcePlan, origin:
     let row = TableRow { fields: Vec::new(), delete_if: None };
     // No view of the definitions can have this name.
     let name = format!("rows:{}", source.name);
-    let table = ResolvedTable { name, entity: String::new(), source: id, keys: key.parts.clone(), row, rows: key.id };
+    let table =
+        ResolvedTable { name, entity: String::new(), source: id, keys: key.parts.clone(), row, rows_id: key.id };
     Some(plan_view(project, table, origin))
 }
 
@@ -83,7 +85,7 @@ struct ResolvedTable {
     row: TableRow,
     /// A hash of all settings that the stored rows depend on. The table keeps its state only while this id is
     /// unchanged.
-    rows: ColumnId,
+    rows_id: ColumnId,
 }
 
 fn plan_view(
@@ -91,14 +93,19 @@ fn plan_view(
     table: ResolvedTable,
     PlanOrigin { previous, index, backfill }: PlanOrigin<'_>,
 ) -> ViewPlan {
-    let ResolvedTable { name, entity, source, keys, row, rows } = table;
+    let ResolvedTable { name, entity, source, keys, row, rows_id } = table;
     let view_id = canonical::view_id(project, &name, &entity);
     let is_rebuilt = backfill.is_some_and(|backfill| backfill.rebuild.contains(&name));
     // The previous view, if its state can be reused.
     let before =
-        previous.and_then(|plan| plan.view(&name)).filter(|before| before.measures[0].id == rows && !is_rebuilt);
-    let new_backfill =
-        ViewBackfill { since: index, ids: canonical::prepared_id(view_id, index), intervals: Vec::new() };
+        previous.and_then(|plan| plan.view(&name)).filter(|before| before.measures[0].id == rows_id && !is_rebuilt);
+    let backfilled = match before {
+        Some(before) => before.backfilled.clone(),
+        None if backfill.is_some() => {
+            Some(ViewBackfill { since: index, ids: canonical::prepared_id(view_id, index), intervals: Vec::new() })
+        }
+        None => None,
+    };
 
     ViewPlan {
         id: view_id,
@@ -109,12 +116,12 @@ fn plan_view(
         filter: None,
         max_age: None,
         missing: MissingPolicy::NotFound,
-        measures: vec![measure(rows)].into(),
+        measures: vec![measure(rows_id)].into(),
         ladders: before.map_or_else(|| vec![ladder(index)], |before| before.ladders.clone()),
         features: SharedVec::default(),
         derived: SharedVec::default(),
         request: Vec::new(),
-        backfilled: before.map_or(backfill.map(|_| new_backfill), |before| before.backfilled.clone()),
+        backfilled,
         table: Some(row),
     }
 }

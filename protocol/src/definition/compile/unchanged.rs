@@ -31,8 +31,10 @@ pub(super) fn check(
     }
 }
 
-/// Describes the running source if `draft` changes its kind, its parent, or the dating, format or entity of a table.
-/// The log of a table or derived source depends on these, and outlives the removal of the source.
+/// Detects a change of a source's kind or parent, or of a table's format, entity or use of a `timestamp`. Returns a
+/// description of the running source for the error message, or `None` if nothing conflicts.
+///
+/// The log of a table or derived source depends on these settings, and outlives the removal of the source.
 fn conflicting_kind(draft: &SourceDraft, before: &SourcePlan, previous: &Plan) -> Option<String> {
     use SourceKindDraft::{ChangingRows, Derived, Events, Table};
 
@@ -80,7 +82,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorColl
     // again.
     let is_same_reading = draft.reading.value == before.reading;
     require_unchanged(draft.reading.at, "reading", &before.reading.name(), is_same_reading, errors);
-    if let Some(time) = draft.event_timestamp.as_ref().filter(|_| is_same_reading) {
+    if is_same_reading && let Some(time) = &draft.event_timestamp {
         let was = before.event_timestamp.location() + &before.event_timestamp.rules.settings();
         require_unchanged(time.at, "event_timestamp", &was, time.value == before.event_timestamp, errors);
     }
@@ -107,13 +109,14 @@ fn check_lateness(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCo
         );
         return errors.add(lateness.at, message);
     }
-    if lateness.value > was {
+    let is_lateness_raised = lateness.value > was;
+    if is_lateness_raised {
         errors.require_level(FormatLevel::THREE, lateness.at, "a higher `allowed_lateness`");
     }
 
-    // An omitted setting is located at the name of the source.
+    // An omitted `slack` is located at the name of the source, and its default depends on `allowed_lateness`.
     let is_slack_omitted = slack.at == draft.name.at;
-    if lateness.value > was && slack.value != before.slack && is_slack_omitted {
+    if is_lateness_raised && is_slack_omitted && slack.value != before.slack {
         let message =
             format!("`slack` would follow `allowed_lateness`, but cannot change; add `slack: {}`", before.slack);
         errors.add(lateness.at, message);

@@ -76,17 +76,12 @@ pub(super) fn resolve(
     let filter = optional_filter(view.filter.as_ref(), fields, errors);
     let features: Vec<_> = view.features.iter().map(|feature| (feature, measured(feature, fields, errors))).collect();
     check_names(view, errors);
-    let result_types: Vec<Option<ResultType>> = features
-        .iter()
-        .flat_map(|(feature, measured)| {
-            // A feature that is not a sequence has no fields, but still one result per window.
-            let field_indexes = feature.results.iter().flat_map(|_| 0..feature.fields.len().max(1));
-            field_indexes.map(|at| {
-                let resolved = measured.as_ref()?;
-                Some(resolved.measure.result_type(resolved.operator, resolved.fields.get(at)))
-            })
-        })
-        .collect();
+    let mut result_types = Vec::new();
+    for (feature, resolved) in &features {
+        for (_, field_index) in windows_and_fields(feature) {
+            result_types.push(resolved.as_ref().map(|resolved| resolved.result_type(field_index)));
+        }
+    }
     let derived = derived_feature::resolve(view, result_types, errors);
     let request = request(draft, view, errors);
 
@@ -103,8 +98,8 @@ pub(super) fn resolve(
     let mut results = Vec::new();
     for (feature, measured) in features {
         let ResolvedFeature { operator, measure, fields: sequence_fields, default } = measured?;
-        let measure = measures.index(with_id(measure));
-        if measure == limits::MEASURES_PER_VIEW_MAX {
+        let measure_index = measures.index(with_id(measure));
+        if measure_index == limits::MEASURES_PER_VIEW_MAX {
             let message = format!(
                 "a view can have at most {} different pairs of field and `where`, the view itself included; move features to another view",
                 limits::MEASURES_PER_VIEW_MAX
@@ -112,19 +107,13 @@ pub(super) fn resolve(
             return reject(errors, feature.name.at, message);
         }
 
-        let each =
-            feature.results.iter().flat_map(|named| (0..sequence_fields.len().max(1)).map(move |at| (named, at)));
-        results.extend(each.zip(feature.result_names()).map(|((named, at), name)| {
-            ResolvedResult {
-                operator,
-                measure,
-                default: default.clone(),
-                named: NamedWindow { name: LocatedText { at: named.name.at, ..name }, ..named.clone() },
-                field: sequence_fields
-                    .get(at)
-                    .map(|field| SequenceField { sequence: named.name.value.clone(), ..field.clone() }),
-            }
-        }));
+        for ((window, field_index), name) in windows_and_fields(feature).zip(feature.result_names()) {
+            let named = NamedWindow { name: LocatedText { at: window.name.at, ..name }, ..window.clone() };
+            let field = sequence_fields
+                .get(field_index)
+                .map(|field| SequenceField { sequence: window.name.value.clone(), ..field.clone() });
+            results.push(ResolvedResult { operator, measure: measure_index, default: default.clone(), named, field });
+        }
     }
 
     // A measure that uses lookups gets a companion measure, which counts the rows with inexact lookups.
@@ -162,6 +151,12 @@ pub(super) fn resolve(
     })
 }
 
+/// The window and the field index of each result. A feature that is not a sequence has no fields, but still one result
+/// per window.
+fn windows_and_fields(feature: &FeatureDraft) -> impl Iterator<Item = (&NamedWindow, usize)> {
+    let results_per_window = feature.fields.len().max(1);
+    feature.results.iter().flat_map(move |window| (0..results_per_window).map(move |index| (window, index)))
+}
 fn slots_of<'e>(expressions: impl IntoIterator<Item = &'e Expression>) -> impl Iterator<Item = FieldSlot> {
     expressions.into_iter().flat_map(Expression::inputs).map(|(slot, _)| slot)
 }
@@ -222,6 +217,7 @@ impl MeasureSet {
     }
 }
 
+/// Resolves the join keys of `entity` to fields of the source. `owner` names the view in error messages.
 pub(super) fn keys(
     draft: &DefinitionsDraft,
     owner: &str,
@@ -275,6 +271,11 @@ struct ResolvedFeature {
     default: Option<ConstantValue>,
 }
 
+impl ResolvedFeature {
+    fn result_type(&self, field_index: usize) -> ResultType {
+        self.measure.result_type(self.operator, self.fields.get(field_index))
+    }
+}
 /// Resolves the operator, the measure and the default of a feature.
 fn measured(
     feature: &FeatureDraft,

@@ -27,10 +27,11 @@ pub(super) fn is_conversion(expression: &Expression) -> bool {
 /// `wide_results` has an item for each result before the derived ones.
 pub(super) fn widen_derived(derived: &mut [DerivedFeature], mut wide_results: Vec<bool>) {
     for DerivedFeature { formula, .. } in derived {
-        let is_wide = is_wide(formula, &|result| wide_results.get(result) == Some(&true));
-        if is_wide && formula.of == ValueType::Int && !is_conversion(formula) {
+        let is_formula_wide = is_wide(formula, &|result| wide_results.get(result) == Some(&true));
+        if is_formula_wide && formula.of == ValueType::Int && !is_conversion(formula) {
             *formula = Expression::call(ExpressionFunction::Convert, vec![formula.clone()], ValueType::Decimal(0));
         }
-        wide_results.push(is_wide);
+        // Later formulas may use this one as an input.
+        wide_results.push(is_formula_wide);
     }
 }

@@ -91,7 +91,7 @@ pub(super) fn of_event(
     }
 
     // An explicit `type` may have replaced the timestamp type that was set above.
-    if is_time && field.kind != kind {
+    if is_time && field.kind != Some(FieldKind::Timestamp) {
         return reject(errors, node.at, format!("{what}: the type must be a time; write, for example, timestamp(ms)"));
     }
     Some(LocatedValue { at: node.at, value: field })
@@ -132,7 +132,10 @@ pub(super) fn path_of(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
         let word = step.word(what, errors)?.value;
         // An unquoted number is a list index. A quoted number is the name of a member.
         let is_plain = matches!(&step.value, YamlValue::Scalar(scalar) if matches!(scalar.style, YamlStyle::Plain));
-        Some(word.parse().ok().filter(|_| is_plain).map_or(PathStep::Name(word), PathStep::Index))
+        Some(match word.parse() {
+            Ok(index) if is_plain => PathStep::Index(index),
+            _ => PathStep::Name(word),
+        })
     });
     Some(LocatedValue { at: node.at, value: steps.collect::<Option<_>>()? })
 }
@@ -163,6 +166,7 @@ fn read_settings(
     errors: &mut ErrorCollector,
 ) -> DeclaredType {
     for (key, _) in section.entries {
+        // Unknown keys have already been reported.
         if FIELD.known.contains(&key.value.as_str()) && !LEVEL_ONE_KEYS.contains(&key.value.as_str()) {
             errors.require_level(FormatLevel::TWO, key.at, quoted(&key.value));
         }

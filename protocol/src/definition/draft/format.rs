@@ -1,4 +1,7 @@
 //! Parses the `format` of a source, and checks the schemas that it contains.
+//!
+//! `require_level` is unrelated to the record format: it reports syntax that is newer than the cluster's format level,
+//! the version that all its nodes support.
 
 use std::collections::BTreeSet;
 
@@ -120,14 +123,18 @@ fn csv(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<RecordF
         columns.push(name.value);
     }
 
-    let quote =
-        one_of(section, "quote", &[true, false], |has_quotes| if has_quotes { "double" } else { "none" }, errors);
+    let quote_name = |has_quotes: bool| if has_quotes { "double" } else { "none" };
+    let quote = one_of(section, "quote", &[true, false], quote_name, errors);
     if let Some(quote) = &quote {
         errors.require_level(FormatLevel::THREE, quote.at, "`quote`");
     }
-    let delimiter =
-        section.text("delimiter", errors).map_or(Some(",".to_owned()), |word| delimiter(word, section, errors))?;
-    Some(RecordFormat::Csv(CsvFormat { columns, delimiter, has_quotes: quote.is_none_or(|quote| quote.value) }))
+    let has_quotes = quote.is_none_or(|quote| quote.value);
+
+    let delimiter = match section.text("delimiter", errors) {
+        Some(word) => delimiter(word, section, errors)?,
+        None => ",".to_owned(),
+    };
+    Some(RecordFormat::Csv(CsvFormat { columns, delimiter, has_quotes }))
 }
 
 fn delimiter(word: LocatedText, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<String> {

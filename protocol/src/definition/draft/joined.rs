@@ -83,11 +83,13 @@ pub(super) fn join(
 
     let section = YamlSection::with_keys(node, name.at, owner, keys, errors)?;
     let view = section.require("view", "view: user_spend", errors)?.word(&section.label("view"), errors)?;
-    let Some(key) = section.get("key") else { return Some(JoinDraft { name: name.clone(), view, key: None }) };
+    let Some(key_node) = section.get("key") else { return Some(JoinDraft { name: name.clone(), view, key: None }) };
 
     let label = section.label("key");
-    let parts = YamlSection::open(key, key.at, &label, errors)?.entries.iter();
-    let key: Vec<_> =
-        parts.map(|(part, node)| Some((part.clone(), joined_expression(node, &label, text, errors)?))).collect();
-    Some(JoinDraft { name: name.clone(), view, key: Some(key.into_iter().collect::<Option<_>>()?) })
+    let entries = YamlSection::open(key_node, key_node.at, &label, errors)?.entries.iter();
+    // Collect first, so that all errors are reported.
+    let parts: Vec<_> =
+        entries.map(|(part, node)| Some((part.clone(), joined_expression(node, &label, text, errors)?))).collect();
+    let key = parts.into_iter().collect::<Option<_>>()?;
+    Some(JoinDraft { name: name.clone(), view, key: Some(key) })
 }

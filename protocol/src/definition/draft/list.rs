@@ -35,7 +35,11 @@ impl<'n> DeclaredList<'n> {
         const ITEMS: &str = "the items of a list are text, bool, int, decimal(s), float or timestamp";
         // A comma identifies a wide decimal, which is written `decimal(38, s)`.
         let is_vector_or_wide = |kind: &str| kind.starts_with("vector") || kind.contains(',');
-        if !matches!(&self.item.value, YamlValue::Scalar(scalar) if !is_vector_or_wide(&scalar.text)) {
+        let is_supported = match &self.item.value {
+            YamlValue::Scalar(scalar) => !is_vector_or_wide(&scalar.text),
+            YamlValue::List(_) | YamlValue::Map(_) => false,
+        };
+        if !is_supported {
             return reject(errors, self.item.at, format!("{what}: {ITEMS}; declare one such list for each field"));
         }
 
@@ -72,7 +76,9 @@ pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
         for value in request_values(name, node, errors).unwrap_or_else(invalid) {
             // The generated name of a record's field must not collide with another request value.
             let mut others = section.entries.iter().map(|(name, _)| name).chain(values.iter().map(|known| &known.name));
-            if let Some(other) = others.find(|other| value.records.is_some() && other.value == value.name.value) {
+            if value.records.is_some()
+                && let Some(other) = others.find(|other| other.value == value.name.value)
+            {
                 let message =
                     format!("the request value {} exists in {} too", quoted(&other.value), errors.line_name(other.at));
                 errors.add(value.name.at, format!("{message}; rename one of them"));
@@ -88,6 +94,7 @@ pub(super) fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) 
     Some(values)
 }
 
+/// Parses one declaration. Returns one value, or one per field for a list of records.
 fn request_values(name: &LocatedText, node: &YamlNode, errors: &mut ErrorCollector) -> Option<Vec<RequestValueDraft>> {
     let owner = &format!("request value {}", quoted(&name.value));
     let single = |kind| Some(vec![RequestValueDraft { name: name.clone(), kind, records: None }]);

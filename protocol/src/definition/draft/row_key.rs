@@ -50,8 +50,8 @@ pub(super) fn read(
     let row_key = words(node, &section.label("row_key"), "[order_id]", JOIN_KEYS_MAX, errors).unwrap_or_default();
     let delete_if =
         section.get("delete_if").and_then(|node| expression(node, &section.label("delete_if"), text, errors));
-    // A source has no keys for these settings. Old rows are retained for its slack, which is how far back a read may
-    // look. The shares of rows that one load may lack or reject are the defaults of a table.
+    // A source cannot configure these table settings. Old rows are retained for the source's `slack`, which is how far
+    // back a read may look. The limits on missing and rejected rows are the defaults of a table.
     let plan = TablePlan {
         files: None,
         dated: None,

@@ -1,4 +1,7 @@
-//! Parses an entry of `sinks`. `destination`, `request` and `model` parse its parts, with the helpers of `options`.
+//! Parses an entry of `sinks`. A sink sends records with feature values to Kafka, HTTP, Redis or Parquet.
+//!
+//! `destination`, `request` and `model` parse its parts, with the helpers of `options`. The helper `choice` returns its
+//! first alternative if the key is omitted, and `require` reports a missing key.
 
 mod destination;
 mod model;
@@ -42,6 +45,7 @@ pub(in crate::definition) struct SinkDraft {
     pub(in crate::definition) becomes: Option<SyntaxTree>,
     pub(in crate::definition) destination: LocatedValue<SinkDestination>,
     pub(in crate::definition) body: Option<BodyDraft>,
+    /// Whether ingestion pauses when the sink falls behind (`behind: pause`).
     pub(in crate::definition) pauses_ingest: bool,
 }
 

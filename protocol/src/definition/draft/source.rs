@@ -119,6 +119,7 @@ pub(super) fn read(
     let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
     let late_policy = one_of(&section, "late_policy", &LatePolicy::ALL, LatePolicy::name, errors);
     let late_policy = late_policy.map(|policy| policy.value).unwrap_or_default();
+    // `undated` decides what happens to a record that has no timestamp in the log.
     let undated = one_of(&section, "undated", &UndatedPolicy::ALL, UndatedPolicy::name, errors);
     if let Some(undated) = &undated {
         errors.require_level(FormatLevel::TWO, undated.at, "`undated`");

@@ -128,16 +128,7 @@ pub(super) fn read(
     let missing = missing.map(|missing| missing.value).unwrap_or_default();
 
     let errors_before = errors.len();
-    let features = section.require("features", "features: { purchases: { count: true, windows: [1h] } }", errors);
-    let mut features = features.and_then(|node| YamlSection::open(node, node.at, section.label("features"), errors));
-    let most = limits::FEATURES_PER_VIEW_MAX;
-    if let Some((extra, _)) = features.as_ref().and_then(|features| features.entries.get(most)) {
-        errors.add(extra.at, format!("a view can have at most {most} features; move some to another view"));
-        features = None;
-    }
-    let features = features.iter().flat_map(|features| features.entries);
-    let features =
-        features.filter_map(|(name, node)| feature(name, node, ttl.map(|ttl| ttl.value), text, errors)).collect();
+    let features = features_of(&section, ttl.map(|ttl| ttl.value), text, errors).unwrap_or_default();
     let are_results_known = errors.len() == errors_before;
 
     let derived = section.get("derived").map(|node| derived(node, &section.label("derived"), expression, text, errors));
@@ -162,6 +153,21 @@ pub(super) fn read(
     })
 }
 
+fn features_of(
+    view: &YamlSection<'_>,
+    ttl: Option<Span>,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<FeatureDraft>> {
+    let node = view.require("features", "features: { purchases: { count: true, windows: [1h] } }", errors)?;
+    let entries = YamlSection::open(node, node.at, view.label("features"), errors)?.entries;
+    let most = limits::FEATURES_PER_VIEW_MAX;
+    if let Some((extra, _)) = entries.get(most) {
+        errors.add(extra.at, format!("a view can have at most {most} features; move some to another view"));
+        return None;
+    }
+    Some(entries.iter().filter_map(|(name, node)| feature(name, node, ttl, text, errors)).collect())
+}
 pub(super) fn derived(
     node: &YamlNode,
     what: &str,
@@ -228,19 +234,22 @@ fn feature(
     let owner = format!("feature {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner.clone(), &FEATURE, errors)?;
 
-    let operator = operator_of(&section, ttl, name, &owner, text, errors);
-    let fields = operator.as_ref().and_then(|(operator, _)| sequence_fields(*operator, &section, errors));
-    // An invalid field list invalidates the operator. An operator without a list has `Some` of no fields.
-    let operator = operator.filter(|_| fields.is_some());
-    let exact_up_to = operator.as_ref().and_then(|(operator, _)| exact_up_to(*operator, &section, errors));
-    let rank = rank_of(&section, operator.as_ref().map(|(operator, _)| *operator), text, errors);
+    let mut call = operator_of(&section, ttl, name, &owner, text, errors);
+    let fields = call.as_ref().and_then(|(operator, _)| sequence_fields(*operator, &section, errors));
+    if fields.is_none() {
+        // An invalid field list invalidates the operator too.
+        call = None;
+    }
+    let operator = call.as_ref().map(|(operator, _)| *operator);
+    let exact_up_to = operator.and_then(|operator| exact_up_to(operator, &section, errors));
+    let rank = rank_of(&section, operator, text, errors);
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
 
     let hop = window::hop(&section, errors).unwrap_or(HopSetting::Default);
     let options = WindowOptions { hop, ttl, shift: window::shift(&section, errors) };
-    let is_decayed = operator.as_ref().is_some_and(|(operator, _)| operator.is_decayed());
+    let is_decayed = operator.is_some_and(Operator::is_decayed);
     if !is_decayed
-        && let Some((operator, _)) = &operator
+        && let Some(operator) = operator
         && let Some(stray) = section.get("half_life")
     {
         let what = section.label("half_life");
@@ -261,7 +270,7 @@ fn feature(
         }
     };
 
-    if let Some((Operator::Rate, _)) = &operator
+    if let Some(Operator::Rate) = operator
         && let Some(endless) = results.iter().find(|result| result.window.span().is_none())
     {
         errors.add(
@@ -271,7 +280,7 @@ fn feature(
             ),
         );
     }
-    if let Some((operator, _)) = &operator
+    if let Some(operator) = operator
         && operator.is_ranked()
         && let Some(last) = results.iter().find(|result| result.window.last_n().is_some())
     {
@@ -282,15 +291,16 @@ fn feature(
         );
     }
     window::check_offset(&results, &section, errors);
-    let baseline = operator.as_ref().and_then(|(operator, _)| operator.baseline());
-    if let Some(baseline) = baseline {
+    if let Some(operator) = operator
+        && let Some(baseline) = operator.baseline()
+    {
         window::check_baseline(baseline.window, &results, options.shift, &section, errors);
     }
 
     let default = section.text("default", errors);
     Some(FeatureDraft {
         name: name.clone(),
-        operator,
+        operator: call,
         fields: fields.unwrap_or_default(),
         exact_up_to,
         rank,
@@ -331,12 +341,13 @@ fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut Error
         AccumulatorSet::DISTINCT => [limits::DISTINCT_EXACT_MAX, limits::DISTINCT_DECLARED_MAX as usize],
         AccumulatorSet::CATEGORIES => [limits::CATEGORIES_MAX, limits::CATEGORIES_DECLARED_MAX.into()],
         _ => {
-            // Other operators have no limit. If the key is absent, `node?` returns without an error.
-            return reject(
-                errors,
-                node?.at,
-                format!("{}: `{}` does not take `{KEY}`; remove it", section.label(KEY), operator.name()),
-            );
+            if let Some(node) = node {
+                errors.add(
+                    node.at,
+                    format!("{}: `{}` does not take `{KEY}`; remove it", section.label(KEY), operator.name()),
+                );
+            }
+            return None;
         }
     };
 
@@ -445,8 +456,9 @@ fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCo
     };
 
     let expected = operator.parameter();
-    for key in PARAMETERS.into_iter().filter(|key| expected.as_ref().is_none_or(|(allowed, _)| allowed != key)) {
-        if let Some(node) = section.get(key) {
+    for key in PARAMETERS {
+        let is_expected = expected.as_ref().is_some_and(|(expected_key, _)| *expected_key == key);
+        if !is_expected && let Some(node) = section.get(key) {
             return reject(
                 errors,
                 node.at,
@@ -460,7 +472,8 @@ fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCo
     match operator.with_parameter(&word.value) {
         Some(operator) => {
             // Older releases have neither `n` for `min_by` and `max_by`, nor long lists.
-            if operator.is_ranked() || operator.list_length() > Some(limits::SHORT_LIST_ITEMS_MAX) {
+            let is_long_list = operator.list_length().is_some_and(|length| length > limits::SHORT_LIST_ITEMS_MAX);
+            if operator.is_ranked() || is_long_list {
                 errors.require_level(FormatLevel::FOUR, word.at, format!("`{name}` with `{key}: {}`", word.value));
             }
             Some(operator)

@@ -117,10 +117,14 @@ fn offset_error(window: Window) -> Option<&'static str> {
 
 /// Reports an offset on a window that does not support one.
 pub(super) fn check_offset(results: &[NamedWindow], section: &YamlSection<'_>, errors: &mut ErrorCollector) {
-    let mut back = results.iter().filter(|result| matches!(result.shift, WindowShift::Back(_)));
-    let wrong = back.find_map(|result| Some((result, offset_error(result.window)?)));
-    if let Some(((result, advice), node)) = wrong.zip(section.get("offset")) {
-        errors.add(node.at, format!("{}: {} {advice}", section.label("offset"), quoted(&result.name.value)));
+    let Some(node) = section.get("offset") else { return };
+    for result in results {
+        if matches!(result.shift, WindowShift::Back(_))
+            && let Some(advice) = offset_error(result.window)
+        {
+            errors.add(node.at, format!("{}: {} {advice}", section.label("offset"), quoted(&result.name.value)));
+            return;
+        }
     }
 }
 
@@ -142,9 +146,9 @@ pub(super) fn several(
             break;
         }
 
-        let alike =
+        let conflicts =
             |other: &&NamedWindow| added.iter().any(|new| is_same(new, other) || new.name.value == other.name.value);
-        if let Some(other) = results.iter().find(alike) {
+        if let Some(other) = results.iter().find(conflicts) {
             let suffix_text = quoted(&suffix.value);
             let other_text = quoted(&other.name.value);
             let message = if added.iter().any(|new| is_same(new, other)) {

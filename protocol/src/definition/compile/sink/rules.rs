@@ -1,7 +1,8 @@
 //! Rejects combinations of sink settings that cannot work. Each rule returns the reason if the sink violates it.
 //!
 //! A sink *follows the log* unless reads trigger it, and is a *cache* if it writes to Redis. A sink's values are
-//! numbered slots, of which the first `columns` are sent.
+//! numbered slots, of which the first `columns` are sent. With `behind: pause` (`pauses_ingest`), ingestion waits for a
+//! sink that falls behind.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +24,21 @@ pub(super) fn check(
     others: &[Arc<SinkPlan>],
     errors: &mut ErrorCollector,
 ) {
-    let problems = [
-        Some(draft.destination.at).zip(destination(sink, plan, others)),
-        record.wait.as_ref().and_then(|wait| Some((wait.at, beyond_slack("wait", wait.value, sink)?))),
-        record.every.as_ref().map(|every| every.at).zip(always_empty(sink, plan)),
-        record.model.as_ref().map(|model| model.at).zip(model_input(sink)),
-    ];
-    for (at, why) in problems.into_iter().flatten() {
-        errors.add(at, format!("sink {}: {why}", quoted(&sink.name)));
+    let mut report = |at, problem: Option<String>| {
+        if let Some(why) = problem {
+            errors.add(at, format!("sink {}: {why}", quoted(&sink.name)));
+        }
+    };
+
+    report(draft.destination.at, destination(sink, plan, others));
+    if let Some(wait) = &record.wait {
+        report(wait.at, beyond_slack("wait", wait.value, sink));
+    }
+    if let Some(every) = &record.every {
+        report(every.at, always_empty(sink, plan));
+    }
+    if let Some(model) = &record.model {
+        report(model.at, model_input(sink));
     }
 }
 
@@ -39,8 +47,8 @@ fn destination(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> Option
         _ if !sink.follows_log() && (sink.is_cache() || sink.is_transactional() || sink.pauses_ingest) => {
             "`trigger: read` does not work with `redis`, `exactly_once` and `behind: pause`; use another trigger"
         }
-        // A view of another entity or source is read from other replicas. These answer only after their backlog, which
-        // would wait for this sink.
+        // Would deadlock: a view of another entity or source is read from other replicas, which answer only after they
+        // have ingested their backlog, while ingestion waits for this sink.
         _ if sink.pauses_ingest && sink.views.iter().any(|view| view.is_joined) => {
             "`behind: pause` needs views of one entity and source; remove it"
         }
@@ -105,7 +113,11 @@ fn feeds_itself(sink: &SinkPlan, plan: &Plan, others: &[Arc<SinkPlan>]) -> bool 
 
 /// Rejects a tumbling window that restarts whenever the sink's interval closes, because it would always be empty.
 fn always_empty(sink: &SinkPlan, plan: &Plan) -> Option<String> {
-    let every = sink.interval.filter(|_| !sink.is_cache())?.every;
+    if sink.is_cache() {
+        return None;
+    }
+
+    let every = sink.interval?.every;
     let mut features = sink.views.iter().flat_map(|view| {
         view.current.results.iter().filter_map(|result| plan.views.get(view.view)?.features.get(*result))
     });

@@ -21,7 +21,9 @@ use crate::plan::sink::{
 };
 use crate::plan::{Plan, ResultType, ServiceResult};
 
+/// The prefix of a field of the triggering event, as in `event.amount`.
 const EVENT: &str = "event.";
+/// The prefix of a feature's value before the event, as in `previous.spend_5m`.
 const PREVIOUS: &str = "previous.";
 
 pub(super) struct SlotResolver<'p> {
@@ -77,7 +79,8 @@ impl<'p> SlotResolver<'p> {
         }
         self.add_inexact_input(features, errors);
         // The event time is the last column.
-        self.sink.columns = self.push(SinkPlan::EVENT_TIMESTAMP, ResultType::Scalar(ValueType::Timestamp)) + 1;
+        let event_time = self.push(SinkPlan::EVENT_TIMESTAMP, ResultType::Scalar(ValueType::Timestamp));
+        self.sink.columns = event_time + 1;
 
         for ((at, feature), view) in features.iter().zip(views) {
             self.add_request_values(*at, view, errors);
@@ -171,6 +174,7 @@ impl<'p> SlotResolver<'p> {
         matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Change)
     }
 
+    /// Reports an error and returns `None` if a column already has this name.
     fn check_unused(&self, at: TextLocation, name: &str, errors: &mut ErrorCollector) -> Option<()> {
         let added = [SinkPlan::EVENT_TIMESTAMP, SinkPlan::CREATED_TIMESTAMP, SinkPlan::AS_OF, SinkPlan::PREDICTION];
         let why = match self.find(name).map(|slot| self.stage(slot)) {
@@ -188,23 +192,23 @@ impl<'p> SlotResolver<'p> {
             return Some(known);
         }
 
-        let plan = self.plan.reads().readable(view);
+        let readable = self.plan.reads().readable(view);
         // For a sink, any view of another entity or source counts as joined.
-        let is_joined = self
-            .plan
-            .views
-            .get(view)
-            .is_none_or(|stored| stored.source != self.sink.source || stored.entity != self.sink.entity);
-        let may_join =
-            matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Read) && self.sink.interval.is_none();
-        if is_joined && (!may_join || self.sink.is_cache()) {
+        let is_joined = match self.plan.views.get(view) {
+            Some(stored) => stored.source != self.sink.source || stored.entity != self.sink.entity,
+            None => true,
+        };
+        let may_join = matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Read)
+            && self.sink.interval.is_none()
+            && !self.sink.is_cache();
+        if is_joined && !may_join {
             let why =
                 "has another entity or source than the first view, which `change`, `every` and `redis` do not allow";
-            return reject(errors, at, format!("{} {why}; add a sink for it", quoted(plan.name())));
+            return reject(errors, at, format!("{} {why}; add a sink for it", quoted(readable.name())));
         }
 
         let mut keys = Vec::new();
-        for name in plan.join_keys() {
+        for name in readable.join_keys() {
             if self.find(name).is_none() {
                 self.check_unused(at, name, errors)?;
                 let slot = self.push(name, ResultType::Scalar(ValueType::Text));
@@ -216,7 +220,13 @@ impl<'p> SlotResolver<'p> {
             keys.extend(self.find(name));
         }
 
-        self.sink.views.push(SinkView { view, name: plan.name().to_owned(), is_joined, keys, ..SinkView::default() });
+        self.sink.views.push(SinkView {
+            view,
+            name: readable.name().to_owned(),
+            is_joined,
+            keys,
+            ..SinkView::default()
+        });
         Some(self.sink.views.len() - 1)
     }
 
@@ -241,7 +251,7 @@ impl<'p> SlotResolver<'p> {
         let of = ResultType::Scalar(value.of);
         let input = EventInput::Value(value);
         let is_reference = name != field.value;
-        if let Some((slot, _)) = self.sink.inputs.iter().find(|(_, known)| *known == input && is_reference) {
+        if is_reference && let Some((slot, _)) = self.sink.inputs.iter().find(|(_, known)| *known == input) {
             return Some(*slot);
         }
         let slot = self.push(name, of);
@@ -251,8 +261,9 @@ impl<'p> SlotResolver<'p> {
 
     /// Returns the slot for the current or previous value of a result, and adds the slot on first use.
     fn feature(&mut self, view: usize, result: usize, is_previous: bool) -> SlotIndex {
-        let plan = self.plan.reads().readable(self.sink.views[view].view);
-        let name = [if is_previous { PREVIOUS } else { "" }, plan.results().nth(result).unwrap_or_default()].concat();
+        let readable = self.plan.reads().readable(self.sink.views[view].view);
+        let name =
+            [if is_previous { PREVIOUS } else { "" }, readable.results().nth(result).unwrap_or_default()].concat();
         let SinkView { current, previous, .. } = &mut self.sink.views[view];
         let read = if is_previous { previous } else { current };
         if let Some(known) = read.results.iter().position(|known| *known == result) {
@@ -261,17 +272,22 @@ impl<'p> SlotResolver<'p> {
 
         read.results.push(result);
         read.slots.push(self.sink.slots.len());
-        self.push(&name, plan.result_type(result))
+        self.push(&name, readable.result_type(result))
     }
 
     /// Finds a result by name, and returns the index of its view in the sink and its index in that view. Features that
     /// the sink lists take precedence over other results of their views.
     fn find_feature(&self, name: &str) -> Option<(usize, usize)> {
-        let views = self.sink.views.iter().enumerate();
-        let found = views.filter_map(|(at, view)| {
-            Some((at, self.plan.reads().readable(view.view).results().position(|result| result == name)?))
-        });
-        found.min_by_key(|(view, result)| !self.sink.views[*view].current.results.contains(result))
+        let mut first_unlisted = None;
+        for (index, view) in self.sink.views.iter().enumerate() {
+            let readable = self.plan.reads().readable(view.view);
+            let Some(result) = readable.results().position(|result| result == name) else { continue };
+            if view.current.results.contains(&result) {
+                return Some((index, result));
+            }
+            first_unlisted = first_unlisted.or(Some((index, result)));
+        }
+        first_unlisted
     }
 
     /// Binds each request value of a view to the event field of the same name, if there is one.

@@ -25,6 +25,7 @@ pub(in crate::definition) const REDIS: SectionKeys =
 pub(in crate::definition) const PARQUET: SectionKeys = SectionKeys { known: &["every", "lists"], unsupported: &[] };
 
 type Parser = fn(&YamlSection<'_>, &mut ErrorCollector) -> Option<SinkDestination>;
+/// For each kind of destination: its key in the sink, the keys of its settings, and its parser.
 const KINDS: [(&str, &SectionKeys, Parser); 4] =
     [("kafka", &KAFKA, kafka), ("http", &HTTP, http), ("redis", &REDIS, redis), ("parquet", &PARQUET, parquet)];
 
@@ -51,8 +52,8 @@ fn kafka(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<SinkD
     let formats = [("json", SinkFormat::Json), ("avro", SinkFormat::Avro), ("protobuf", SinkFormat::Protobuf)];
     let format = section.choice("format", &formats, errors);
     let is_exactly_once = section.choice("delivery", &[("at_least_once", false), ("exactly_once", true)], errors);
-    // `connection` reports a missing key, but Kafka needs none: the default is the cluster of the sources.
-    let connection = section.get("connection").and_then(|_| section.connection(errors));
+    // The connection is optional for Kafka: the default is the cluster of the sources.
+    let connection = if section.get("connection").is_some() { section.connection(errors) } else { None };
 
     section.require("topic", "topic: predictions", errors)?;
     let LocatedText { at, value: topic } = section.text("topic", errors)?;

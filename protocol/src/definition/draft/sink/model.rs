@@ -54,7 +54,7 @@ pub(super) fn read(
     let protocol = section.choice("protocol", &protocols, errors);
     let [name, matrix, output] = ["name", "matrix", "output"].map(|key| Some(section.text(key, errors)?.value));
 
-    // gRPC selects the model by `name`, and the HTTP protocols by `path`.
+    // gRPC selects the model by `name`, and the HTTP protocols by `path`. The other of the two keys is an error.
     let (target, used, unused) = if protocol == ModelProtocol::InferenceGrpc {
         section.require("name", "name: fraud", errors);
         (name.unwrap_or_default(), "name", "path")

@@ -294,6 +294,7 @@ fn calendar(
     Some(WindowEntry::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
 }
 
+/// Parses a session window. `word` is the gap of inactivity that ends a session.
 fn session(
     word: &LocatedText,
     within: Option<&LocatedText>,
@@ -302,10 +303,11 @@ fn session(
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
     let gap = duration(word, what, errors);
-    let reach = within.map(|within| duration(within, what, errors));
+    // An invalid `within` ends parsing only after `which` has been checked too.
+    let parsed_within = within.map(|within| duration(within, what, errors));
     let is_last = is_complete(which, what, errors)?;
     let gap = gap?;
-    let reach = match reach {
+    let reach = match parsed_within {
         Some(parsed) => Some(parsed?),
         None => None,
     };
@@ -344,7 +346,7 @@ fn last(
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
     let most = limits::LIST_ITEMS_MAX;
-    let span = within.map(|within| length(within, what, errors));
+    let parsed_within = within.map(|within| length(within, what, errors));
     let Some(count) = n.value.parse().ok().filter(|count| (1..=most).contains(count)) else {
         let text = quoted(&n.value);
         return reject(errors, n.at, format!("{what}: {text} is not a number of events from 1 to {most}"));
@@ -353,12 +355,12 @@ fn last(
         errors.require_level(FormatLevel::FOUR, n.at, format!("a window of {count} events"));
     }
 
-    let reach = match span {
+    let time_limit = match parsed_within {
         Some(parsed) => Some(parsed?),
         None => ttl,
     };
     // The time limit is rounded like a rolling window, so it is stored with a hop.
-    let reach = reach.map(|span| LadderLevel { hop: default_hop(span), span });
+    let reach = time_limit.map(|span| LadderLevel { hop: default_hop(span), span });
     if let Some(LadderLevel { hop, span }) = reach.filter(|level| level.span < level.hop) {
         return reject(errors, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));
     }

@@ -65,6 +65,7 @@ pub struct NodeServices {
     pub progress: Arc<IngestProgress>,
     pub schemas: Arc<SchemaCatalog>,
     pub table_sources: Arc<TableSources>,
+    /// The logs of tables and derived sources, which are files (segments) in the object store.
     pub segment_logs: Arc<SegmentLogs>,
     /// False if the node writes the history only for the sources that need one.
     pub has_history: bool,
@@ -72,7 +73,9 @@ pub struct NodeServices {
     pub history_flush: Arc<AtomicBool>,
 
     pub router: Arc<ReadRouter>,
+    /// Which shard holds which key range.
     pub assignment: ShardAssignment,
+    /// The offsets up to which records are visible to reads.
     pub visible: Arc<VisibleState>,
     pub recovery: Arc<RecoveryTracker>,
     /// Bytes of entity state at which reading pauses.

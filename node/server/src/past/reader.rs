@@ -47,7 +47,7 @@ pub(crate) async fn read_in_background<T: Send + 'static>(
 }
 
 /// Fails if the read has been cancelled.
-fn check_cancelled(is_cancelled: &AtomicBool) -> Result<(), PastError> {
+fn check(is_cancelled: &AtomicBool) -> Result<(), PastError> {
     if is_cancelled.load(Ordering::Relaxed) { Err(PastError::Cancelled) } else { Ok(()) }
 }
 
@@ -65,7 +65,7 @@ impl<'a> PastReader<'a> {
         offsets: Range<Offset>,
         length: ScanLength,
     ) -> Result<HistoryScan<'h>, PastError> {
-        check_cancelled(self.is_cancelled)?;
+        check(self.is_cancelled)?;
         HistoryScan::new(history, self.runtime, offsets, length)
     }
 
@@ -73,7 +73,7 @@ impl<'a> PastReader<'a> {
     pub(crate) fn fetch(&self, files: Vec<ListedHistoryFile>) -> FetchedFiles<'a> {
         let Self { store, runtime, is_cancelled, .. } = *self;
         Box::new(ReadAhead::new(store, runtime, files.into_iter()).map(move |(listed, found)| {
-            check_cancelled(is_cancelled)?;
+            check(is_cancelled)?;
             listed.check_found(&**store, found?)
         }))
     }
@@ -86,7 +86,7 @@ impl<'a> PastReader<'a> {
     ) -> Result<ControlFlow<()>, PastError> {
         let mut rows = StoredRows { plan: self.plan, take, flow: ControlFlow::Continue(()) };
         let read = file.for_each_block(self.plan, source, |block| {
-            check_cancelled(self.is_cancelled)?;
+            check(self.is_cancelled)?;
             if rows.flow.is_continue() { block.read(0..block.row_count(), &mut rows) } else { Ok(()) }
         });
         read.map_err(PastError::of)?;
@@ -102,7 +102,7 @@ impl<'a> PastReader<'a> {
         first: Offset,
         take: &mut TakeRecord<'_>,
     ) -> Result<ControlFlow<()>, PastError> {
-        check_cancelled(self.is_cancelled)?;
+        check(self.is_cancelled)?;
         let content = self.runtime.block_on(import.read(&**self.store, file)).map_err(PastError::of)?;
         let block = import.block(self.plan, source, file, &content).map_err(PastError::of)?;
 
@@ -127,7 +127,7 @@ impl<'a> PastReader<'a> {
         }
 
         while next < offsets.end && matches!(flow, Ok(ControlFlow::Continue(()))) {
-            check_cancelled(self.is_cancelled)?;
+            check(self.is_cancelled)?;
             let before = next;
             let polled = self.consumer.poll(POLL_WAIT, &mut |event| match event {
                 LogEvent::Record(event_partition, record) if event_partition == partition => {

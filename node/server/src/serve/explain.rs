@@ -136,8 +136,9 @@ impl Explainer<'_> {
         let wants_events = request.events || request.tile_micros.is_some();
         let has_events = matches!(plan.reads().readable(view), ReadableView::Stored(view) if view.table.is_none());
         // With an earlier reply, a request for the events of a table or a joined view is ignored rather than refused.
-        let lacks_events = !has_events && request.served.is_none();
-        if wants_events && (self.result.is_none() || lacks_events) {
+        let view_allows_events = has_events || request.served.is_some();
+        let may_request_events = self.result.is_some() && view_allows_events;
+        if wants_events && !may_request_events {
             let why = "only the features of feature views have events; for a joined view, explain its inputs";
             return Err(Status::invalid_argument(why));
         }
@@ -226,7 +227,9 @@ impl Explainer<'_> {
         let replay =
             self.scan(bounds, EntityReplay::new(&self.plan, &query, as_of..as_of, /* is_found */ false)).await?;
         // For an earlier reply, which has no bound `known_at`, advance to exactly its offsets before evaluating.
-        Ok(replay.finish(&if known_at == Timestamp::MAX { ends } else { BTreeMap::new() }).0)
+        let advance_to = if known_at == Timestamp::MAX { ends } else { BTreeMap::new() };
+        let (explanation, _) = replay.finish(&advance_to);
+        Ok(explanation)
     }
 
     /// Explains one entity from the live state, on whichever node holds it.
@@ -234,21 +237,19 @@ impl Explainer<'_> {
         // The table of an earlier reply may have another number now.
         let view = &self.plan.views[query.view];
         let latest = self.node.router.plan();
-        let view_now = latest.view_index(&view.name).filter(|view_now| latest.views[*view_now].table == view.table);
+        let same_table = latest.view_index(&view.name).filter(|index| latest.views[*index].table == view.table);
         let view_now = match self.request.served {
-            Some(_) => view_now.ok_or_else(|| {
+            Some(_) => same_table.ok_or_else(|| {
                 Status::failed_precondition(format!("table `{}` has changed since the reply", view.name))
             })?,
             None if latest.index == self.plan.index => query.view,
             None => return Err(Status::aborted("the definitions have changed; try again")),
         };
 
-        let holder = self
-            .node
-            .router
-            .remote_holder(&query.key)
-            .filter(|_| self.node.plans.format_level() < FormatLevel::REMOTE_EXPLAIN);
-        if let Some((holder, members)) = holder.zip(self.node.cluster_members.as_ref()) {
+        if let Some(holder) = self.node.router.remote_holder(&query.key)
+            && self.node.plans.format_level() < FormatLevel::REMOTE_EXPLAIN
+            && let Some(members) = &self.node.cluster_members
+        {
             let name = members
                 .all()
                 .into_iter()
@@ -369,12 +370,13 @@ impl Explainer<'_> {
         let in_window = |explanation: &EntityExplanation| {
             explanation.tiles.iter().filter(|tile| tile.in_window).map(|tile| tile.events).sum()
         };
-        let FeatureReading { value, partial_coverage, .. } = reading(explained);
+        let FeatureReading { value: served_value, partial_coverage, .. } = reading(explained);
         // `counts` has the number of events in the state and in the replay. The replay of a tile yields at most one
         // tile.
-        let (is_equal, value, counts): (_, _, [u64; 2]) = match (tile, replayed.tiles.first()) {
+        let (is_equal, replayed_value, counts): (_, _, [u64; 2]) = match (tile, replayed.tiles.first()) {
             (None, _) => {
-                (value == reading(replayed).value, Some(reading(replayed).value), [explained, replayed].map(in_window))
+                let value = reading(replayed).value;
+                (served_value == value, Some(value), [explained, replayed].map(in_window))
             }
             (Some(tile), Some(again)) => (tile.value == again.value, again.value.clone(), [tile.events, again.events]),
             (Some(tile), None) => (tile.events == 0, None, [tile.events, 0]),
@@ -388,7 +390,7 @@ impl Explainer<'_> {
         });
         let difference =
             (!is_equal || found != tiled).then(|| format!("the tiles count {tiled} events, and the replay {found}"));
-        let value = value.map(|value| value.to_string()).unwrap_or_default();
+        let value = replayed_value.map(|value| value.to_string()).unwrap_or_default();
         v1::ExplainCheck { value, events: listing.count, ..self.verdict(partial_coverage, fewer, difference) }
     }
 
@@ -396,17 +398,26 @@ impl Explainer<'_> {
     /// describes missing events, and `difference` a mismatch.
     fn verdict(&self, is_partial: bool, lack: Option<String>, difference: Option<String>) -> v1::ExplainCheck {
         let report = self.report.as_ref();
-        let partial = is_partial.then(|| "the feature has partial_coverage: it lacks older events".to_owned());
-        let redefined = difference.as_ref().filter(|_| report.is_some_and(|report| report.has_other_plans));
-        let redefined = redefined.map(|why| format!("{why}; some events were counted under earlier definitions"));
-        let erased = lack.as_ref().or(difference.as_ref()).filter(|_| report.is_some_and(|report| report.erased > 0));
-        let erased =
-            erased.map(|why| format!("{why}; some records were erased, and a served value keeps them until a rebuild"));
-        let gap = report.and_then(|report| report.gap.clone());
+        let has_erased_records = report.is_some_and(|report| report.erased > 0);
+        let has_other_plans = report.is_some_and(|report| report.has_other_plans);
 
-        let (verdict, reason) = match gap.or(partial).or(erased).or(lack).or(redefined) {
-            Some(reason) => ("incomplete", reason),
-            None => difference.map_or(("equal", String::new()), |why| ("different", why)),
+        let (verdict, reason) = if let Some(gap) = report.and_then(|report| report.gap.clone()) {
+            ("incomplete", gap)
+        } else if is_partial {
+            ("incomplete", "the feature has partial_coverage: it lacks older events".to_owned())
+        } else {
+            match (lack, difference) {
+                (Some(why), _) | (None, Some(why)) if has_erased_records => (
+                    "incomplete",
+                    format!("{why}; some records were erased, and a served value keeps them until a rebuild"),
+                ),
+                (Some(why), _) => ("incomplete", why),
+                (None, Some(why)) if has_other_plans => {
+                    ("incomplete", format!("{why}; some events were counted under earlier definitions"))
+                }
+                (None, Some(why)) => ("different", why),
+                (None, None) => ("equal", String::new()),
+            }
         };
         v1::ExplainCheck {
             verdict: verdict.to_owned(),
@@ -424,7 +435,8 @@ impl Explainer<'_> {
         }
 
         let explained = reply.value.clone().unwrap_or_default();
-        let served = self.request.served.as_ref().filter(|_| reply.value.is_some());
+        // The earlier reply can be compared only if a single feature is explained.
+        let served = if reply.value.is_some() { self.request.served.as_ref() } else { None };
         let difference = served.filter(|served| !is_same_json(&served.value, &explained.value)).map(|served| {
             format!("the reply has the value {}, which differs from the explained {}", served.value, explained.value)
         });
@@ -444,15 +456,18 @@ impl Explainer<'_> {
             }
         };
 
-        match difference {
-            Some(difference) if !check.reason.starts_with(&difference) => {
+        if let Some(difference) = difference {
+            // Mention the difference first, unless the verdict has already done so.
+            if !check.reason.starts_with(&difference) {
                 check.reason = format!("{difference}; {}", check.reason);
             }
-            None if served.is_none() && check.verdict == "equal" => "replayed".clone_into(&mut check.verdict),
-            None if served.is_none() && is_partial => {
+        } else if served.is_none() {
+            // There was no served value to compare with.
+            if check.verdict == "equal" {
+                "replayed".clone_into(&mut check.verdict);
+            } else if is_partial {
                 check.reason.push_str("; the replay may have more events than a read of that time had");
             }
-            _ => {}
         }
         reply.check = Some(check);
     }

@@ -47,6 +47,7 @@ async fn has_newest_sink_positions(node: &Node, absent: NodeId) -> Result<bool, 
 
     let mut of_live_nodes = SinkPositions::default();
     for member in node.live_members() {
+        // The member without a `peer` is this node.
         let live = member.peer.as_ref().map_or(node.me, |peer| peer.member).node;
         if live != absent {
             of_live_nodes.merge(get_stored(store, &ObjectKey::SinkPositions(live)).await?.unwrap_or_default());

@@ -20,14 +20,15 @@ pub(super) async fn get(
     let plan = node.router.plan();
     let is_named = !request.view.is_empty() || !request.feature.is_empty();
     let rights = CallerRights::new(caller, &plan, &[AccessRole::Read, AccessRole::Operate]);
-    if is_named {
+    let mut report = if is_named {
         rights.require_feature(&request.view, &request.feature)?;
-    }
+        let (view, feature) = find_with_advice(&plan, &request.view, &request.feature)?;
+        node.health.report(&plan, Some(view), feature).await
+    } else {
+        node.health.report(&plan, None, None).await
+    };
 
-    let (view, result) =
-        is_named.then(|| find_with_advice(&plan, &request.view, &request.feature)).transpose()?.unzip();
-    let mut report = node.health.report(&plan, view, result.flatten()).await;
-
+    // Remove what the caller may not see.
     report.features.retain(|health| rights.sees_feature(&health.view, &health.feature));
     if rights.is_limited()
         && let Some(reference) = &mut report.reference
@@ -45,12 +46,17 @@ pub(super) async fn set_reference(node: &Node, request: &v1::SetHealthReferenceR
         .require(FormatLevel::HEALTH_PROFILES, "a health reference")
         .map_err(ClassifiedError::from)?;
 
-    let reference = (!request.clear).then(|| {
-        let decoded = ReferenceProfiles::decode(&request.profiles).ok();
-        let valid = decoded.filter(|profiles| {
-            !profiles.features.is_empty() && profiles.features.values().all(|(_, profile)| profile.is_consistent())
-        });
-        valid.ok_or_else(|| Status::invalid_argument("the profiles are damaged; use `featuregrid health reference`"))
-    });
-    Ok(node.health.set_reference(reference.transpose()?).await?)
+    let reference = if request.clear { None } else { Some(decode_reference(&request.profiles)?) };
+    Ok(node.health.set_reference(reference).await?)
+}
+
+/// Decodes and validates the *profiles* of a reference: the expected distribution of each feature.
+fn decode_reference(bytes: &[u8]) -> Result<ReferenceProfiles, Status> {
+    if let Ok(profiles) = ReferenceProfiles::decode(bytes)
+        && !profiles.features.is_empty()
+        && profiles.features.values().all(|(_, profile)| profile.is_consistent())
+    {
+        return Ok(profiles);
+    }
+    Err(Status::invalid_argument("the profiles are damaged; use `featuregrid health reference`"))
 }

@@ -43,10 +43,10 @@ pub(super) async fn import(
     let rights = CallerRights::new(caller, &served, SEEING);
 
     let mut reply = loop {
-        let served = node.plans.latest();
-        match check_or_begin(node, &rights, Arc::clone(&served), request.clone()).await {
+        let latest = node.plans.latest();
+        match check_or_begin(node, &rights, Arc::clone(&latest), request.clone()).await {
             // An automatic backfill has interfered without changing the definitions, so retry.
-            Err(error) if error.code() == Code::Aborted && has_repaired_since(node, &served) => {}
+            Err(error) if error.code() == Code::Aborted && has_repaired_since(node, &latest) => {}
             reply => break reply.map_err(|error| redacted(error, &rights))?,
         }
     };
@@ -74,14 +74,18 @@ async fn check_or_begin(
     }
 
     let earlier = served.sources[source].past.import.as_ref();
-    // A plain import would drop the other intervals, so it counts as done only if there are no others.
-    let is_all_of = |past: &ImportedPast| request.append || !proposal.replaces_all() || past.intervals().len() == 1;
-    let is_imported =
-        |past: Option<&ImportedPast>| past.is_some_and(|past| proposal.is_part_of(past) && is_all_of(past));
+    let is_imported = |past: Option<&ImportedPast>| {
+        let Some(past) = past else { return false };
+        // A plain import still has an effect if there are other intervals for it to drop.
+        let is_plain = !request.append && proposal.replaces_all();
+        let drops_others = is_plain && past.intervals().len() != 1;
+        proposal.is_part_of(past) && !drops_others
+    };
     if !is_imported(earlier) && served.requested_backfill().is_none() {
         check_interval(&request, &proposal, earlier)?;
     }
 
+    // Each file is identified by the number of its first row.
     let stored = stored_rows(&*node.objects, &request.source, id).await?;
     let absent = index.files.iter().find(|file| !stored.contains(&file.first_row)).map(|file| file.first_row);
     let mut response = v1::ImportResponse {
@@ -89,10 +93,10 @@ async fn check_or_begin(
         last_erasure,
         ..v1::ImportResponse::default()
     };
-    if let Some(row) = absent.filter(|_| !request.dry_run) {
-        return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
-    }
     if !request.dry_run {
+        if let Some(row) = absent {
+            return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
+        }
         // The key without a row number is that of the index.
         let key = ObjectKey::Import(request.source.clone(), id, None);
         put_file(&*node.objects, key, request.index.clone()).await?;
@@ -128,11 +132,15 @@ async fn check_or_begin(
 
     let planned = planner.plan_import(Arc::clone(&served), source, proposal, index, request.allow_gap);
     let PlannedImport { seam, replaced_rows, mut change } = planned.await?;
-    if let Some(change) = change.as_mut().ok().filter(|_| replayed > 0) {
+    if replayed > 0
+        && let Ok(change) = &mut change
+    {
         change.warnings.push(format!(
             "the files also replace {replayed} events that were replayed since the last import of their time; those that they lack no longer count"
         ));
     }
+
+    // The *seam* is where the imported events end and the cluster's own events begin.
     response.safe_after_micros = event_micros(seam.newest_missing).filter(|_| proposal.replaces_all());
     response.safe_until_micros = seam.safe_until().map(|time| time.0);
     response.last_hour_events = seam.last_hour_events;

@@ -53,17 +53,17 @@ fn busy_key(busy: &HotKey) -> v1::BusyKey {
 pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::GetRangesResponse {
     let busy = if request.busy { node.router.busy().await } else { BTreeMap::new() };
     let sizes = if request.sizes { snapshot_bytes(node).await } else { BTreeMap::new() };
-    let all = all(node);
+    let peers = all(node);
     let placement = node.ownership.placement();
     let owned = node.ownership.owned().all();
     let claims =
         node.cluster_members.as_ref().map(|cluster_members| cluster_members.advertised_claims()).unwrap_or_default();
 
-    let name = |node: NodeId| {
-        let found = all.iter().find(|peer| peer.member.node() == node);
-        found.map_or_else(|| node.to_string(), |peer| peer.name.clone())
+    let name = |id: NodeId| {
+        let found = peers.iter().find(|peer| peer.member.node() == id);
+        found.map_or_else(|| id.to_string(), |peer| peer.name.clone())
     };
-    let range = |range: RangeId| {
+    let describe = |range: RangeId| {
         // This node knows its own ranges. The other owners are known from the claims that peers advertise.
         let local = owned.get(&range).map(|manifest| (node.me.node, manifest.epoch));
         let owner = local.or_else(|| claims.owner(range).map(|incarnation| (incarnation.node, claims.epoch(range))));
@@ -71,12 +71,12 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
             range: range.to_string(),
             owner: owner.map(|(owner, _)| name(owner)).unwrap_or_default(),
             epoch: owner.map(|(_, epoch)| epoch.0).unwrap_or_default(),
-            placed: placement.replicas(range).iter().map(|node| name(*node)).collect(),
+            placed: placement.replicas(range).iter().map(|id| name(*id)).collect(),
             busy: busy.get(&range).into_iter().flatten().map(busy_key).collect(),
             snapshot_bytes: sizes.get(&range).copied(),
         }
     };
-    v1::GetRangesResponse { ranges: RangeId::split_evenly(node.router.ranges()).into_iter().map(range).collect() }
+    v1::GetRangesResponse { ranges: RangeId::split_evenly(node.router.ranges()).into_iter().map(describe).collect() }
 }
 
 /// The snapshot size of each range, omitting the ranges of nodes that do not answer.

@@ -112,14 +112,16 @@ async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
     let unready = |why| (StatusCode::SERVICE_UNAVAILABLE, why);
     let (code, summary) = match state.node.get() {
         None => unready("the node is starting"),
-        // The rebuild begins as soon as the brokers have answered.
-        Some(node) if !state.is_serving.load(Ordering::Relaxed) => match node.progress.rebuild.has_begun() {
-            _ if state.access.as_ref().is_some_and(|access| access.awaits_keys()) => {
+        Some(node) if !state.is_serving.load(Ordering::Relaxed) => {
+            let have_brokers_answered = node.progress.rebuild.has_begun();
+            if state.access.as_ref().is_some_and(|access| access.awaits_keys()) {
                 unready("the node waits up to a minute for the keys of an issuer; its log says why they are missing")
+            } else if have_brokers_answered {
+                unready("the node reads the records since its last snapshot")
+            } else {
+                unready("the node has started without its brokers")
             }
-            true => unready("the node reads the records since its last snapshot"),
-            false => unready("the node has started without its brokers"),
-        },
+        }
         Some(node) if is_leaving(node) => unready("the node is handing over its ranges"),
         Some(node) if node.clock.require_right().is_err() => unready("the clock of the node is wrong"),
         Some(_) => (StatusCode::OK, "ready"),
@@ -146,6 +148,9 @@ async fn metrics(State(state): State<Arc<MonitoringState>>, headers: HeaderMap) 
         tracing::debug!("shards or brokers are slow; metrics show the previous values");
     }
 
-    let access = state.access.as_ref().map_or_else(|| Ok(String::new()), |access| encode_access(&access.sample()));
-    exposition::reply(&headers, access.and_then(|page| Ok(page + &node.metrics.encode()?)))
+    let access_metrics = match &state.access {
+        Some(access) => encode_access(&access.sample()),
+        None => Ok(String::new()),
+    };
+    exposition::reply(&headers, access_metrics.and_then(|page| Ok(page + &node.metrics.encode()?)))
 }

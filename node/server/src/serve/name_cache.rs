@@ -23,6 +23,7 @@ const SCOPE_MARK: u8 = 0xFF;
 pub(super) struct NameCache<T>(RwLock<CachedNames<T>>);
 
 struct CachedNames<T> {
+    /// The revision of the definitions under which the entries were resolved.
     index: ControlIndex,
     entries: HashMap<Box<[u8]>, Arc<T>>,
     bytes: usize,
@@ -58,16 +59,18 @@ impl<T: AsRef<ResolvedRead>> NameCache<T> {
             scope.hash(&mut hash);
             [&[SCOPE_MARK][..], &hash.digest128().to_le_bytes(), names].concat()
         });
-        let names = with_scope.as_deref().unwrap_or(names);
+        let key = with_scope.as_deref().unwrap_or(names);
 
         let cached = self.0.read();
-        if let Some(known) = cached.entries.get(names).filter(|_| cached.index == index) {
+        if cached.index == index
+            && let Some(known) = cached.entries.get(key)
+        {
             return Ok(Arc::clone(known));
         }
         drop(cached);
 
         let resolved = resolve()?;
-        let bytes = ENTRY_BYTES + names.len() + resolved.as_ref().columns.len() * FEATURE_BYTES;
+        let bytes = ENTRY_BYTES + key.len() + resolved.as_ref().columns.len() * FEATURE_BYTES;
         let resolved = Arc::new(resolved);
 
         let mut cached = self.0.write();
@@ -76,7 +79,7 @@ impl<T: AsRef<ResolvedRead>> NameCache<T> {
             *cached = CachedNames::new(index);
         }
         cached.bytes += bytes;
-        cached.entries.insert(names.into(), Arc::clone(&resolved));
+        cached.entries.insert(key.into(), Arc::clone(&resolved));
         Ok(resolved)
     }
 }

@@ -39,6 +39,7 @@ struct ReadAttempt<'a> {
     plan: &'a Plan,
     request: &'a BorrowedRequest<'a>,
     layout: &'a ReplyLayout,
+    /// The read's place in admission control, which accounts for its memory.
     ticket: &'a Arc<ReadTicket>,
     deadline: Instant,
 }
@@ -77,11 +78,11 @@ impl ReadService {
 /// Resolves the requested names and checks the caller's rights. `names` is an encoded request that has only the fields
 /// which name features.
 fn resolve(plan: &Plan, caller: &CallerIdentity, names: &[u8]) -> Result<ReplyLayout, Status> {
-    let names = v1::GetFeaturesRequest::decode(names).map_err(wire::malformed)?;
+    let request = v1::GetFeaturesRequest::decode(names).map_err(wire::malformed)?;
     let rights = CallerRights::new(caller, plan, &[AccessRole::Read]);
-    rights.require_read(&names.views, &names.features, &names.service)?;
-    let resolved = ResolvedRead::new(plan, RequestedResults::of_read(plan, &names)?);
-    Ok(ReplyLayout::new(plan, caller, resolved.of_service(&names.service)))
+    rights.require_read(&request.views, &request.features, &request.service)?;
+    let resolved = ResolvedRead::new(plan, RequestedResults::of_read(plan, &request)?);
+    Ok(ReplyLayout::new(plan, caller, resolved.of_service(&request.service)))
 }
 
 impl ReadAttempt<'_> {
@@ -104,7 +105,7 @@ impl ReadAttempt<'_> {
     /// The number of rows in the reply. Views without join keys need no entity, and then have one row.
     fn rows(&self) -> usize {
         let is_keyless = !self.layout.resolved.has_join_keys && self.request.options.keys.is_empty();
-        self.request.rows().max(is_keyless.into())
+        if is_keyless { self.request.rows().max(1) } else { self.request.rows() }
     }
 
     fn options(&self) -> ReplyOptions {
@@ -126,16 +127,16 @@ impl ReadAttempt<'_> {
 
     fn reply(&self, answers: AnswerColumns<'_>) -> Result<Vec<u8>, Status> {
         let Self { node, plan, layout, .. } = *self;
-        let variable = layout.resolved.variable_bytes(answers);
-        layout.resolved.check_lists(answers, variable).map_err(Status::invalid_argument)?;
-        self.ticket.reserve_variable(variable)?;
+        let variable_bytes = layout.resolved.variable_bytes(answers);
+        layout.resolved.check_lists(answers, variable_bytes).map_err(Status::invalid_argument)?;
+        self.ticket.reserve_variable(variable_bytes)?;
 
         layout.resolved.sample(node, plan, answers);
         if !self.request.options.is_probe {
             layout.resolved.record_use(node, plan, self.caller);
         }
 
-        let capacity = layout.capacity(answers.rows(), self.options()) + variable;
+        let capacity = layout.capacity(answers.rows(), self.options()) + variable_bytes;
         Ok(grpc::framed(capacity, |out| layout.write(out, node, plan, answers, self.options())))
     }
 }

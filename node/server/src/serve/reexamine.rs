@@ -1,7 +1,8 @@
-//! Explains stored dead letters by decoding them under the definitions in force, as a replay would.
+//! Explains stored *dead letters* (records that ingest has rejected) by decoding them again under the definitions in
+//! force. The result shows what a *replay*, which appends the record to its topic again, would do.
 //!
-//! Records are decoded at altered offsets, which rules out the check for erasures. The caller must therefore have
-//! removed the erased dead letters.
+//! The caller must first remove the dead letters of erased keys. The decoder cannot do that here: its erasure check
+//! needs the true offset of a record, and `decode` may substitute a higher one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub(super) struct DeadLetterExaminer {
     schemas: OfflineSchemas,
 }
 
-/// How a dead letter relates to the import of its event time.
+/// An *import* loads the events of a past period from files. This is how a dead letter of that period relates to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ImportOverlap {
     /// The record was in the topic when the import began, so the imported files replace it.
@@ -43,6 +44,7 @@ impl DeadLetterExaminer {
         Self { plan, decoders: BTreeMap::new(), schemas }
     }
 
+    /// Returns `None` if the record cannot be examined, for example because its source or its schema is missing.
     fn decode<'a>(&'a mut self, dead_letter: &'a DeadLetter) -> Option<DecodedLetter<'a>> {
         let partition = dead_letter.partition;
         let is_table = self.plan.source(partition.source())?.has_table_log();
@@ -52,14 +54,18 @@ impl DeadLetterExaminer {
                 .without_erasures()
         };
         let decoder = self.decoders.entry(partition).or_insert_with(create);
+
+        // Without a payload, a table's record is a deletion, and any other record cannot be examined.
+        if dead_letter.payload.is_none() && !is_table {
+            return None;
+        }
         let record = RawRecord {
-            // A topic may hold dead letters in any order, and a decoder skips offsets that it has passed.
+            // A decoder skips offsets that it has passed, but dead letters come in any order. So raise the offset.
             offset: dead_letter.offset.max(decoder.position().next),
             log_timestamp: dead_letter.timestamp,
             // Like a replay, skip the lateness check.
             admit: true,
-            // Without a payload, a table's record is a deletion, and any other record cannot be examined.
-            payload: if is_table { dead_letter.payload.as_deref() } else { Some(dead_letter.payload.as_deref()?) },
+            payload: dead_letter.payload.as_deref(),
             key: dead_letter.key.as_deref(),
             headers: RecordHeaders::new(&dead_letter.headers),
             leader_epoch: None,
@@ -82,13 +88,25 @@ impl DeadLetterExaminer {
     /// covers.
     pub(super) fn import_overlap(&mut self, dead_letter: &DeadLetter) -> Option<ImportOverlap> {
         let DeadLetter { partition, offset, .. } = *dead_letter;
-        // `Timestamp::MIN` means that the source has no import.
-        let until =
-            Some(self.plan.imports().imported_until(partition.source())).filter(|until| *until > Timestamp::MIN)?;
-        let decoded = self.decode(dead_letter).filter(|decoded| decoded.outcome.is_accepted())?;
-        let time = decoded.decoder.last_event_time();
-        let is_replaced = self.plan.imports().is_replaced(partition, offset, time);
-        (time < until).then_some(if is_replaced { ImportOverlap::Replaced } else { ImportOverlap::Later })
+        let imported_until = self.plan.imports().imported_until(partition.source());
+        let has_import = imported_until > Timestamp::MIN;
+        if !has_import {
+            return None;
+        }
+
+        let decoded = self.decode(dead_letter)?;
+        if !decoded.outcome.is_accepted() {
+            return None;
+        }
+
+        let event_time = decoded.decoder.last_event_time();
+        if event_time >= imported_until {
+            None
+        } else if self.plan.imports().is_replaced(partition, offset, event_time) {
+            Some(ImportOverlap::Replaced)
+        } else {
+            Some(ImportOverlap::Later)
+        }
     }
 
     /// Explains why the record was rejected. Returns `None` if there is nothing to add to the general text of its
@@ -99,22 +117,30 @@ impl DeadLetterExaminer {
         }
 
         let DecodedLetter { record, outcome, decoder } = self.decode(dead_letter)?;
-        let allowed = decoder.source_plan().allowed_lateness;
+        // `reason` is why the record was rejected originally, whereas `outcome` is the result of decoding it now.
+        let reason = &*dead_letter.reason;
+        if reason == "late" && outcome.is_accepted() {
+            // Lateness, which `decode` does not check, is the record's only defect.
+            let allowed = decoder.source_plan().allowed_lateness;
+            let time = decoder.last_event_time();
+            return Some(format!(
+                "event_timestamp: {time} was more than `allowed_lateness` ({allowed}) behind its partition"
+            ));
+        }
+        if outcome.refusal().is_some() {
+            // The record is still rejected. `reveal` returns the explanation including its quotes from the record.
+            return decoder.explainer().explain(&record, outcome).map(InputQuotation::reveal);
+        }
+        if matches!(reason, "undated" | "before_import") {
+            // The record had no log timestamp, or its time was covered by an import. The reason needs no details.
+            return None;
+        }
+
         // Tables and derived sources, whose logs are stored as segments, do not support replays.
-        let is_replayable = !decoder.source_plan().has_segments();
-        match &*dead_letter.reason {
-            "late" if outcome.is_accepted() => {
-                let time = decoder.last_event_time();
-                Some(format!(
-                    "event_timestamp: {time} was more than `allowed_lateness` ({allowed}) behind its partition"
-                ))
-            }
-            _ if outcome.refusal().is_some() => {
-                decoder.explainer().explain(&record, outcome).map(InputQuotation::reveal)
-            }
-            "undated" | "before_import" => None,
-            _ if !is_replayable => Some("the definitions in force accept the record".to_owned()),
-            _ => Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned()),
+        if decoder.source_plan().has_segments() {
+            Some("the definitions in force accept the record".to_owned())
+        } else {
+            Some("the definitions in force accept the record; `featuregrid dlq replay` applies it".to_owned())
         }
     }
 }

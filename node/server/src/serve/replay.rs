@@ -26,12 +26,14 @@ struct DeadLetterReplay<'a> {
     examiner: DeadLetterExaminer,
     eraser: DeadLetterEraser,
     batch: Vec<DeadLetter>,
+    /// The number of records selected for the replay. A dry run counts these records, but appends none.
     matched: u64,
     replayed: u64,
     /// The number of matched records whose event time an import covers.
     after_import: u64,
     /// The records that were left out, because a later import has replaced them.
     replaced: u64,
+    /// The records that were left out, because they belong to erased keys.
     erased: u64,
 }
 
@@ -48,6 +50,8 @@ impl DeadLetterSelection {
         let rights = CallerRights::new(caller, &plan, &[AccessRole::Operate]);
         if let Some(source) = &filter.source {
             rights.require(ObjectKind::Source, source)?;
+        } else if !rights.is_limited() {
+            return Ok(Self { filter, sources: None });
         }
 
         let names = filter.source.as_deref().map_or_else(|| plan.object_names(ObjectKind::Source), |name| vec![name]);
@@ -55,7 +59,7 @@ impl DeadLetterSelection {
             .into_iter()
             .filter(|name| rights.covers(ObjectKind::Source, name))
             .filter_map(|name| plan.sources.id_of(name));
-        Ok(Self { sources: (rights.is_limited() || filter.source.is_some()).then(|| ids.collect()), filter })
+        Ok(Self { sources: Some(ids.collect()), filter })
     }
 
     pub(super) fn matches(&self, dead_letter: &DeadLetter) -> bool {

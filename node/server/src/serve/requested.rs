@@ -108,25 +108,31 @@ pub(super) fn find_view(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
 pub(super) fn find_with_advice(plan: &Plan, view: &str, feature: &str) -> Result<(usize, Option<usize>), Status> {
     let refuse = |unknown: UnknownName, near: Option<&str>| {
         let message = unknown.to_string();
-        let advised = message
-            .split_once("; available")
-            .zip(near)
-            .map(|((what, _), near)| format!("{what}; did you mean `{near}`?"));
-        Status::not_found(advised.unwrap_or(message))
+        // A suggestion replaces the list of available names at the end of the message.
+        if let Some(near) = near
+            && let Some((what, _)) = message.split_once("; available")
+        {
+            return Status::not_found(format!("{what}; did you mean `{near}`?"));
+        }
+        Status::not_found(message)
     };
 
     let views = plan.reads().readable_views().map(ReadableView::name);
-    let at = plan.reads().find_readable(view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
-    let found = (!feature.is_empty()).then(|| RequestedResults::of_features(plan, &[(view, feature)])).transpose();
-    let found =
-        found.map_err(|unknown| refuse(unknown, suggest::closest(feature, plan.reads().readable(at).results())))?;
+    let read_index =
+        plan.reads().find_readable(view).map_err(|unknown| refuse(unknown, suggest::closest(view, views)))?;
+    if feature.is_empty() {
+        return Ok((read_index, None));
+    }
 
-    let result = found.map(|found| found.results[0].result);
+    let readable = plan.reads().readable(read_index);
+    let found = RequestedResults::of_features(plan, &[(view, feature)])
+        .map_err(|unknown| refuse(unknown, suggest::closest(feature, readable.results())))?;
+    let result = found.results[0].result;
     // If the first result has another name than the feature, the feature is a sequence.
-    if let Some(first) =
-        result.and_then(|index| plan.reads().readable(at).results().nth(index)).filter(|name| *name != feature)
+    if let Some(first) = readable.results().nth(result)
+        && first != feature
     {
         return Err(Status::not_found(format!("`{feature}` has a result for each field; name one, such as `{first}`")));
     }
-    Ok((at, result))
+    Ok((read_index, Some(result)))
 }

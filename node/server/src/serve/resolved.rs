@@ -98,18 +98,16 @@ impl ResolvedRead {
         };
         let columns: Vec<ReplyColumn> = requested.results.iter().filter_map(column).collect();
 
+        // The second round has one answer for each join with a computed key, even if several join the same view.
         let joins = read.joined.iter().flat_map(|(_, evaluator)| evaluator.view.keyed_joins());
-        let keyed = joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
+        let second_round =
+            joins.filter_map(|(_, join)| read.keyed.iter().find(|selection| selection.view == join.view));
+        let type_of = |column: &ReplyColumn| plan.reads().readable(column.view).result_type(column.result);
         Self {
-            answers: answer_size(plan, selections().chain(keyed)),
-            vector_bytes: columns
-                .iter()
-                .map(|column| plan.reads().readable(column.view).result_type(column.result).vector_bytes())
-                .sum(),
+            answers: answer_size(plan, selections().chain(second_round)),
+            vector_bytes: columns.iter().map(|column| type_of(column).vector_bytes()).sum(),
             variable_bytes_max: columns.iter().map(|column| variable_bytes_max(plan, column.view, column.result)).sum(),
-            has_timestamps: columns.iter().any(|column| {
-                plan.reads().readable(column.view).result_type(column.result).item() == ValueType::Timestamp
-            }),
+            has_timestamps: columns.iter().any(|column| type_of(column).item() == ValueType::Timestamp),
             has_join_keys: read.direct.iter().any(|selection| !plan.views[selection.view].keys.is_empty()),
             has_keyless_view: read.direct.iter().any(|selection| plan.views[selection.view].keys.is_empty()),
             columns,

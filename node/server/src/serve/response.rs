@@ -52,7 +52,9 @@ pub(super) struct ReplyLayout {
 /// Encoded fields of a `FeatureColumn`.
 #[derive(Debug)]
 struct ColumnHead {
+    /// The names of the view and the feature.
     names: Vec<u8>,
+    /// The same names, followed by the type.
     with_type: Vec<u8>,
 }
 
@@ -144,6 +146,7 @@ impl ReplyLayout {
         options.needs_types || self.resolved.has_table || self.resolved.has_joined_view || self.resolved.has_timestamps
     }
 
+    /// Writes all columns. `count` receives the index of each view, with the number of its values in each status.
     fn write_features(
         &self,
         out: &mut Vec<u8>,

@@ -52,23 +52,27 @@ impl<'p> CallerRights<'p> {
 
     /// Whether the caller's grants include an object, by its name or by its owner (the responsible team).
     pub(super) fn covers(&self, kind: ObjectKind, name: &str) -> bool {
-        // An object that a running backfill adds has its owner only in the backfill's target plan.
-        let target = self
-            .plan
-            .backfill()
-            .map(|backfill| &backfill.target)
-            .filter(|_| self.plan.metadata.owner(kind, name).is_empty());
-        self.scope().is_none_or(|scope| scope.covers(target.unwrap_or(self.plan), kind, name))
+        let Some(scope) = self.scope() else { return true };
+        match self.plan.backfill() {
+            // An object that a running backfill adds has its owner only in the backfill's target plan.
+            Some(backfill) if self.plan.metadata.owner(kind, name).is_empty() => {
+                scope.covers(&backfill.target, kind, name)
+            }
+            _ => scope.covers(self.plan, kind, name),
+        }
     }
 
     /// Fails if a caller with limited rights names an object that is not granted or not served.
     pub(super) fn require(&self, kind: ObjectKind, name: &str) -> Result<(), Status> {
-        let exists = || self.plans().any(|plan| plan.object_names(kind).contains(&name));
-        if !self.is_limited() || (self.covers(kind, name) && self.plan.object_names(kind).contains(&name)) {
+        if !self.is_limited() {
             return Ok(());
         }
         if self.covers(kind, name) {
-            let when = if exists() { " until the backfill has ended" } else { "" };
+            if self.plan.object_names(kind).contains(&name) {
+                return Ok(());
+            }
+            let is_being_added = self.plans().any(|plan| plan.object_names(kind).contains(&name));
+            let when = if is_being_added { " until the backfill has ended" } else { "" };
             return Err(Status::not_found(format!("there is no {} `{name}`{when}", kind.name())));
         }
 
@@ -146,18 +150,22 @@ impl<'p> CallerRights<'p> {
     pub(super) fn hidden_names(&self) -> HiddenNames<'p> {
         let mut hidden = BTreeSet::new();
         let mut visible = BTreeSet::new();
-        for plan in self.plans().filter(|_| self.is_limited()) {
+        if !self.is_limited() {
+            return HiddenNames::new(&hidden, visible);
+        }
+
+        for plan in self.plans() {
             for kind in ObjectKind::ALL {
                 for name in
                     plan.object_names(kind).into_iter().chain(plan.metadata.of_kind(kind).keys().map(String::as_str))
                 {
                     let names = if self.covers(kind, name) { &mut visible } else { &mut hidden };
-                    // A source's topic is as visible as the source. A derived source has no topic of its own.
-                    let sources =
-                        plan.sources.iter().filter(|source| kind == ObjectKind::Source && source.name == name);
-                    names.extend(
-                        sources.filter(|source| !source.is_derived()).map(|source| &*source.topic).chain([name]),
-                    );
+                    names.insert(name);
+                    if kind == ObjectKind::Source {
+                        // A source's topic is as visible as the source. A derived source has no topic of its own.
+                        let sources = plan.sources.iter().filter(|source| source.name == name && !source.is_derived());
+                        names.extend(sources.map(|source| &*source.topic));
+                    }
                 }
             }
 

@@ -44,9 +44,12 @@ impl PortSecurity {
 
     /// The TLS context of a port, if it uses TLS. Without access control, only the gRPC port does.
     pub(super) fn tls(&self, api: ClientApi) -> Option<&Arc<TlsContext>> {
-        self.tls
-            .as_ref()
-            .filter(|_| self.access.as_ref().map_or(api == ClientApi::Grpc, |access| access.speaks_tls(api)))
+        let tls = self.tls.as_ref()?;
+        let uses_tls = match &self.access {
+            Some(access) => access.speaks_tls(api),
+            None => api == ClientApi::Grpc,
+        };
+        uses_tls.then_some(tls)
     }
 
     /// Adds access control to `routes`, if it is configured. `render` turns a refusal into a reply for that port.

@@ -79,13 +79,15 @@ impl FeatureGrid for FeatureGridService {
     async fn describe(&self, request: Request<v1::DescribeRequest>) -> Result<Response<v1::DescribeResponse>, Status> {
         let plan = self.node.router.plan();
         let caller = CallerIdentity::of(request.extensions());
-        // Sources are shown under any role. Other objects are shown under the roles in `SEEING`, so that a broad right
-        // to push reveals no further views to a limited reader. A caller without any of these roles is judged by the
-        // roles that it has.
-        let roles = if SEEING.iter().any(|role| caller.roles.contains(*role)) { SEEING } else { &AccessRole::ALL };
+
+        // `SEEING` lists the roles that show definitions, and omits `push`. So the right to push reveals further
+        // sources, but no further views, unless the caller has none of the `SEEING` roles.
+        let has_seeing_role = SEEING.iter().any(|role| caller.roles.contains(*role));
+        let roles = if has_seeing_role { SEEING } else { &AccessRole::ALL };
+        let rights = CallerRights::new(caller, &plan, roles);
+        let source_rights = CallerRights::new(caller, &plan, &AccessRole::ALL);
         let mut description = v1::Description::from(&*plan);
-        CallerRights::new(caller, &plan, roles)
-            .restrict_description(&CallerRights::new(caller, &plan, &AccessRole::ALL), &mut description);
+        rights.restrict_description(&source_rights, &mut description);
 
         Ok(Response::new(v1::DescribeResponse {
             description: Some(description),
@@ -101,6 +103,7 @@ impl FeatureGrid for FeatureGridService {
     ) -> Result<Response<v1::GetIdentityResponse>, Status> {
         let caller = CallerIdentity::of(request.extensions());
         let roles = caller.roles.iter().map(|role| role.name().to_owned()).collect();
+        // For each role that is limited to some objects, those objects.
         let only = caller
             .roles
             .iter()

@@ -51,8 +51,8 @@ impl Sinks for SinkService {
 
     async fn show_sink_record(&self, request: Request<v1::ShowSinkRecordRequest>) -> Reply<v1::ShowSinkRecordResponse> {
         self.require(&request, &request.get_ref().sink)?;
-        let v1::ShowSinkRecordRequest { sink, keys } = request.into_inner();
-        let evaluator = self.evaluator(&sink)?;
+        let v1::ShowSinkRecordRequest { sink: sink_name, keys } = request.into_inner();
+        let evaluator = self.evaluator(&sink_name)?;
         let sink = &evaluator.sink;
 
         // A slot is the index of a value in the sink's records. Fill the slots of the join keys from the request.
@@ -60,9 +60,16 @@ impl Sinks for SinkService {
         let names: Vec<&str> = slots.iter().map(|slot| sink.slots[*slot].name.as_str()).collect();
         let mut record = evaluator.new_record(String::new(), Vec::new(), clock::wall());
         for (slot, name) in slots.iter().zip(&names) {
-            let key = keys.get(*name).filter(|key| key.len() <= KEY_PART_BYTES_MAX && keys.len() == names.len());
-            let usage = || format!("sink `{}` needs exactly these keys: {}=VALUE", sink.name, names.join("=VALUE "));
-            record.values[*slot] = Value::Text(key.ok_or_else(|| Status::invalid_argument(usage()))?.as_str().into());
+            match keys.get(*name) {
+                Some(key) if key.len() <= KEY_PART_BYTES_MAX && keys.len() == names.len() => {
+                    record.values[*slot] = Value::Text(key.as_str().into());
+                }
+                _ => {
+                    let usage =
+                        format!("sink `{}` needs exactly these keys: {}=VALUE", sink.name, names.join("=VALUE "));
+                    return Err(Status::invalid_argument(usage));
+                }
+            }
         }
 
         self.0.sinks.fill_current(&evaluator, &mut record).await.map_err(read_status)?;

@@ -1,5 +1,5 @@
 //! The `SplitRanges` call: divides the key space into more *ranges*, the units that nodes own and snapshot, and waits
-//! until the new ranges have owners (PROTOCOLS H).
+//! until the new ranges have owners (`docs/internals/protocols.md`, section H).
 
 use std::time::Instant;
 
@@ -37,8 +37,8 @@ pub(super) async fn split(node: &Node, ranges: u32, deadline: Instant) -> Result
 
         let change = ControlChange::Split { definitions: node.plans.text(plan.index).to_string(), ranges };
         let upgraded_nodes = node.upgraded_nodes().await;
-        let change = RequestedChange::Entry { change, after: plan.revision(), upgraded_nodes };
-        let applied = node.ownership.apply(change, deadline.into()).await;
+        let request = RequestedChange::Entry { change, after: plan.revision(), upgraded_nodes };
+        let applied = node.ownership.apply(request, deadline.into()).await;
         paused_micros = applied.map_err(refusal)?.paused.0;
     }
 

@@ -29,14 +29,11 @@ impl Tables for TableService {
         let rights = CallerRights::of(request.extensions(), &plan, SEEING);
         tables.retain(|table| rights.covers(kind_of(&plan, &table.name), &table.name));
 
-        for mut derived in self
-            .0
-            .derived
-            .summarize()
-            .await
-            .into_iter()
-            .filter(|summary| rights.covers(ObjectKind::Source, &summary.name))
-        {
+        let derived_sources = self.0.derived.summarize().await;
+        for mut derived in derived_sources {
+            if !rights.covers(ObjectKind::Source, &derived.name) {
+                continue;
+            }
             let hidden = rights.hidden_names();
             for text in derived.warnings.iter_mut().chain([&mut derived.reason]) {
                 *text = hidden.redact(text);
@@ -69,11 +66,12 @@ impl Tables for TableService {
             (false, false) => sync(if compare { LoadMode::Compare } else { LoadMode::Requested }).await,
         };
 
-        let mut synced = synced?;
-        if synced.last_load.is_some_and(|load| load.changed + load.deleted > 0) {
-            synced.warnings.extend(fills::advice_after_load(&plan, table).filter(|_| !rights.is_limited()));
+        let mut summary = synced?;
+        let has_changed_rows = summary.last_load.is_some_and(|load| load.changed + load.deleted > 0);
+        if has_changed_rows && !rights.is_limited() {
+            summary.warnings.extend(fills::advice_after_load(&plan, table));
         }
-        Ok(Response::new(synced))
+        Ok(Response::new(summary))
     }
 }
 

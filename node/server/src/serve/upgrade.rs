@@ -2,7 +2,7 @@
 //!
 //! The *format level* is the version of what nodes may write. The list of members comes from gossip, which may miss a
 //! node. So `ownership.apply` aborts unless every node that holds a lease in the object store has confirmed the level
-//! (PROTOCOLS B7).
+//! (`docs/internals/protocols.md`, B7).
 
 use std::time::{Duration, Instant};
 

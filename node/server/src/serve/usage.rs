@@ -66,8 +66,9 @@ async fn report(
     }
 
     let visible = |subject: UsageSubject| {
-        let read = |read: &LastRead| v1::LastRead { identity: read.identity.clone(), time_micros: read.time.0 };
-        let usage = v1::FeatureUsage { reads: record.reads(&subject).iter().map(read).collect(), ..Default::default() };
+        let encode = |read: &LastRead| v1::LastRead { identity: read.identity.clone(), time_micros: read.time.0 };
+        let usage =
+            v1::FeatureUsage { reads: record.reads(&subject).iter().map(encode).collect(), ..Default::default() };
         match subject {
             UsageSubject::Feature { view, feature } => {
                 rights.sees_feature(&view, &feature).then_some(v1::FeatureUsage { view, feature, ..usage })
@@ -80,7 +81,8 @@ async fn report(
     v1::GetUsageResponse { usage: subjects.into_iter().filter_map(visible).collect(), warnings }
 }
 
-/// One warning for each view and service that is in use, and for each set of readers.
+/// Warns about the features and services that were read recently. The features of one view share a warning if they have
+/// the same readers.
 fn in_use(usage: &[v1::FeatureUsage], now: Timestamp) -> Vec<String> {
     let mut warnings = Vec::new();
     for object in usage.chunk_by(|one, next| one.view == next.view && one.service == next.service) {
@@ -91,8 +93,8 @@ fn in_use(usage: &[v1::FeatureUsage], now: Timestamp) -> Vec<String> {
         }
 
         for (readers, names) in by_readers.into_iter().filter(|(readers, _)| !readers.is_empty()) {
-            let (named, others) = names.split_at(names.len().min(NAMED_MAX));
-            let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+            let (named, unnamed) = names.split_at(names.len().min(NAMED_MAX));
+            let others = if unnamed.is_empty() { String::new() } else { format!(" and {} more", unnamed.len()) };
             warnings.push(format!(
                 "this change removes or redefines {}{others}, read in the last seven days by {}",
                 named.join(", "),

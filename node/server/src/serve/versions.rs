@@ -153,6 +153,7 @@ fn public_entry(mut entry: ControlEntry) -> ControlEntry {
     entry
 }
 
+/// Encodes a *coverage start*: the features that a version adds lack the events of a source up to `newest_missing`.
 fn coverage(plan: &Plan, start: &CoverageStart) -> v1::CoverageStart {
     v1::CoverageStart {
         control_index: start.since.0,

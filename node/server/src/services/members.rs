@@ -34,6 +34,12 @@ pub(crate) struct MemberLevels {
     pub(crate) unreachable: Vec<String>,
 }
 
+/// Where the reply of one member comes from.
+enum ReplySource<T, F> {
+    Local(T),
+    /// The pending request to another node.
+    Peer(F),
+}
 impl NodeServices {
     /// This node and the others that are up, sorted by name.
     pub(crate) fn live_members(&self) -> Vec<LiveMember> {
@@ -52,7 +58,7 @@ impl NodeServices {
     /// The members that run release 0.4.0 or later, whose reported offsets can be trusted when a change is activated.
     ///
     /// Empty if that does not matter: the format level already guarantees it, or there are so few ranges that the
-    /// activation reads their manifests instead (PROTOCOLS B R12).
+    /// activation reads the offsets of their stored snapshots instead (`docs/internals/protocols.md`, B R12).
     pub(crate) async fn upgraded_nodes(&self) -> BTreeSet<Incarnation> {
         if self.plans.format_level() >= FormatLevel::TRUSTED_REPORTS
             || self.router.ranges() as usize <= MANIFESTS_IN_HOLD_MAX
@@ -86,14 +92,16 @@ impl NodeServices {
         ask: impl Fn(PeerCalls) -> F,
     ) -> Vec<MemberReply<T>> {
         let request = |LiveMember { name, peer }| {
-            // `Ok` holds the pending request to a peer, and `Err` the reply of this node.
-            let asked = peer.map(&ask).ok_or_else(|| local.clone());
+            let source = match peer {
+                Some(peer) => ReplySource::Peer(ask(peer)),
+                None => ReplySource::Local(local.clone()),
+            };
             async move {
-                let reply = match asked {
-                    Ok(asked) => tokio::time::timeout_at(deadline.into(), asked)
+                let reply = match source {
+                    ReplySource::Peer(pending) => tokio::time::timeout_at(deadline.into(), pending)
                         .await
                         .unwrap_or_else(|_| Err(anyhow::anyhow!("no reply in time"))),
-                    Err(local) => Ok(local),
+                    ReplySource::Local(value) => Ok(value),
                 };
                 MemberReply { name, reply }
             }

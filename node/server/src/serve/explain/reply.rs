@@ -20,12 +20,12 @@ use crate::serve::service::event_micros;
 
 pub(super) fn of_entity(
     explainer: &Explainer<'_>,
-    view: usize,
+    view_index: usize,
     explanation: &EntityExplanation,
 ) -> v1::ExplainResponse {
     let Explainer { plan, request, result, .. } = explainer;
     let EntityExplanation { reading, positions, windows, tiles, version, .. } = explanation;
-    let view = &plan.views[view];
+    let view = &plan.views[view_index];
     let values = values(ReadableView::Stored(view), &reading.readings, reading.edge);
 
     // `result` is the index of the requested feature, if any. Aggregates are numbered first, then derived features.
@@ -35,7 +35,14 @@ pub(super) fn of_entity(
         FormulaInput::Request(at) => request_input(request, &view.request[at]),
         FormulaInput::Result(at) => own_input(request, &values[at]),
     };
-    let bounds = aggregate.zip(windows.first());
+    let mut own_window = None;
+    let mut baseline = None;
+    if let Some((feature, value)) = aggregate
+        && let Some(bounds) = windows.first()
+    {
+        own_window = Some(window(&bounds.own, note(feature.window, value.rounded)));
+        baseline = bounds.baseline.as_ref().map(|times| window(times, String::new()));
+    }
     let kind = match (aggregate, derived) {
         (Some(_), _) => "aggregate",
         (_, Some(_)) => "derived",
@@ -52,8 +59,8 @@ pub(super) fn of_entity(
         source: plan.source_of(view).name.clone(),
         offsets: positions.iter().map(|(partition, at)| (partition.number(), at.next)).collect(),
         newest_event_micros: reading.newest_event.map(|time| time.0),
-        window: bounds.map(|((feature, value), bounds)| window(&bounds.own, note(feature.window, value.rounded))),
-        baseline: bounds.and_then(|(_, bounds)| Some(window(bounds.baseline.as_ref()?, String::new()))),
+        window: own_window,
+        baseline,
         tiles: limited(tiles.iter().map(tile).collect(), aggregate.map(|(feature, _)| feature.window)),
         inputs: derived.into_iter().flat_map(|derived| derived.formula.inputs()).map(input).collect(),
         version: version.map(|version| v1::ExplainedVersion {
@@ -187,22 +194,18 @@ pub(super) fn join_input(
 ) -> v1::ExplainedInput {
     let feature = view.results().nth(result).unwrap_or_default();
     let reading = found.map_or(FeatureReading::NOT_FOUND, |(_, reading)| reading.clone());
-    let (view, feature_name, keys) = found.map_or_else(Default::default, |(bytes, _)| {
-        (
-            view.name.clone(),
-            feature.to_owned(),
-            view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(bytes)).collect(),
-        )
-    });
-    let status = encode::status(reading.status).into();
-    v1::ExplainedInput {
+    let mut input = v1::ExplainedInput {
         name: format!("{join}.{feature}"),
         value: reading.value.to_string(),
-        status,
-        view,
-        feature: feature_name,
-        keys,
+        status: encode::status(reading.status).into(),
+        ..Default::default()
+    };
+    if let Some((key_bytes, _)) = found {
+        input.view.clone_from(&view.name);
+        feature.clone_into(&mut input.feature);
+        input.keys = view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key_bytes)).collect();
     }
+    input
 }
 
 /// Describes an input that is a request value, as the caller sent it.

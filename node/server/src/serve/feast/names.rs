@@ -16,7 +16,7 @@ const HEADER_BYTES_MAX: usize = 1024;
 #[derive(Debug)]
 pub(super) struct FeastNames {
     pub(super) resolved: ResolvedRead,
-    /// The result names of the reply, each in quotes and after a comma.
+    /// The result names of the reply, each in quotes and after a comma: `,"count","total"`.
     pub(super) encoded: String,
     /// The header value that lists the deprecated features of the request, if there are any.
     pub(super) deprecations: Option<HeaderValue>,
@@ -35,15 +35,20 @@ impl FeastNames {
         let encoded = names(plan, &requested, full_names)?.iter().flat_map(|name| [",\"", name, "\""]).collect();
         let resolved = ResolvedRead::new(plan, requested).of_service(service);
 
-        let sentences = resolved.deprecations(plan).join("; ");
-        let encoded_byte = |byte: u8| match byte {
-            b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
-            _ => format!("%{byte:02X}"),
-        };
-        let ascii = sentences[..sentences.floor_char_boundary(HEADER_BYTES_MAX)].bytes().map(encoded_byte);
-        let deprecations = HeaderValue::try_from(ascii.collect::<String>().trim_end()).ok();
-        Ok(Self { resolved, encoded, deprecations: deprecations.filter(|header| !header.is_empty()) })
+        let deprecations = header_value(&resolved.deprecations(plan).join("; "));
+        Ok(Self { resolved, encoded, deprecations })
     }
+}
+
+/// Truncates `text`, and percent-encodes `%` and all bytes other than printable ASCII. `None` if the text is empty.
+fn header_value(text: &str) -> Option<HeaderValue> {
+    let encoded_byte = |byte: u8| match byte {
+        b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    let truncated = &text[..text.floor_char_boundary(HEADER_BYTES_MAX)];
+    let ascii: String = truncated.bytes().map(encoded_byte).collect();
+    HeaderValue::try_from(ascii.trim_end()).ok().filter(|header| !header.is_empty())
 }
 
 impl AsRef<ResolvedRead> for FeastNames {
@@ -87,9 +92,9 @@ fn requested(
 /// The result names. They must be unique, since clients identify columns by name.
 fn names(plan: &Plan, requested: &RequestedResults, full_names: bool) -> Result<Vec<String>, FeastError> {
     let name = |ServiceResult { view, result }: &ServiceResult| {
-        let view = plan.reads().readable(*view);
-        let result = view.results().nth(*result).unwrap_or_default();
-        if full_names { format!("{}__{result}", view.name()) } else { result.to_owned() }
+        let readable = plan.reads().readable(*view);
+        let result = readable.results().nth(*result).unwrap_or_default();
+        if full_names { format!("{}__{result}", readable.name()) } else { result.to_owned() }
     };
     let names: Vec<String> = requested.results.iter().map(name).collect();
 

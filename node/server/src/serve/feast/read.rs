@@ -64,10 +64,9 @@ pub(super) fn handler(node: Arc<Node>) -> ReadHandler {
 
 async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent: Arc<UnsentReplies>) -> Response {
     let begin = clock::monotonic();
-    // The value of the caller's `traceparent` header.
-    let caller = caller(request.headers());
-    let span = traceparent::read_span("feast", caller);
-    let _traced = traces::span("read", caller);
+    let trace_parent = caller(request.headers());
+    let span = traceparent::read_span("feast", trace_parent);
+    let _traced = traces::span("read", trace_parent);
 
     let response = respond(&state, request, unsent).instrument(span).await.into_response();
 
@@ -85,21 +84,23 @@ async fn get_online_features(state: Arc<HandlerState>, request: Request, unsent:
 async fn respond(state: &HandlerState, request: Request, unsent: Arc<UnsentReplies>) -> Result<Response, FeastError> {
     // The ticket is the read's place in admission control, and accounts for its memory.
     let ticket = state.node.router.admission().ticket(unsent.class(), TIMEOUT);
-    let (Parts { extensions, .. }, body) = request.into_parts();
+    let (Parts { extensions, .. }, request_body) = request.into_parts();
     let caller = CallerIdentity::of(&extensions);
-    let body = receive(body, FEAST_BODY_BYTES_MAX, &ticket).await?;
+    let request_body = receive(request_body, FEAST_BODY_BYTES_MAX, &ticket).await?;
 
     // The future is boxed, because each enclosing future would otherwise copy its state.
-    let answered =
-        tokio::time::timeout_at(ticket.expires().into(), ticket.run(|| answer(state, caller, &body, &ticket).boxed()));
+    let answered = tokio::time::timeout_at(
+        ticket.expires().into(),
+        ticket.run(|| answer(state, caller, &request_body, &ticket).boxed()),
+    );
     let FeastAnswer { evaluation_time, reply, deprecations } = answered.await.map_err(|_| ReceiveError::Slow)??;
 
-    let body = Body::new(ReplyBody::new(reply.into_bytes(), ReplyProtocol::Http, &ticket, unsent));
+    let reply_body = Body::new(ReplyBody::new(reply.into_bytes(), ReplyProtocol::Http, &ticket, unsent));
     Ok((
         JSON,
         [(EVALUATION_TIME_HEADER, reply::format_timestamp(evaluation_time))],
         deprecations.map(|value| [(DEPRECATIONS_HEADER, value)]),
-        body,
+        reply_body,
     )
         .into_response())
 }
@@ -130,8 +131,8 @@ async fn answer(
             answered => answered?,
         };
 
-        let (selections, columns) = answers.columns();
-        let columns = AnswerColumns { selections: &selections, answers: &columns };
+        let (selections, by_selection) = answers.columns();
+        let columns = AnswerColumns { selections: &selections, answers: &by_selection };
         let variable_bytes = resolved.variable_bytes(columns);
         resolved.check_lists(columns, variable_bytes).map_err(FeastError::bad_request)?;
         ticket.reserve_variable(variable_bytes)?;

@@ -46,7 +46,7 @@ pub(super) fn encode(
 
     // The join keys come first, as columns of their own.
     for (_, values) in &query.entities {
-        open(&mut text);
+        open_column(&mut text);
         list(&mut text, values.iter(), |text, value| text.push_str(value));
         text.push_str(",\"statuses\":");
         list(&mut text, values.iter(), |text, _| text.push_str("\"PRESENT\""));
@@ -62,7 +62,7 @@ pub(super) fn encode(
         let mut counts = [0; ValueStatus::ALL.len()];
         for ReplyColumn { place, .. } in columns {
             let readings = || rows.iter().map(|row| row.readings.at(*place));
-            open(&mut text);
+            open_column(&mut text);
             list(&mut text, readings(), |text, reading| compact(text, reading.value));
             text.push_str(",\"statuses\":");
             list(&mut text, readings(), |text, reading| {
@@ -73,7 +73,8 @@ pub(super) fn encode(
             list(&mut text, rows.iter().zip(&newest), |text, (row, newest)| {
                 let is_unseen =
                     matches!(row.readings.packed(*place).status(), ValueStatus::NotFound | ValueStatus::OutOfRange);
-                quote(text, newest.as_deref().filter(|_| !is_unseen).unwrap_or(NO_EVENT));
+                let event_time = if is_unseen { None } else { newest.as_deref() };
+                quote(text, event_time.unwrap_or(NO_EVENT));
             });
             text.push('}');
         }
@@ -84,8 +85,8 @@ pub(super) fn encode(
     text
 }
 
-/// Starts a column.
-fn open(text: &mut String) {
+/// Starts a column, after a comma if another column precedes it.
+fn open_column(text: &mut String) {
     if text.ends_with('}') {
         text.push(',');
     }
@@ -190,6 +191,7 @@ pub(super) fn format_timestamp(at: Timestamp) -> String {
     let mut text = String::with_capacity(32);
     let _ = write!(text, "{at}");
     let Some((_, digits)) = text.strip_suffix('Z').and_then(|text| text.split_once('.')) else { return text };
+    // Pad the fraction before the final `Z`: `.5Z` becomes `.500Z`.
     let zeros = &"00"[..digits.len().next_multiple_of(3) - digits.len()];
     text.insert_str(text.len() - 1, zeros);
     text

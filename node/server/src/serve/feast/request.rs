@@ -41,6 +41,7 @@ pub(super) struct FeastQuery<'a> {
     pub(super) entities: Vec<(&'a str, Vec<&'a str>)>,
     pub(super) rows: usize,
     pub(super) names: Arc<FeastNames>,
+    /// The views to read, grouped by their join keys, with the encoded key of each row.
     pub(super) groups: Vec<ViewGroup>,
     pub(super) read: JoinedRead<'a>,
     /// The request values of [`JoinedRead::views`].
@@ -79,6 +80,8 @@ pub(super) fn parse_query<'a>(
 
     let read = names.resolved.read.bind(plan);
     let sent = request_values(plan, &read.views(), rows, &body.entities)?;
+
+    // Encode the keys, and note which columns are used as join keys, because the reply repeats those columns.
     let mut used: Vec<&str> = Vec::new();
     let groups = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |view, keys| {
         let new_keys: Vec<_> = keys.iter().filter(|key| !used.contains(key)).copied().collect();
@@ -130,18 +133,21 @@ fn request_values(
     let is_keyed = |view: ReadableView<'_>, name: &str| view.join_keys().contains(&name);
     let requested_views = || views.iter().map(|view| plan.reads().readable(*view));
 
+    // `FEAST_KEYLESS_COLUMN` is the dummy key that Feast sends for views without join keys.
+    let is_likely_typo = |name: &str| {
+        name != FEAST_KEYLESS_COLUMN
+            && requested_views().any(|view| !view.request().is_empty())
+            && !plan.reads().readable_views().any(|view| declares(view, name) || is_keyed(view, name))
+    };
+
     let mut columns = Vec::new();
-    // `FEAST_KEYLESS_COLUMN` is the dummy key that Feast sends for views without join keys, so it is never a typo.
     for (name, values) in entities {
         if requested_views().any(|view| declares(view, name)) {
             request::check_count(columns.len() + 1, rows)
                 .map_err(|refused| FeastError::bad_request(refused.to_string()))?;
             let values = values.iter().map(|value| RawRequestValue::of_json(value)).collect();
             columns.push(RawRequestColumn { name, values });
-        } else if name != FEAST_KEYLESS_COLUMN
-            && requested_views().any(|view| !view.request().is_empty())
-            && !plan.reads().readable_views().any(|view| declares(view, name) || is_keyed(view, name))
-        {
+        } else if is_likely_typo(name) {
             let known: Vec<&str> =
                 requested_views().flat_map(ReadableView::request).map(|value| value.name.as_str()).collect();
             let message = format!("entities: `{name}` is not a join key or request value; available");

@@ -1,4 +1,4 @@
-//! Stores the files of an import without their erased rows (PROTOCOLS X R4).
+//! Stores the files of an import without their erased rows (`docs/internals/protocols.md`, X R4).
 //!
 //! Clients do not have the digests of erased keys, so the node replaces these rows, as an erasure does in stored files.
 //! The import's index stays the same, so a repeated import is still recognized.
@@ -33,25 +33,23 @@ pub(in crate::serve) async fn put(node: &Node, request: PutImportFileRequest) ->
     let request = Arc::new(request);
     let row = (!request.is_index).then_some(request.first_row);
     let key = ObjectKey::Import(request.source.clone(), ImportId(request.import), row);
-    // Later iterations overwrite the stored file, if it has erased rows (`records`).
-    let mut is_stored = false;
-    loop {
-        let plan = node.plans.latest();
-        let RewrittenObject { content, records } = without_erased_rows(node, &plan, &request).await?;
-        if request.dry_run {
-            return Ok(records);
-        } else if !is_stored {
-            put_file(&*node.objects, key.clone(), content).await?;
-        } else if records > 0 {
-            overwrite(&*node.objects, &key, content.into(), None, TIMEOUT).await?;
-        }
-
-        // An erasure that has begun meanwhile may have listed the store before this file was there.
-        if node.plans.latest().erasures.last_index() == plan.erasures.last_index() {
-            return Ok(records);
-        }
-        is_stored = true;
+    let mut plan = node.plans.latest();
+    let RewrittenObject { content, records: mut erased_rows } = without_erased_rows(node, &plan, &request).await?;
+    if request.dry_run {
+        return Ok(erased_rows);
     }
+    put_file(&*node.objects, key.clone(), content).await?;
+
+    // An erasure that has begun meanwhile may have listed the store before this file was there, so apply it here.
+    while node.plans.latest().erasures.last_index() != plan.erasures.last_index() {
+        plan = node.plans.latest();
+        let rewritten = without_erased_rows(node, &plan, &request).await?;
+        erased_rows = rewritten.records;
+        if erased_rows > 0 {
+            overwrite(&*node.objects, &key, rewritten.content.into(), None, TIMEOUT).await?;
+        }
+    }
+    Ok(erased_rows)
 }
 
 async fn without_erased_rows(

@@ -15,6 +15,7 @@ pub(super) fn reply(headers: &HeaderMap, openmetrics: Result<String, std::fmt::E
     }
 }
 
+/// Whether an `Accept` header lists OpenMetrics, other than with the weight `q=0`, which refuses it.
 fn accepts_openmetrics(accept: &str) -> bool {
     let is_refusal = |parameter: &str| parameter.strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0));
     accept.split(',').any(|range| {
@@ -28,6 +29,7 @@ fn accepts_openmetrics(accept: &str) -> bool {
 /// but 0.0.4 has no type `info`, includes the suffix in a family's name, and treats `# UNIT` and `# EOF` as comments.
 fn to_text(openmetrics: &str) -> String {
     let mut text = String::with_capacity(openmetrics.len());
+    // A `# HELP` line is held back until the following `# TYPE` line, which determines the suffix of the name.
     let mut help = "";
     for line in openmetrics.lines() {
         let metadata = |keyword: &str| line.strip_prefix(keyword)?.split_once(' ');

@@ -66,8 +66,11 @@ async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
         }
         Ok(())
     });
-    // A panic in the task has already been logged.
-    tokio::time::timeout(LOG_ENDS_TIMEOUT, task).await.map_or(Ok(()), |joined| joined.unwrap_or(Ok(())))
+    match tokio::time::timeout(LOG_ENDS_TIMEOUT, task).await {
+        Ok(Ok(result)) => result,
+        // A timeout, or a panic in the task, which has already been logged.
+        Err(_) | Ok(Err(_)) => Ok(()),
+    }
 }
 
 impl SampledMetrics {

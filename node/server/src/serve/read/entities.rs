@@ -65,8 +65,9 @@ fn keys(plan: &Plan, selections: &[ResultSelection], request: &BorrowedRequest<'
         }
     }
 
-    let view = selections.first().map(|selection| &plan.views[selection.view]);
-    let names = || view.iter().flat_map(|view| &view.keys).map(|(name, _)| name.as_str());
+    let first_view = selections.first().map(|selection| &plan.views[selection.view]);
+    let names = || first_view.iter().flat_map(|view| &view.keys).map(|(name, _)| name.as_str());
+    // The encoded key of the current entity. The buffer is reused.
     let mut bytes = Vec::new();
     let encode = |entity: &RequestedEntity| {
         let values = request.parts(entity);
@@ -77,12 +78,13 @@ fn keys(plan: &Plan, selections: &[ResultSelection], request: &BorrowedRequest<'
             return Err(Status::invalid_argument(message));
         }
 
-        let Some(view) = view else { return Ok(Arc::default()) };
+        let Some(view) = first_view else { return Ok(Arc::default()) };
         let parts = || values.iter().copied();
         let encode_for = |view| plan.key_encoder().encode_read_key(view, parts());
         plan.key_encoder().write_read_key(view, parts(), &mut bytes);
 
         // All views are read with the key of the first, so they must all encode it to the same bytes.
+        // `spell_keys_alike` is a shortcut for views that encode every key in the same way.
         let mut others = selections[1..].iter().map(|selection| &plan.views[selection.view]);
         if let Some(other) =
             others.find(|other| !plan.key_encoder().spell_keys_alike(view, other) && encode_for(*other) != bytes)

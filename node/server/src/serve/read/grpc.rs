@@ -47,10 +47,9 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     let deadline = ticket.expires() - deadline_margin(timeout);
 
     service.node.metrics.record_request(client(&headers));
-    // The value of the caller's `traceparent` header.
-    let caller = caller(&headers);
-    let span = traceparent::read_span("grpc", caller);
-    let traced = traces::span("read", caller);
+    let trace_parent = caller(&headers);
+    let span = traceparent::read_span("grpc", trace_parent);
+    let traced = traces::span("read", trace_parent);
 
     // The reply reuses the header map of the request.
     headers.clear();
@@ -59,7 +58,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     async move {
         let received = receive(body, PREFIX_BYTES + GRPC_REQUEST_BYTES_MAX, &ticket).await;
         let message = received.as_ref().ok().and_then(|request| request.get(PREFIX_BYTES..));
-        let is_long = message.is_some_and(|message| BorrowedRequest::keys_exceed(message, FEW_KEYS_BYTES));
+        let has_many_keys = message.is_some_and(|message| BorrowedRequest::keys_exceed(message, FEW_KEYS_BYTES));
 
         let shared = Arc::clone(&service);
         let work = async move {
@@ -71,7 +70,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
         };
         let work = work.instrument(span).boxed();
         let failed = || Err(Status::internal("the read has failed; see the log of the node"));
-        let answer = if is_long { in_own_task(work).await.unwrap_or_else(failed) } else { work.await };
+        let answer = if has_many_keys { in_own_task(work).await.unwrap_or_else(failed) } else { work.await };
 
         service.node.metrics.record_read(ReadApi::Grpc, outcome(&answer), clock::monotonic() - begin);
         drop(traced);
@@ -83,6 +82,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
     }
 }
 
+/// Checks and removes the gRPC prefix, whose first byte is 1 for a compressed message and otherwise 0.
 fn unframed(request: &[u8]) -> Result<&[u8], Status> {
     match request.split_first_chunk::<PREFIX_BYTES>() {
         Some(([0, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => Ok(message),

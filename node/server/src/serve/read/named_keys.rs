@@ -24,6 +24,7 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let rows = attempt.rows();
     let read = layout.resolved.read.bind(plan);
     let keys = key_columns(plan, request, &read)?;
+    // The request values: the inputs of formulas that the client sends with its read.
     let sent = sent(plan, &read.views(), rows, &request.options.request)?;
     let views = read.direct.iter().cloned().zip(sent.iter().cloned());
     let groups = group_by_join_keys(plan, views, |view, names| encode_keys(plan, view, names, &keys, rows))?;
@@ -55,14 +56,14 @@ fn key_columns<'r>(
     request: &'r BorrowedRequest<'_>,
     read: &JoinedRead<'_>,
 ) -> Result<Cow<'r, [v1::KeyColumn]>, Status> {
+    let named_columns = request.options.keys.as_slice();
+    if !named_columns.is_empty() {
+        return Ok(named_columns.into());
+    }
+
     let views = read.joined.iter().map(|(selection, _)| selection).chain(&read.direct);
-    // If the request has named columns, the filter removes all views, and the columns are returned unchanged.
-    let mut names = views
-        .filter(|_| request.options.keys.is_empty())
-        .map(|selection| plan.reads().readable(selection.view).join_keys());
-    let Some(names) = names.find(|names| !names.is_empty()) else {
-        return Ok(request.options.keys.as_slice().into());
-    };
+    let mut join_keys = views.map(|selection| plan.reads().readable(selection.view).join_keys());
+    let Some(names) = join_keys.find(|names| !names.is_empty()) else { return Ok(Cow::Borrowed(&[])) };
     if request.entities.iter().any(|entity| request.parts(entity).len() != names.len()) {
         return Err(Status::invalid_argument(format!(
             "an entity needs a value for each join key ({})",

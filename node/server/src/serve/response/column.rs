@@ -80,17 +80,18 @@ impl<'a> GatheredColumn<'a> {
     /// The slow path for rows that differ: records the state of each row, and checks whether all values have one type.
     fn gather_states(&mut self, counts: &mut [u64; ValueStatus::ALL.len()]) {
         let readings = self.rows.iter().map(|row| row.readings.packed(self.place));
-        let typed = readings.clone().find(|reading| reading.kind() != PackedKind::Null).unwrap_or(PackedReading::NULL);
+        let first_non_null =
+            readings.clone().find(|reading| reading.kind() != PackedKind::Null).unwrap_or(PackedReading::NULL);
         let mut has_one_type = true;
         self.states.extend(readings.zip(self.rows).map(|(reading, row)| {
             counts[reading.status() as usize] += 1;
-            let has_type = (reading.kind() == typed.kind()) & (reading.scale() == typed.scale());
-            has_one_type &= has_type | (reading.kind() == PackedKind::Null);
+            let has_same_type = (reading.kind() == first_non_null.kind()) & (reading.scale() == first_non_null.scale());
+            has_one_type &= has_same_type | (reading.kind() == PackedKind::Null);
             let is_rounded = self.has_rounded_edge && row.context.edge == EdgePrecision::Rounded;
             // `with_flags` only adds flags, so `false` leaves a flag as it is.
             state(reading.with_flags(/* inexact_input */ false, /* partial_coverage */ false, is_rounded))
         }));
-        self.form = if has_one_type { form(typed) } else { ColumnForm::Mixed };
+        self.form = if has_one_type { form(first_non_null) } else { ColumnForm::Mixed };
     }
 
     /// The values of a feature have one type, so the first one shows whether they are texts, vectors or timestamps.

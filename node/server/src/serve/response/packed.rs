@@ -26,7 +26,9 @@ const STATES: u8 = 12;
 pub(super) struct PackedWriter {
     message: OpenField,
     rows: usize,
+    /// One byte per column: its `Kind`, which tells the client which buffer holds its values.
     kinds: Vec<u8>,
+    /// One byte per column: the scale of its decimals, or 0.
     scales: Vec<u8>,
     ints: Vec<u8>,
     floats: Vec<u8>,
@@ -87,16 +89,25 @@ impl PackedWriter {
 
     pub(super) fn finish(self, out: &mut Vec<u8>) {
         let Self { message, kinds, scales, ints, floats, bools, mut states, .. } = self;
-        let is_null = |state: &u8| u32::from(state >> 4) & FeatureColumn::NO_VALUE != 0;
+        let is_null = |state: &u8| (u32::from(state >> 4) & FeatureColumn::NO_VALUE) != 0;
 
-        // The bits that are set in any state and in all states. If the two are equal, all states are the same.
-        let [in_any, in_all] = states.iter().fold([0, u8::MAX], |[any, all], state| [any | state, all & state]);
-        if is_null(&in_any) {
+        // The bits that are set in any state, and those that are set in all states.
+        let mut in_any: u8 = 0;
+        let mut in_all = u8::MAX;
+        for state in &states {
+            in_any |= *state;
+            in_all &= *state;
+        }
+
+        let has_nulls = is_null(&in_any);
+        if has_nulls {
             // A bitmap with one bit per value, least significant bit first.
-            let bits = |eight: &[u8]| eight.iter().rev().fold(0, |bits, state| bits << 1 | u8::from(is_null(state)));
-            out.nested(NULLS, |out| out.extend(states.chunks(8).map(bits)));
+            let bitmap_byte =
+                |eight: &[u8]| eight.iter().rev().fold(0, |bits, state| (bits << 1) | u8::from(is_null(state)));
+            out.nested(NULLS, |out| out.extend(states.chunks(8).map(bitmap_byte)));
         }
         if in_any == in_all {
+            // All states are equal, so a single one is sent.
             states.truncate(1);
         }
 

@@ -13,14 +13,16 @@ pub(super) trait ProtobufBuffer {
     /// Writes a varint field. Zero is the default, and is left out.
     fn number(&mut self, field: u8, number: u64);
     fn bytes(&mut self, field: u8, content: &[u8]);
+    /// Begins a length-delimited field, and reserves one byte for its length.
     fn open(&mut self, field: u8) -> OpenField;
+    /// Fills in the length of what was written since `open`.
     fn close(&mut self, field: OpenField);
 
     #[inline(always)]
     fn nested(&mut self, field: u8, write: impl FnOnce(&mut Self)) {
-        let field = self.open(field);
+        let opened = self.open(field);
         write(self);
-        self.close(field);
+        self.close(opened);
     }
 
     /// Writes a packed list.
@@ -86,9 +88,9 @@ impl ProtobufBuffer for Vec<u8> {
 
 /// Writes a length that needs more than the byte reserved at `start - 1`, after moving the content to make room.
 fn close_long(out: &mut Vec<u8>, start: usize, length: usize) {
-    let further = encoded_len_varint(length as u64) - 1;
-    out.resize(out.len() + further, 0);
-    out.copy_within(start..start + length, start + further);
+    let extra_bytes = encoded_len_varint(length as u64) - 1;
+    out.resize(out.len() + extra_bytes, 0);
+    out.copy_within(start..start + length, start + extra_bytes);
     encode_varint(length as u64, &mut &mut out[start - 1..]);
 }
 

@@ -30,9 +30,11 @@ const OFFSET: u8 = 2;
 pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColumns<'_>) {
     let rows = all.rows();
     let mut tokens = DistinctTokens::default();
+    // For each row of the current view, the index of its token in `tokens`.
     let mut token_indexes = Vec::with_capacity(rows);
     // The staleness in microseconds, by selection and then by row.
     let mut staleness: Vec<i64> = Vec::with_capacity(all.selections.len() * rows);
+    // A cache for the current view, because rows with the same token are equally stale.
     let mut staleness_by_token = Vec::new();
     let mut epochs = Vec::new();
     let mut previous: &[ViewAnswer<'_>] = &[];
@@ -43,7 +45,8 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
         let is_same = |(one, other): (&ViewAnswer<'_>, &ViewAnswer<'_>)| {
             one.context.range == other.context.range && Arc::ptr_eq(one.token, other.token)
         };
-        if previous.is_empty() || !previous.iter().zip(answers).all(is_same) {
+        let can_reuse = !previous.is_empty() && previous.iter().zip(answers).all(is_same);
+        if !can_reuse {
             epochs = node.epochs(contexts().map(|context| context.range));
             token_indexes.clear();
             token_indexes.extend(answers.iter().map(|answer| tokens.index_of(answer.token)));
@@ -76,6 +79,7 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
             }
         }
 
+        let view_staleness = &staleness[staleness.len() - rows..];
         out.nested(VIEWS, |out| {
             out.bytes(NAME, plan.reads().read_name(*view).as_bytes());
             out.varints(EVALUATION_TIMES, contexts().map(|context| zigzag(context.evaluation_time.0)));
@@ -85,7 +89,7 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
             );
             out.varints(EPOCHS, epochs.iter().copied());
             out.varints(TOKEN_INDEXES, token_indexes.iter().map(|index| *index as u64));
-            out.collapsed(STALENESS, staleness[staleness.len() - rows..].iter().map(|micros| *micros as u64));
+            out.collapsed(STALENESS, view_staleness.iter().map(|micros| *micros as u64));
         });
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 /// Replaces a name or a phrase that a caller may not see.
 pub(in crate::serve) const HIDDEN: &str = "(hidden)";
+/// Introduces the list of alternatives that ends some errors, as in "there is no view; available: cards, users".
 const LIST_START: &str = "; available: ";
 
 pub(in crate::serve) struct HiddenNames<'p> {
@@ -32,9 +33,11 @@ impl<'p> HiddenNames<'p> {
 
     /// Replaces the hidden names in a message. A trailing list of names without backticks is removed entirely.
     pub(in crate::serve) fn redact(&self, message: &str) -> String {
-        let bare_list =
-            message.split_once(LIST_START).filter(|(_, list)| !self.hidden.is_empty() && !list.starts_with('`'));
-        let parts = bare_list.map_or(message, |(problem, _)| problem).split('`');
+        let without_list = match message.split_once(LIST_START) {
+            Some((problem, list)) if !self.hidden.is_empty() && !list.starts_with('`') => problem,
+            _ => message,
+        };
+        let parts = without_list.split('`');
         parts.map(|part| if self.contains(part) { HIDDEN } else { part }).collect::<Vec<_>>().join("`")
     }
 }
@@ -49,7 +52,7 @@ fn names_any(quoted: &str, names: &BTreeSet<&str>) -> bool {
 
     let name = quoted.split(':').next().unwrap_or_default();
     match name.strip_suffix('…') {
-        Some(start) => names.iter().any(|name| name.starts_with(start)),
+        Some(start) => names.iter().any(|candidate| candidate.starts_with(start)),
         None => !name.is_empty() && names.contains(name),
     }
 }

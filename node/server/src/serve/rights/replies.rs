@@ -6,11 +6,9 @@ use featuregrid_protocol::wire::v1;
 use super::{CallerRights, HIDDEN, WITHHELD};
 
 impl CallerRights<'_> {
-    /// Restricts the reply of `Describe`. `sources` holds the caller's rights to sources, which include the role
-    /// `push`.
-    pub(in crate::serve) fn restrict_description(&self, sources: &Self, description: &mut v1::Description) {
-        let v1::Description { project: _, sources: described, views, services, joined_views, entities, sinks } =
-            description;
+    /// Restricts the reply of `Describe`. Sources are judged by `source_rights`, which include the role `push`.
+    pub(in crate::serve) fn restrict_description(&self, source_rights: &Self, description: &mut v1::Description) {
+        let v1::Description { project: _, sources, views, services, joined_views, entities, sinks } = description;
         views.retain_mut(|view| self.restrict_view(&view.name, &mut view.features, &mut view.metadata));
         joined_views.retain_mut(|view| self.restrict_view(&view.name, &mut view.features, &mut view.metadata));
         services.retain(|service| self.covers(ObjectKind::Service, &service.name));
@@ -18,8 +16,9 @@ impl CallerRights<'_> {
         sinks.retain(|sink| self.covers(ObjectKind::Sink, &sink.name));
 
         // A source that is only visible through a view is reduced to its id, name and kind.
-        described.retain(|source| sources.covers(ObjectKind::Source, &source.name) || self.sees_source(&source.name));
-        for source in described.iter_mut().filter(|source| !sources.covers(ObjectKind::Source, &source.name)) {
+        sources
+            .retain(|source| source_rights.covers(ObjectKind::Source, &source.name) || self.sees_source(&source.name));
+        for source in sources.iter_mut().filter(|source| !source_rights.covers(ObjectKind::Source, &source.name)) {
             let v1::SourceDescription { id, name, is_table, .. } = std::mem::take(source);
             *source = v1::SourceDescription { id, name, is_table, ..Default::default() };
         }

@@ -16,12 +16,14 @@ pub const SCHEMES: [&str; 8] = ["http", "https", "redis", "rediss", "kafka", "s3
 
 pub type ConnectionHeaders = Vec<(HeaderName, ReloadedValue<HeaderValue>)>;
 
+/// The settings `connections.NAME.*`. A `ReloadedValue` follows the changes of the file that it comes from.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ConnectionSettings {
     pub url: String,
     pub user: Option<String>,
     pub password: Option<ReloadedValue<String>>,
     pub token: Option<ReloadedValue<String>>,
+    /// A PEM file with the certificate authorities to trust.
     pub ca: Option<PathBuf>,
     pub proxy: Option<HttpProxy>,
     pub headers: Option<ReloadedValue<ConnectionHeaders>>,
@@ -41,12 +43,15 @@ impl ConnectionSettings {
     /// files with these values may change.
     pub(super) fn http_headers(&self) -> anyhow::Result<HeaderMap> {
         let password = self.password.as_ref().map(ReloadedValue::get).unwrap_or_default();
-        let basic = |user| BASE64_STANDARD.encode(format!("{user}:{password}"));
-        let bearer = self.token.as_ref().map(|token| format!("Bearer {}", token.get()));
+        let authorization = match (&self.token, &self.user) {
+            (Some(token), _) => Some(format!("Bearer {}", token.get())),
+            (None, Some(user)) => Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))),
+            (None, None) => None,
+        };
 
         let lines = self.headers.as_ref().map(ReloadedValue::get).unwrap_or_default();
         let mut headers: HeaderMap = lines.iter().map(|(name, value)| (name.clone(), (*value.get()).clone())).collect();
-        if let Some(value) = bearer.or_else(|| Some(format!("Basic {}", basic(self.user.as_ref()?)))) {
+        if let Some(value) = authorization {
             headers.insert(
                 AUTHORIZATION,
                 value.parse().context("the token has a line break or another control character")?,

@@ -48,7 +48,8 @@ impl NodeSinks {
             .buffered(OBJECTS_AT_A_TIME)
             .try_collect()
             .await?;
-        let (matched, replayed) = counts.into_iter().fold((0, 0), |sum, counts| (sum.0 + counts.0, sum.1 + counts.1));
+        let matched = counts.iter().map(|(matched, _)| matched).sum();
+        let replayed = counts.iter().map(|(_, replayed)| replayed).sum();
         Ok(v1::ReplaySinkDeadLettersResponse { matched, replayed })
     }
 
@@ -78,6 +79,7 @@ impl NodeSinks {
             return Ok((matched, 0));
         }
 
+        // Submit the records to the sink, and wait for the receipt that confirms their delivery.
         let (done, delivered) = oneshot::channel();
         {
             let mut engine = self.engine.lock();
@@ -100,8 +102,8 @@ impl NodeSinks {
             && !remaining.is_empty()
         {
             // A name begins with its creation time. The new name has the same time, and a random suffix.
-            let name = format!("{}-{:016x}", name.split('-').next().unwrap_or_default(), entropy::number());
-            let rest = ObjectKey::SinkDeadLetters(sink.name.clone(), name);
+            let new_name = format!("{}-{:016x}", name.split('-').next().unwrap_or_default(), entropy::number());
+            let rest = ObjectKey::SinkDeadLetters(sink.name.clone(), new_name);
             get_or_create(&*self.context.services.objects, rest, &SinkDeadLetters(remaining)).await?;
         }
         if !try_delete(&*self.context.services.objects, &key).await {
@@ -115,11 +117,11 @@ impl NodeSinks {
     fn with_current_slots(&self, evaluator: &SinkEvaluator, dead: &SinkDeadLetter) -> Option<SinkRecord> {
         let DeadLetterContent::Record(record) = &dead.content else { return None };
         let history = self.context.services.plans.history();
-        let slots = &history.plan(record.index)?.sink(&evaluator.sink.name)?.slots;
-        let value = |slot| record.values.get(slots.iter().position(|known| known == slot)?).cloned();
+        let old_slots = &history.plan(record.index)?.sink(&evaluator.sink.name)?.slots;
+        let value = |slot| record.values.get(old_slots.iter().position(|old_slot| old_slot == slot)?).cloned();
         let values = evaluator.sink.slots.iter().map(value).collect::<Option<_>>()?;
         // `index` names the version of the definitions whose slots describe the values.
-        let index = if *slots == evaluator.sink.slots { record.index } else { evaluator.plan.index };
+        let index = if *old_slots == evaluator.sink.slots { record.index } else { evaluator.plan.index };
         Some(SinkRecord { values, index, ..SinkRecord::clone(record) })
     }
 
@@ -158,10 +160,10 @@ impl NodeSinks {
             }
             DeadLetterContent::Record(record) => {
                 described.id = format!("{sink}/{}", record.id);
-                if let Some(sink) =
+                if let Some(sink_plan) =
                     self.context.services.plans.history().plan(record.index).and_then(|plan| plan.sink(sink))
                 {
-                    described.record = json::to_string(sink.columns(), &record.values);
+                    described.record = json::to_string(sink_plan.columns(), &record.values);
                 }
                 record.event.map(|event| (event.partition, event.offset..event.offset + 1))
             }

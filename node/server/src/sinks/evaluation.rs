@@ -58,7 +58,8 @@ pub(super) async fn evaluate(
             // A task that scans entities is slow, so it is sent alone, and the shard can serve reads and ingest in
             // between.
             while let Some(first) = shard_tasks.first() {
-                let turn = shard_tasks.drain(..if first.is_scan() { 1 } else { shard_tasks.len() }).collect();
+                let count = if first.is_scan() { 1 } else { shard_tasks.len() };
+                let turn = shard_tasks.drain(..count).collect();
                 evaluations.extend(shard.evaluate(Arc::clone(evaluator), turn).await.unwrap_or_default());
             }
             evaluations
@@ -68,11 +69,13 @@ pub(super) async fn evaluate(
 
     let sink = &evaluator.sink;
     let mut outcomes: Vec<_> = evaluations.iter_mut().flat_map(|evaluation| &mut evaluation.outcomes).collect();
-    for outcome in outcomes.iter_mut().filter(|_| sink.tokens.is_some()) {
-        if let TriggerOutcome::Record(record) = outcome {
-            let offsets = record.offsets.clone();
-            for view in sink.own_views() {
-                evaluator.add_token(record, view.view, record.at, &offsets);
+    if sink.tokens.is_some() {
+        for outcome in &mut outcomes {
+            if let TriggerOutcome::Record(record) = outcome {
+                let offsets = record.offsets.clone();
+                for view in sink.own_views() {
+                    evaluator.add_token(record, view.view, record.at, &offsets);
+                }
             }
         }
     }
@@ -132,7 +135,10 @@ async fn look_up(
 
 /// The record of an outcome, if there is one and it has the keys of `view`.
 fn with_keys<'o>(view: &SinkView, outcome: &'o TriggerOutcome) -> Option<&'o SinkRecord> {
-    if let TriggerOutcome::Record(record) = outcome { has_keys(view, record).then_some(record) } else { None }
+    match outcome {
+        TriggerOutcome::Record(record) if has_keys(view, record) => Some(record),
+        _ => None,
+    }
 }
 
 /// For each partition, the offset after the last event that triggered one of the records.
@@ -224,10 +230,11 @@ async fn read(
         plan,
         vec![ResultSelection { view: view.view, results: view.current.results.as_slice().into() }],
     );
-    let sent: Vec<_> = read.views().into_iter().map(|read| evaluator.request_values_of(view, read, records)).collect();
-    let Ok(groups) = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |view, _| {
+    let sent: Vec<_> =
+        read.views().into_iter().map(|index| evaluator.request_values_of(view, index, records)).collect();
+    let Ok(groups) = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |stored, _| {
         Ok::<_, Infallible>(
-            records.iter().map(|record| evaluator.key_in(view, record).unwrap_or_default().into()).collect(),
+            records.iter().map(|record| evaluator.key_in(stored, record).unwrap_or_default().into()).collect(),
         )
     });
 
@@ -251,10 +258,10 @@ async fn read(
         let reads = selections.iter().zip(&columns).map(|(selection, column)| (selection.view, column[row]));
         // A joined view comes after its joins.
         let (_, view_answer) = reads.clone().next_back()?;
-        let out_of_range = reads.clone().find_map(|(read, answer)| {
-            answer.readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange).then_some(read)
+        let out_of_range = reads.clone().find_map(|(index, answer)| {
+            answer.readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange).then_some(index)
         });
-        let reads = reads.map(|(read, answer)| (read, answer.context.evaluation_time, Arc::clone(answer.token)));
+        let reads = reads.map(|(index, answer)| (index, answer.context.evaluation_time, Arc::clone(answer.token)));
         Some(JoinedReading { reading: view_answer.to_reading(), reads: reads.collect(), out_of_range })
     };
     Ok((0..records.len()).filter_map(of_row).collect())
@@ -263,7 +270,8 @@ async fn read(
 /// Returns the offsets that the read must have reached, and whether a replica in its initial replay may answer.
 ///
 /// Such a replica does not serve yet, and may itself be waiting for this sink. Its state suffices when it includes
-/// these events and everything that the other sources had at the node's start (trace J6).
+/// these events and everything that the other sources had at the node's start (trace J6 in
+/// `docs/internals/protocols.md`).
 fn needed_offsets(
     router: &ReadRouter,
     evaluator: &SinkEvaluator,
@@ -271,14 +279,17 @@ fn needed_offsets(
     records: &[&SinkRecord],
 ) -> (OffsetVector, bool) {
     let plan = &evaluator.plan;
-    let reads = |source| plan.reads().stored_views(view.view).any(|view| view.source == source);
+    let reads_source = |source| plan.reads().stored_views(view.view).any(|stored| stored.source == source);
     let mut at_least = evaluator.offsets_of_events(view.view, &ends_of_events(records.iter().copied()));
 
-    let has_table = plan.reads().stored_views(view.view).any(|view| plan.sources.has_table_log(view.source));
-    let accepts_backlog = (has_table || !at_least.0.is_empty()) && !router.replicas().view().recovering.is_empty();
+    let has_table = plan.reads().stored_views(view.view).any(|stored| plan.sources.has_table_log(stored.source));
+    let waits_for_offsets = has_table || !at_least.0.is_empty();
+    let accepts_backlog = waits_for_offsets && !router.replicas().view().recovering.is_empty();
     if accepts_backlog {
         let mut at_start = router.progress().reachable(router.progress().rebuild.target());
-        at_start.0.retain(|partition, _| !evaluator.shares_events(partition.source()) && reads(partition.source()));
+        at_start
+            .0
+            .retain(|partition, _| !evaluator.shares_events(partition.source()) && reads_source(partition.source()));
         at_least.raise(&at_start);
     }
     (at_least, accepts_backlog)

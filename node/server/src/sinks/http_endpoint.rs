@@ -155,17 +155,13 @@ impl HttpEndpoint {
 /// The idempotency header: the id of a single record, with its revision if it corrects an earlier one, or a hash of
 /// these for several records.
 pub(super) fn idempotency_key<'r>(sink: &str, records: impl Iterator<Item = &'r SinkRecord>) -> (&'static str, String) {
-    let id = |record: &SinkRecord| {
-        [Some(sink.to_owned()), Some(record.id.clone()), revision(record)]
-            .into_iter()
-            .flatten()
-            .collect::<Vec<_>>()
-            .join("/")
+    let id = |record: &SinkRecord| match revision(record) {
+        Some(revision) => [sink, record.id.as_str(), revision.as_str()].join("/"),
+        None => [sink, record.id.as_str()].join("/"),
     };
 
-    let key = match <[String; 1]>::try_from(records.map(id).collect::<Vec<_>>()) {
-        Ok([only]) => only,
-        Err(ids) => format!("{sink}/{:032x}", xxh3_128(ids.join(" ").as_bytes())),
-    };
+    let mut ids: Vec<String> = records.map(id).collect();
+    let key =
+        if ids.len() == 1 { ids.remove(0) } else { format!("{sink}/{:032x}", xxh3_128(ids.join(" ").as_bytes())) };
     ("idempotency-key", key)
 }

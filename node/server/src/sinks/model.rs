@@ -74,7 +74,11 @@ impl ModelClient {
 /// chooses one.
 fn select(numbers: &[f64], records: usize, index: Option<usize>) -> Result<Vec<f64>, SinkError> {
     let width = numbers.len() / records;
-    if width * records != numbers.len() || index.map_or(width != 1, |index| index >= width) {
+    let has_selectable_number = match index {
+        Some(index) => index < width,
+        None => width == 1,
+    };
+    if width * records != numbers.len() || !has_selectable_number {
         let advice = "it must return one for each, or as many for each that `index` selects one";
         return Err(unavailable(format!(
             "the model returned {} numbers for {records} records; {advice}",

@@ -100,6 +100,7 @@ fn record(
     read_id: u64,
     row: usize,
 ) -> Option<SinkRecord> {
+    // The *direct* views are those read with the keys of the request. Each is `(selection, answer, key)`.
     let direct = served.iter().flat_map(|views| {
         views
             .selections
@@ -109,6 +110,7 @@ fn record(
     });
     // A null key is encoded as empty.
     let direct: Vec<_> = direct.filter(|(.., key)| !key.is_empty()).collect();
+    // Finds the value of the join key `name` in any direct view.
     let key_part = |name: &String| {
         direct.iter().find_map(|(selection, _, key)| {
             let mut keys = evaluator.plan.views[selection.view].keys.iter().zip(key::parts(key));
@@ -127,9 +129,11 @@ fn record(
             key::encode(parts.iter().map(String::as_str), &mut key);
             Some((selection, table.row(row), key))
         };
-        let found = direct.iter().find(|(selection, ..)| selection.view == view.view);
-        let found = found.map(|(selection, answer, key)| (*selection, *answer, key.to_vec()));
-        let Some((selection, answer, key)) = found.or_else(of_joined_view) else { continue };
+        let found = match direct.iter().find(|(selection, ..)| selection.view == view.view) {
+            Some((selection, answer, key)) => Some((*selection, *answer, key.to_vec())),
+            None => of_joined_view(),
+        };
+        let Some((selection, answer, key)) = found else { continue };
 
         // For each feature of the sink that the read has: its slot in the record, and its position in the answer.
         let wanted = view.current.results.iter().zip(&view.current.slots);
@@ -138,6 +142,7 @@ fn record(
             continue;
         }
 
+        // The first view with values determines the key, the offsets and the time of the record.
         let record = record.get_or_insert_with(|| SinkRecord {
             key: key.clone(),
             offsets: (**answer.token).clone(),

@@ -68,9 +68,13 @@ impl LogRereader {
     /// Takes the consumer that continues at `place` or, if the pool is full, the one that has been idle longest.
     fn take(&self, place: LogPlace) -> Option<RetryingConsumer> {
         let mut idle = self.0.lock();
-        let at =
-            idle.iter().position(|(next, ..)| *next == place).or((idle.len() >= IDLE_CONSUMERS_MAX).then_some(0))?;
-        Some(idle.remove(at).2)
+        let at = match idle.iter().position(|(next, ..)| *next == place) {
+            Some(at) => at,
+            None if idle.len() >= IDLE_CONSUMERS_MAX => 0,
+            None => return None,
+        };
+        let (.., consumer) = idle.remove(at);
+        Some(consumer)
     }
 
     pub(super) fn close_idle(&self) {

@@ -49,6 +49,7 @@ impl StoredRecord for ResendRequest {
 pub(super) struct KnownResends {
     /// The number of ranges that were left when the request of a sink was last read or written.
     left: Mutex<BTreeMap<String, usize>>,
+    /// Notified when the status of the sinks is queried, which ends an idle wait.
     pub(super) queried: Notify,
 }
 
@@ -71,6 +72,7 @@ impl NodeSinks {
         let plan = self.context.services.router.plan();
         // Sinks that do not follow the event log record reads, which cannot be resent.
         let sinks = plan.sinks.iter().filter(|sink| sink.follows_log() && self.stores_resends());
+        // An update that changes nothing only reads the request, which refreshes `resends.left`.
         let _ =
             tokio::time::timeout(READ_TIMEOUT, join_all(sinks.map(|sink| self.update_resend(sink, |_| None)))).await;
         self.resends.left.lock().clone()
@@ -87,8 +89,10 @@ impl NodeSinks {
                 let without_done = |request: Option<&ResendRequest>| {
                     let ResendRequest { number, left, .. } = request?;
                     let done = self.engine.lock().follow_resend(&sink.name, *number, left);
-                    let left = left.difference(&done);
-                    (!done.is_empty()).then_some(ResendRequest { since: sink.since, number: *number, left })
+                    if done.is_empty() {
+                        return None;
+                    }
+                    Some(ResendRequest { since: sink.since, number: *number, left: left.difference(&done) })
                 };
                 if let Err(error) = self.update_resend(sink, without_done).await {
                     tracing::debug!(sink = sink.name, error = format!("{error:#}"), "a resend is checked later");
@@ -111,7 +115,8 @@ impl NodeSinks {
         let key = ObjectKey::SinkResend(sink.name.clone());
         let is_current = |request: &ResendRequest| request.since == sink.since;
         let updated = record::update(&*self.context.services.objects, &key, WRITE_TIMEOUT, |stored| {
-            Ok(change(stored?.filter(is_current).as_ref()))
+            let current = stored?.filter(is_current);
+            Ok(change(current.as_ref()))
         });
         let stored = match updated.await {
             Err(RecordError::Damaged(_, _, why)) => {

@@ -38,8 +38,8 @@ impl HttpSink {
         let bodies: Vec<_> = bodies.collect();
         let mut outcomes: Vec<_> = bodies.iter().map(|body| check_size(body.len())).collect();
 
-        // Records are assigned to parallel queues by key. A rate limit (`spacing`) assumes that each request has
-        // `to.batch` records, so a batching sink with such a limit uses a single queue, which fills its requests.
+        // Records are assigned to parallel queues by key. `to.batch` is the number of records per request. A rate limit
+        // (`spacing`) assumes full requests, so with both, a single queue is used, which fills its requests.
         let parallel = if to.spacing.is_some() && to.batch > 1 { 1 } else { to.in_flight };
         let mut queues = vec![Vec::new(); parallel];
         for (at, record) in batch.records.iter().enumerate().filter(|(at, _)| outcomes[*at].is_ok()) {
@@ -70,7 +70,8 @@ impl Requests<'_> {
         let mut outcomes = Vec::new();
         let mut last = Ok(());
         for records in queue.chunks(self.to.batch) {
-            if !matches!(last, Err(SinkError::Unavailable(_))) {
+            let will_be_retried = matches!(last, Err(SinkError::Unavailable(_)));
+            if !will_be_retried {
                 last = self.post(records).await;
             }
             outcomes.extend(records.iter().map(|at| (*at, last.clone())));
@@ -88,6 +89,7 @@ impl Requests<'_> {
             all_headers.extend(headers(&self.context.services.router.plan(), sink, &records[indexes[0]]));
         }
 
+        // The node may have lost the ownership of the batch's key ranges meanwhile.
         self.context.check_rights(self.batch)?;
         self.endpoint.post(all_headers, body).await.map(drop)
     }

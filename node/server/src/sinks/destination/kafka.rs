@@ -1,5 +1,5 @@
 //! Sends the records of a sink to a Kafka topic. With `exactly_once`, each batch is a transaction that also writes the
-//! sink's positions, which record how far it has delivered, to a separate topic (PROTOCOLS S R5).
+//! sink's positions, which record how far it has delivered, to a separate topic (`docs/internals/protocols.md`, S R5).
 
 mod format;
 mod groups;
@@ -77,6 +77,7 @@ impl KafkaSink {
             create_if_missing(&cluster, &topic, 1, &POSITIONS_CONFIG)?;
         }
 
+        // Each node writes its positions under its own key. Merge the latest message of every node.
         let prefix = id_prefix(context, sink);
         let mut latest = BTreeMap::new();
         read_topic(&cluster, &topic, |_, record| {
@@ -135,8 +136,8 @@ impl KafkaSink {
             producer.check_topic(&to.topic)?;
         }
 
-        let mut limit = self.limit.lock();
-        let limit = match &mut *limit {
+        let mut cached_limit = self.limit.lock();
+        let limit = match &mut *cached_limit {
             Some(limit) => limit,
             unknown => {
                 unknown.insert(GroupLimit::new(batch_limit(&cluster(context, to.connection.as_deref())?, &to.topic)))
@@ -146,10 +147,10 @@ impl KafkaSink {
         if let Err(error) = context.check_rights(batch) {
             return Ok(vec![Err(error); messages.len()]);
         }
-        // Sending stops if the node loses its lease. That does not apply to transactions, which Kafka fences, or to a
-        // batch without `grants`, which depends on the ownership of no key range.
-        let is_allowed =
-            || to.is_exactly_once || batch.grants.is_empty() || context.services.router.replicas().is_leased();
+        // Sending stops if the node loses its lease on its key ranges. Transactions need no lease, because Kafka fences
+        // them. Neither does a batch without `grants`, which is not tied to any key range.
+        let needs_lease = !to.is_exactly_once && !batch.grants.is_empty();
+        let is_allowed = || !needs_lease || context.services.router.replicas().is_leased();
         if to.is_exactly_once {
             producer.begin()?;
         }

@@ -31,6 +31,7 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
     let valid = batch.records.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
     let records: Vec<_> = valid.map(|(record, _)| Arc::clone(record)).collect();
 
+    // The first ten characters of a timestamp are its date.
     let path = format!("day={:.10}/{}-{:016x}.parquet", now.to_string(), now.0, entropy::number());
     let key = ObjectKey::SinkFile(sink.name.clone(), path);
     // The stored version of the file, which is `None` until the first write.
@@ -61,10 +62,13 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
 
 /// Fails if the record has an integer that does not fit its column.
 fn check(sink: &SinkPlan, record: &SinkRecord) -> DeliveryOutcome {
-    sink.columns()
-        .iter()
-        .zip(&record.values)
-        .try_for_each(|(column, value)| arrow::unfit_int(column.of, value).map_or(Ok(()), |int| to_i64(int).map(drop)))
+    for (column, value) in sink.columns().iter().zip(&record.values) {
+        if let Some(int) = arrow::unfit_int(column.of, value) {
+            // The conversion supplies the error.
+            to_i64(int)?;
+        }
+    }
+    Ok(())
 }
 
 fn encode(plan: &Plan, sink: &SinkPlan, records: &[Arc<SinkRecord>], now: Timestamp) -> anyhow::Result<Vec<u8>> {

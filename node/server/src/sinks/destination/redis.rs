@@ -2,7 +2,7 @@
 //!
 //! Each write runs a Lua script that compares the record's version with a *guard*, the version last written for the
 //! entity. A version consists of the epoch, which grows whenever a key range changes its owner, and a sequence number.
-//! So a former owner cannot overwrite newer values (PROTOCOLS S R3).
+//! So a former owner cannot overwrite newer values (`docs/internals/protocols.md`, S R3).
 
 mod feast_layout;
 
@@ -143,10 +143,10 @@ fn script_call(
 
     let guard = format!("_fg:{}", sink.name);
     let parts = key::parts(&record.key);
-    let features = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |slot| (view, *slot)));
     // A slot is one value of a record. Only the first `sink.columns` slots are sent.
+    let slot_indexes = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |at| (view, *at)));
     let features =
-        features.filter(|(_, slot)| *slot < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));
+        slot_indexes.filter(|(_, at)| *at < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));
     // The column that flags approximate inputs, if the sink has one. In Feast's layout, it belongs to the first view.
     let flag = sink.inexact_input.map(|at| (&sink.views[0], &sink.slots[at], &record.values[at]));
 
@@ -168,6 +168,7 @@ fn script_call(
         return Ok(call);
     }
 
+    // Feast's layout has one hash per entity. The name of the guard's field is followed by pairs of field and value.
     let names = sink.keys().iter().map(|slot| sink.slots[*slot].name.as_str());
     // Feast gives an entity without join keys a dummy key with an empty value.
     let keyless = parts.is_empty().then_some((key::FEAST_KEYLESS_COLUMN, ""));

@@ -85,7 +85,8 @@ impl InferenceChannel {
         if current.as_ref().is_some_and(|(_, timeouts)| *timeouts >= TIMEOUTS_MAX) {
             *current = None;
         }
-        current.get_or_insert_with(|| (connect(), 0)).0.clone()
+        let (channel, _) = current.get_or_insert_with(|| (connect(), 0));
+        channel.clone()
     }
 
     /// Calls the model, and returns the numbers of the chosen output, or `None` if that output is missing. The first
@@ -122,7 +123,8 @@ impl InferenceChannel {
         let ModelTensor { name, datatype, .. } = &outputs[at];
         let numbers = match raw_outputs.get(at) {
             Some(bytes) => raw_numbers(datatype, bytes),
-            None => Some(outputs[at].numbers()).filter(|_| datatype != "BYTES"),
+            None if datatype == "BYTES" => None,
+            None => Some(outputs[at].numbers()),
         };
         let why = || format!("the output `{name}` of the model has the type {datatype}; choose an `output` of numbers");
         numbers.map(Some).ok_or_else(|| unavailable(why()))

@@ -19,6 +19,7 @@ pub(super) fn request(model: &ModelPlan, batch: &SinkBatch) -> String {
         let mut text = String::new();
         for slot in &model.inputs {
             let value = &record.values[*slot];
+            // Each member is written after a comma. In a matrix, a vector is spread over one column per number.
             let _ = match batch.sink.slots[*slot].of {
                 _ if is_named => write!(text, ",\"{}\":{value}", batch.sink.slots[*slot].name),
                 ResultType::Vector(length) if *value == Value::Null => text.write_str(&",null".repeat(length.into())),
@@ -35,10 +36,10 @@ pub(super) fn request(model: &ModelPlan, batch: &SinkBatch) -> String {
 
 /// Extracts the numbers of the chosen output from a response. Returns `None` if there is no such output.
 pub(super) fn numbers(model: &ModelPlan, answer: &Json) -> Option<Vec<f64>> {
+    /// Selects the chosen output from an object of named outputs. Any other value is the output itself.
     fn output<'j>(model: &ModelPlan, json: &'j Json) -> Option<&'j Json> {
-        json.as_object().map_or(Some(json), |outputs| {
-            choose_output(model, outputs.iter().map(|(name, value)| (name.as_str(), value)))
-        })
+        let Some(outputs) = json.as_object() else { return Some(json) };
+        choose_output(model, outputs.iter().map(|(name, value)| (name.as_str(), value)))
     }
 
     let mut numbers = Vec::new();

@@ -47,16 +47,13 @@ struct TensorContents {
 impl ModelTensor {
     pub(super) fn numbers(&self) -> Vec<f64> {
         let TensorContents { bools, int32, int64, uint32, uint64, fp32, fp64, .. } = &self.contents;
-        let narrow = bools
+        bools
             .iter()
-            .map(|number| i128::from(*number))
-            .chain(int32.iter().map(|number| i128::from(*number)))
-            .chain(uint32.iter().map(|number| i128::from(*number)));
-        let whole = narrow
-            .chain(int64.iter().map(|number| i128::from(*number)))
-            .chain(uint64.iter().map(|number| i128::from(*number)));
-        whole
-            .map(|int| int as f64)
+            .map(|truth| f64::from(*truth))
+            .chain(int32.iter().map(|number| f64::from(*number)))
+            .chain(uint32.iter().map(|number| f64::from(*number)))
+            .chain(int64.iter().map(|number| *number as f64))
+            .chain(uint64.iter().map(|number| *number as f64))
             .chain(fp32.iter().map(|number| f64::from(*number)))
             .chain(fp64.iter().copied())
             .collect()
@@ -71,10 +68,11 @@ pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
         let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
         let width =
             |slot: &usize| if let ResultType::Vector(length) = batch.sink.slots[*slot].of { length.into() } else { 1 };
-        let numbers = values.clone().zip(slots.iter().map(width).cycle()).flat_map(|(value, width)| {
-            (0..width).map(move |at: usize| match value {
-                Value::Vector(numbers) => numbers[at].into(),
-                value => to_float(value).unwrap_or(f64::NAN),
+        // Each value yields as many numbers as its slot is wide, so a null vector becomes several NaNs.
+        let numbers = values.clone().zip(slots.iter().map(width).cycle()).flat_map(|(value, count)| {
+            (0..count).map(move |at: usize| match value {
+                Value::Vector(vector) => vector[at].into(),
+                scalar => to_float(scalar).unwrap_or(f64::NAN),
             })
         });
         let text = |value: &Value| if let Value::Text(text) = value { text.as_bytes().to_vec() } else { Vec::new() };

@@ -22,8 +22,10 @@ pub(super) struct GroupLimit(usize);
 
 impl GroupLimit {
     pub(super) fn new(topic_limit: Option<usize>) -> Self {
-        let small = topic_limit.filter(|limit| *limit < CLIENT_BATCH_BYTES);
-        Self(small.map_or(usize::MAX, |limit| limit.saturating_sub(BATCH_HEADER_BYTES)))
+        match topic_limit {
+            Some(limit) if limit < CLIENT_BATCH_BYTES => Self(limit.saturating_sub(BATCH_HEADER_BYTES)),
+            _ => Self(usize::MAX),
+        }
     }
 
     /// Sends the messages in groups, and returns one outcome per message. After a retryable failure, or any failure in
@@ -35,19 +37,20 @@ impl GroupLimit {
         mut send: impl FnMut(&[&SinkMessage]) -> Vec<Result<(), LogError>>,
     ) -> Vec<DeliveryOutcome> {
         let mut outcomes = Vec::with_capacity(messages.len());
-        while let rest @ [_, ..] = &messages[outcomes.len()..] {
+        while outcomes.len() < messages.len() {
+            let rest = &messages[outcomes.len()..];
             let group = &rest[..self.fitting_count(rest).max(1)];
             let first = outcomes.len();
             for sent in send(group) {
                 outcomes.push(sent.map_err(|error| self.judge(group, &error)));
             }
 
-            let sent = &outcomes[first..];
+            let group_outcomes = &outcomes[first..];
             if let Some(retried) =
-                sent.iter().find(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))).cloned()
+                group_outcomes.iter().find(|outcome| matches!(outcome, Err(SinkError::Unavailable(_)))).cloned()
             {
                 outcomes.resize(messages.len(), retried);
-            } else if is_transaction && sent.iter().any(Result::is_err) {
+            } else if is_transaction && group_outcomes.iter().any(Result::is_err) {
                 // The caller aborts the transaction, and all messages without an error are sent again. So `Ok` only
                 // means that the unsent ones are not at fault.
                 outcomes.resize(messages.len(), Ok(()));

@@ -80,7 +80,7 @@ fn seconds(time: &Value) -> i64 {
 pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     let mut inner = Vec::new();
-    let int = |value: &Value| if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
+    let as_i64 = |value: &Value| if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
 
     match (value, of) {
         // A sink's record stores a timestamp as an integer of microseconds.
@@ -89,12 +89,12 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
         }
         (Value::Bool(truth), _) => bool::encode(BOOL, truth, &mut out),
         (Value::Text(_), _) => string::encode(STRING, &to_text(value), &mut out),
-        _ if let Some(int) = int(value) => int64::encode(INT64, &int, &mut out),
+        _ if let Some(int) = as_i64(value) => int64::encode(INT64, &int, &mut out),
         _ if let Some(float) = to_float(value) => double::encode(DOUBLE, &float, &mut out),
-        (Value::List(items), ResultType::List(of)) if !items.is_empty() => {
+        (Value::List(items), ResultType::List(list_type)) if !items.is_empty() => {
             let items = items.iter();
             // Each of Feast's list messages has its items in field 1.
-            let element = match of.item {
+            let element = match list_type.item {
                 ValueType::Timestamp => {
                     int64::encode_packed(1, &items.map(seconds).collect::<Vec<_>>(), &mut inner);
                     UNIX_TIMESTAMP
@@ -109,7 +109,7 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
                     BOOL
                 }
                 ValueType::Int => {
-                    int64::encode_packed(1, &items.filter_map(int).collect::<Vec<_>>(), &mut inner);
+                    int64::encode_packed(1, &items.filter_map(as_i64).collect::<Vec<_>>(), &mut inner);
                     INT64
                 }
                 _ => {

@@ -13,7 +13,7 @@ pub(super) trait ProtobufBuffer {
     /// Writes a varint field. Zero is the default, and is left out.
     fn number(&mut self, field: u8, number: u64);
     fn bytes(&mut self, field: u8, content: &[u8]);
-    /// Begins a length-delimited field, and reserves one byte for its length.
+    /// Starts a length-delimited field, and reserves one byte for its length.
     fn open(&mut self, field: u8) -> OpenField;
     /// Fills in the length of what was written since `open`.
     fn close(&mut self, field: OpenField);

@@ -1,7 +1,8 @@
 //! Format levels: which stored formats, peer messages and definitions a cluster may use.
 //!
-//! A release reads and writes its own level and all before it. Nothing above the level in force is written, so nodes
-//! of several releases work in one cluster, and each can go back until `featuregrid upgrade` raises the level.
+//! A release can read and write its own level and all earlier ones, but writes nothing above the cluster's current
+//! level. Nodes of several releases can therefore work in one cluster, and each can be downgraded until `featuregrid
+//! upgrade` raises the level.
 
 mod abilities;
 
@@ -10,7 +11,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The level of a cluster only rises. The control log records it.
+/// The level of a cluster only rises. The control log, the list of all changes to the cluster, records the level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FormatLevel(pub u32);
 

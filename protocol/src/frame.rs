@@ -34,7 +34,7 @@ pub struct DecodedChunk {
     pub max_after: Timestamp,
     /// The last record before `from`, if known.
     pub last_before: Option<RecordFingerprint>,
-    /// The last record before `to`. All records of the chunk have its leader epoch.
+    /// The last record before `to`. All records of the chunk have the same Kafka leader epoch as this record.
     pub last_after: Option<RecordFingerprint>,
     /// Counters of the interval, over all ranges.
     pub deltas: PartitionCounters,
@@ -60,7 +60,7 @@ impl DecodedChunk {
         position.max = self.max_after;
         position.counters += &self.deltas;
         // The mutation is a deliberate bug that only the simulator enables.
-        position.last = self.last_after.filter(|_| !enabled(Mutation::A8FrameLacksLast));
+        position.last = if enabled(Mutation::A8FrameLacksLast) { None } else { self.last_after };
     }
 
     /// A frame for use without the feed.

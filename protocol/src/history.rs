@@ -114,7 +114,8 @@ impl fmt::Display for HistoryFileName {
 pub struct HistoryLink {
     /// The first offset that no earlier file covers.
     pub next: Offset,
-    /// The partition's maximum event time before `next`, needed to decide lateness (trace A5).
+    /// The partition's maximum event time before `next`, needed to decide lateness (trace A5 in
+    /// `docs/internals/protocols.md`).
     pub max: Timestamp,
     /// The log time reached; determines the day of the next file.
     pub logged: Timestamp,

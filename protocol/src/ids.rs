@@ -72,8 +72,8 @@ impl PartitionId {
     /// `None` if the source id or the partition number is too large.
     #[must_use]
     pub fn of(source: SourceId, number: u32) -> Option<Self> {
-        let source = u32::from(source.0).checked_mul(Self::NUMBERS)?;
-        (number < Self::NUMBERS).then_some(Self(source | number))
+        let first_id = u32::from(source.0).checked_mul(Self::NUMBERS)?;
+        (number < Self::NUMBERS).then_some(Self(first_id | number))
     }
 
     #[must_use]
@@ -150,8 +150,8 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// Names an immutable set of ranges a node subscribes with; never reused, not even by a restarted
-/// node (trace A1), because the incarnation is part of it.
+/// Identifies an immutable set of key ranges whose rows a node subscribes to. Includes the incarnation, so that even a
+/// restarted node never reuses an id (trace A1 in `docs/internals/protocols.md`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Generation {
     /// The subscriber.

@@ -49,6 +49,7 @@ pub struct SourceImport {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportIndex {
+    /// The exclusive end of the imported event times.
     pub until: Timestamp,
     /// The files, in row order.
     pub files: Vec<ImportFile>,

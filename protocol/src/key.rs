@@ -20,8 +20,8 @@ pub const KEYLESS: &[u8] = &[0];
 /// The join key that Feast gives such an entity, with an empty text as its value.
 pub const FEAST_KEYLESS_COLUMN: &str = "__dummy_id";
 
-/// Appends the canonical bytes of join key values, in the entity's order: each part as a little-endian
-/// u16 length and its text, so that no two lists of parts share bytes.
+/// Appends the canonical bytes of join key values, in the entity's order. Each part is written as a little-endian u16
+/// length and its text, so that different lists of parts have different encodings.
 ///
 /// Parts longer than [`crate::limits::KEY_PART_BYTES_MAX`] must have been refused before.
 pub fn encode<'a>(parts: impl IntoIterator<Item = &'a str>, out: &mut Vec<u8>) {

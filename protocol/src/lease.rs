@@ -2,6 +2,9 @@
 //!
 //! A successor is a node that takes over the holder's key ranges. The successor first fences the lease, which stops the
 //! holder from renewing it.
+//!
+//! "Format level 3" marks what is written only after the whole cluster has been upgraded to that version of the stored
+//! formats.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +23,8 @@ pub struct Lease {
     /// The offsets of the holder's ranges that have no new events to snapshot. Fencing or releasing the lease preserves
     /// them.
     pub record: NodeRecord,
-    /// Not a stored field: the version number of the stored object encodes the mode. A successor must follow this mode,
-    /// even if the format level that it knows implies the other one.
+    /// The renewal mode, which is encoded in the version number of the stored object instead of a field. A successor
+    /// must use this mode, and not derive one from the format level that it knows.
     #[serde(skip)]
     pub renewal: LeaseRenewal,
 }

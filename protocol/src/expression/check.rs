@@ -115,9 +115,11 @@ pub(crate) fn check_result(
     errors: &mut ErrorCollector,
 ) -> Option<Expression> {
     let mut checker = TypeChecker::new(names, errors);
-    let checked = match checker.is_list(tree) {
-        true => checker.values(tree)?,
-        false => checker.check(tree, fallback.filter(|_| checker.class(tree).is_none()))?,
+    let checked = if checker.is_list(tree) {
+        checker.values(tree)?
+    } else {
+        let wanted = if checker.class(tree).is_none() { fallback } else { None };
+        checker.check(tree, wanted)?
     };
     checker.finish(tree, checked)
 }
@@ -255,7 +257,6 @@ impl<'c> TypeChecker<'c> {
         arguments: &[SyntaxTree],
         wanted: Option<TypeClass>,
     ) -> Option<Expression> {
-        let compare = CompareOp::from_symbol(name);
         match (name, arguments) {
             ("&&" | "||", parts) => self.logic(name, parts),
             ("!", [part]) => Some(Expression::call(
@@ -271,7 +272,7 @@ impl<'c> TypeChecker<'c> {
                 Some(Expression::call(ExpressionFunction::Negate, vec![part], of))
             }
             ("+" | "-" | "*" | "/" | "%", [left, right]) => self.arithmetic(at, name, left, right, wanted),
-            (_, [left, right]) if compare.is_some() => self.compare(at, compare?, left, right),
+            (_, [left, right]) if let Some(op) = CompareOp::from_symbol(name) => self.compare(at, op, left, right),
             _ => match functions::find(name) {
                 Some(entry) => self.function(at, entry, arguments, wanted),
                 None => {
@@ -329,16 +330,16 @@ impl<'c> TypeChecker<'c> {
     }
 
     fn is_in(&mut self, at: TextLocation, value: &SyntaxTree, list: &SyntaxTree) -> Option<Expression> {
-        let list = match &list.shape {
+        let items = match &list.shape {
             SyntaxKind::List(items) if items.iter().all(is_literal) => items,
             _ if self.is_list(list) => return self.contains(list, value),
             _ => return self.reject(list.at, "expected a list after `in`, for example [\"web\", \"app\"]"),
         };
-        if list.is_empty() {
+        if items.is_empty() {
             return self.reject(at, "the list is empty; add a value");
         }
 
-        let values: Vec<&SyntaxTree> = [value].into_iter().chain(list).collect();
+        let values: Vec<&SyntaxTree> = [value].into_iter().chain(items).collect();
         Some(Expression::call(ExpressionFunction::In, self.unify(&values, None)?, ValueType::Bool))
     }
 
@@ -372,7 +373,8 @@ impl<'c> TypeChecker<'c> {
         let left = left?;
         let right = right?;
         let is_float = left.of == ValueType::Float || right.of == ValueType::Float;
-        // `widened` converts both sides to a common type. Exact numbers need none to be divided or multiplied.
+        // `widened` converts both sides to a common type. Integers and decimals are divided and multiplied without that
+        // conversion.
         match sign {
             "/" if !is_float => Some(Expression::call(ExpressionFunction::Divide, vec![left, right], ValueType::Float)),
             "/" => {

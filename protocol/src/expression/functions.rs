@@ -9,7 +9,7 @@ use crate::format_level::FormatLevel;
 pub struct FunctionSpec {
     /// Called as `name(a, b)` or `a.name(b)`.
     pub name: &'static str,
-    /// The name in CEL, if it differs.
+    /// The name in the Common Expression Language (CEL), if it differs.
     pub alias: Option<&'static str>,
     pub(super) parameters: &'static [ParameterKind],
     /// How many of the last arguments may be left out.
@@ -34,8 +34,9 @@ pub(super) enum ParameterKind {
     NumberOrText,
     Text,
     Timestamp,
-    /// A text literal.
+    /// A text literal with a regular expression.
     Pattern,
+    /// A text literal with the name of a time zone.
     Zone,
     /// An integer literal from 0 to 18.
     Digits,
@@ -52,6 +53,7 @@ pub(super) enum ParameterKind {
     TextOrList,
     /// The name of the item in a loop.
     Variable,
+    /// The boolean body of a loop.
     Condition,
 }
 
@@ -67,7 +69,8 @@ pub(super) enum ReturnType {
     Item,
 }
 
-/// How the checker translates a call to operations.
+/// How the checker translates a call to operations. A variant without data stands for the function or conversion of
+/// that name, which `check/calls.rs` translates individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallLowering {
     /// The operation on the unchanged arguments.
@@ -86,6 +89,7 @@ pub(super) enum CallLowering {
     Bucketize,
     Hash,
     ReplaceMatches,
+    /// An operation on lists or vectors.
     OfList(ListFunction),
 }
 

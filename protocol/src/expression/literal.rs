@@ -22,18 +22,19 @@ pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
         return Ok(Expression::literal(ExpressionLiteral::Number(0), ValueType::Int));
     }
 
-    // The value is `significant` x 10^-digits.
-    let digits = fraction.len() as i64 - exponent.clamp(-1_000, 1_000) - (all.len() - significant.len()) as i64;
-    if digits > i64::from(SCALE_MAX) {
+    // The value is `significant` x 10^-scale: `12.50` is 125 with scale 1, and `1e3` is 1 with scale -3.
+    let trailing_zeros = (all.len() - significant.len()) as i64;
+    let scale = fraction.len() as i64 - exponent.clamp(-1_000, 1_000) - trailing_zeros;
+    if scale > i64::from(SCALE_MAX) {
         return Err("has more than 18 digits after the point; write fewer");
     }
 
-    // A negative `digits` is the number of zeros to append.
-    let power = u32::try_from(-digits).unwrap_or(0);
+    // A negative scale is the number of zeros to append.
+    let power = u32::try_from(-scale).unwrap_or(0);
     let unscaled =
         significant.parse::<i128>().ok().and_then(|significant| significant.checked_mul(10i128.checked_pow(power)?));
     let unscaled = unscaled.filter(|unscaled| *unscaled <= DIGITS_MAX).ok_or("has too many digits")?;
-    let of = if digits > 0 { ValueType::Decimal(digits as u8) } else { ValueType::Int };
+    let of = if scale > 0 { ValueType::Decimal(scale as u8) } else { ValueType::Int };
     Ok(Expression::literal(ExpressionLiteral::Number(if is_negative { -unscaled } else { unscaled }), of))
 }
 

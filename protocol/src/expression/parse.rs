@@ -116,9 +116,11 @@ fn report_first_error(text: ExpressionText<'_>, errors: &ParseErrors, collector:
     let first = errors.errors.iter().find(|error| error.pos.0 > 0).or(errors.errors.first());
     let (line, column) = first.map_or((1, 1), |error| error.pos);
     let characters: Vec<char> = text.text.chars().collect();
-    let lines = characters.split_inclusive(|c| *c == '\n').take(usize::try_from(line - 1).unwrap_or(0));
-    let at = lines.map(<[char]>::len).sum::<usize>() + usize::try_from(column - 1).unwrap_or(0);
-    let (at, message) = explain(&characters, at, first.map_or("", |error| &error.msg));
+    let lines_before = characters.split_inclusive(|c| *c == '\n').take(usize::try_from(line - 1).unwrap_or(0));
+    let line_start: usize = lines_before.map(<[char]>::len).sum();
+    let stopped_at = line_start + usize::try_from(column - 1).unwrap_or(0);
+
+    let (at, message) = explain(&characters, stopped_at, first.map_or("", |error| &error.msg));
     collector.add(text.mark(at), format!("{}: {message}", text.owner));
 }
 
@@ -186,9 +188,8 @@ impl Translation<'_> {
         let mut arguments = Vec::new();
         for argument in call.target.as_deref().into_iter().chain(&call.args) {
             // The second argument of a loop declares its variable, which is in scope for the remaining arguments.
-            if let (Expr::Ident(variable), [_]) = (&argument.expr, &arguments[..])
-                && LOOPS.contains(&name.as_str())
-            {
+            let declares_variable = arguments.len() == 1 && LOOPS.contains(&name.as_str());
+            if declares_variable && let Expr::Ident(variable) = &argument.expr {
                 self.variables.push(variable.clone());
             }
             arguments.push(self.tree(argument, depth + 1)?);
@@ -257,8 +258,8 @@ impl Translation<'_> {
     fn before_parenthesis(&self, expression: &IdedExpr) -> TextLocation {
         let open = self.start(expression);
         let before = self.text.text.get(..open).unwrap_or_default().trim_end();
-        let name = before.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
-        self.text.mark(name.chars().count())
+        let before_name = before.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        self.text.mark(before_name.chars().count())
     }
 
     /// The byte offset at which the expression starts.

@@ -3,7 +3,8 @@
 //! The format level is the version of what the nodes of a cluster may write and send. The level is raised only when all
 //! nodes support the new one, so that releases can be mixed during an upgrade.
 //!
-//! The syntax of definitions is not listed here. The parser names each key together with the level that it needs.
+//! The syntax of definitions is not listed here. The parser names each key together with the level that it needs. See
+//! `docs/concepts/glossary.md` for the terms below.
 
 use super::FormatLevel;
 

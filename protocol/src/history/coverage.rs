@@ -1,4 +1,5 @@
-//! How far the event history is complete. Its files cannot show this, because an idle partition gets none.
+//! Records how far the event history, the archive of accepted events, is complete. The history files alone cannot show
+//! this, because no file is written for an idle partition.
 
 use std::collections::BTreeMap;
 
@@ -26,10 +27,10 @@ pub struct SourceCoverage {
 impl HistoryCoverage {
     /// Adds what another writer has covered.
     pub fn merge(&mut self, other: &Self) {
-        for (name, other) in &other.sources {
+        for (name, other_source) in &other.sources {
             let source = self.sources.entry(name.clone()).or_default();
-            source.complete_until = source.complete_until.max(other.complete_until);
-            for (partition, end) in &other.ends {
+            source.complete_until = source.complete_until.max(other_source.complete_until);
+            for (partition, end) in &other_source.ends {
                 source.raise(*partition, *end);
             }
         }

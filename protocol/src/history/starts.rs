@@ -1,5 +1,5 @@
-//! Records where the event history begins. The files alone cannot show this, because retention (`history.keep`) deletes
-//! the oldest ones.
+//! Records where the event history, the archive of accepted events, begins. The files alone cannot show this, because
+//! retention (`history.keep`) deletes the oldest ones.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,10 @@ pub struct HistoryFileStart {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryStarts {
     pub sources: BTreeMap<String, BTreeMap<u32, HistoryFileStart>>,
-    /// The bounds of the replayed events in deleted files, with the same keys as `sources`. An event is replayed if it
-    /// reached the log after its period had been imported, so the import cannot make up for its deletion.
+    /// The time range and last offset of the replayed events in deleted files, with the same keys as `sources`.
+    ///
+    /// A replayed event reached the log after its period had already been imported from files. The import therefore
+    /// cannot replace such an event when its history file is deleted.
     pub replayed: BTreeMap<String, BTreeMap<u32, ReplayedEvents>>,
 }
 

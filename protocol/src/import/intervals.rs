@@ -60,7 +60,8 @@ pub struct ImportInterval {
     pub cutover: Option<LogCutover>,
 }
 
-/// Where the log ended when an import began. The import replaces only the records before that (PROTOCOLS G R6).
+/// Where the log ended when an import began. The import replaces only the records before that
+/// (`docs/internals/protocols.md`, section G, rule R6).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogCutover {
     /// The end offsets. Keyed by partition number, because a training set compiles its own definitions, which may
@@ -124,7 +125,7 @@ pub enum ImportScope {
         newest_before: Timestamp,
     },
     /// Nothing: the import follows the last interval, and the log has no event in its time. The imported rows can
-    /// therefore be added to the existing state (PROTOCOLS G R7).
+    /// therefore be added to the existing state (`docs/internals/protocols.md`, section G, rule R7).
     Addition,
 }
 
@@ -140,13 +141,15 @@ impl ImportInterval {
         self.first_row + self.rows()
     }
 
-    /// Whether this import precedes a record, which was thus appended to the log after the import had begun. A
-    /// partition that the cutover lacks had no records at that time.
+    /// Whether the record at `offset` was appended to the log after this import had begun.
     #[must_use]
     pub fn precedes(&self, partition: PartitionId, offset: Offset) -> bool {
-        self.cutover
-            .as_ref()
-            .is_some_and(|cutover| cutover.offsets.get(&partition.number()).is_none_or(|end| offset >= *end))
+        let Some(cutover) = &self.cutover else { return false };
+        match cutover.offsets.get(&partition.number()) {
+            Some(end) => offset >= *end,
+            // The partition had no records at the cutover.
+            None => true,
+        }
     }
 
     /// Maps a row number across all intervals to the row number in this import's files, clamped to this interval.
@@ -197,8 +200,10 @@ impl ImportedPast {
     /// missing.
     #[must_use]
     pub fn newest_missing(&self) -> Timestamp {
-        let gap = self.intervals().rev().find_map(|interval| interval.gap.as_ref()).map(|gap| gap.end - Span::TICK);
-        gap.map_or(self.missing_before, |gap| gap.max(self.missing_before))
+        match self.intervals().rev().find_map(|interval| interval.gap.as_ref()) {
+            Some(last_gap) => (last_gap.end - Span::TICK).max(self.missing_before),
+            None => self.missing_before,
+        }
     }
 
     /// The interval that has this time; `None` from [`Self::until`] on.
@@ -238,7 +243,8 @@ impl ImportedPast {
     pub fn log_needed_from(&self, from: Timestamp) -> Timestamp {
         let cutovers =
             self.intervals().filter(|interval| interval.until > from).filter_map(|interval| interval.cutover.as_ref());
-        cutovers.map(|cutover| cutover.reached).fold(self.until(), Timestamp::min).max(from)
+        let skippable_until = cutovers.map(|cutover| cutover.reached).fold(self.until(), Timestamp::min);
+        skippable_until.max(from)
     }
 
     /// Recomputes [`Self::missing_before`] after an import that begins at `import_start`. Moves the time back across
@@ -257,7 +263,8 @@ impl ImportedPast {
         }
 
         // The time before the oldest imported event stays missing, and the result never moves forward.
-        missing.max(self.oldest.map_or(Timestamp::MIN, |oldest| oldest - Span::TICK)).min(self.missing_before)
+        let before_oldest = self.oldest.map_or(Timestamp::MIN, |oldest| oldest - Span::TICK);
+        missing.max(before_oldest).min(self.missing_before)
     }
 
     /// Gives a cutover to the intervals that have none.
@@ -322,12 +329,12 @@ impl ImportChange {
     pub fn apply(&self, earlier: Option<&ImportedPast>) -> ImportedPast {
         let Self { id, until, newest, missing_before, .. } = *self;
         let from = self.from(earlier);
-        let earlier = earlier.filter(|_| self.scope != ImportScope::All);
-        let old = earlier.map(|earlier| earlier.intervals.clone()).unwrap_or_default();
+        let retained = if self.scope == ImportScope::All { None } else { earlier };
+        let old = retained.map(|past| past.intervals.clone()).unwrap_or_default();
 
         // The number of leading intervals that end before the new one begins.
         let unchanged = old.partition_point(|interval| interval.from < from && interval.until <= from.min(until));
-        let end = earlier.map_or(0, ImportedPast::rows);
+        let end = retained.map_or(0, ImportedPast::rows);
         // The old rows that the new rows replace. Without any, the new rows are appended, and no interval is cut.
         let (replaced, newest_before) = match &self.scope {
             ImportScope::Interval { rows, newest_before, .. } => (rows.clone(), *newest_before),
@@ -364,7 +371,10 @@ impl ImportChange {
         });
 
         // The oldest event changes only if the new rows come first.
-        let oldest = earlier.filter(|_| first_row > 0).map_or(self.oldest, |earlier| earlier.oldest);
+        let oldest = match retained {
+            Some(past) if first_row > 0 => past.oldest,
+            _ => self.oldest,
+        };
         let mut intervals = old.clone();
         intervals.truncate(unchanged);
         intervals.extend(before.chain([Arc::new(added)]).chain(after));

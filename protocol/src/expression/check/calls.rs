@@ -59,7 +59,8 @@ impl TypeChecker<'_> {
 
     pub(super) fn check_count(&mut self, at: TextLocation, entry: &FunctionSpec, trees: &[SyntaxTree]) -> Option<()> {
         let most = entry.parameters.len();
-        if trees.len() >= most - entry.optional && (trees.len() <= most || entry.repeats) {
+        let least = most - entry.optional;
+        if trees.len() >= least && (trees.len() <= most || entry.repeats) {
             return Some(());
         }
         let advice =
@@ -86,10 +87,12 @@ impl TypeChecker<'_> {
         let parameter_at =
             |at: usize| entry.parameters.get(at).or(entry.parameters.last()).copied().unwrap_or(ParameterKind::Any);
         let all: Vec<&SyntaxTree> = trees.iter().collect();
-        // Some functions need all arguments in one type. `coalesce`, whose arguments repeat, also returns that type, so
-        // `wanted` applies to its arguments. `one_hot` returns another type.
+        // Some functions need all arguments in one type.
         match (parameter_at(0), entry.repeats) {
-            (ParameterKind::Same, repeats) => return self.unify(&all, wanted.filter(|_| repeats)),
+            // `coalesce` also returns that type, so `wanted` applies to its arguments.
+            (ParameterKind::Same, true) => return self.unify(&all, wanted),
+            // `one_hot` returns another type.
+            (ParameterKind::Same, false) => return self.unify(&all, None),
             (ParameterKind::Number, true) => {
                 let values = self.all(trees, Some(TypeClass::Number))?;
                 return super::unify::widened(values);
@@ -97,8 +100,10 @@ impl TypeChecker<'_> {
             _ => {}
         }
 
-        let checked = trees.iter().enumerate().filter_map(|(at, tree)| {
-            Some(match parameter_at(at) {
+        // Continue after an invalid argument, so that all errors are reported.
+        let mut checked = Vec::new();
+        for (index, tree) in trees.iter().enumerate() {
+            let argument = match parameter_at(index) {
                 // A value of unknown type is hashed as text.
                 ParameterKind::Any if entry.lowering == CallLowering::Hash => {
                     self.check(tree, self.class(tree).or(Some(TypeClass::Text)))
@@ -106,17 +111,17 @@ impl TypeChecker<'_> {
                 ParameterKind::Any | ParameterKind::Same => self.check(tree, self.class(tree)),
                 ParameterKind::Number => self.check(tree, Some(TypeClass::Number)),
                 ParameterKind::NumberOrText => {
-                    let class = self.class(tree).filter(|class| *class == TypeClass::Text);
-                    self.check(tree, Some(class.unwrap_or(TypeClass::Number)))
+                    let is_text = self.class(tree) == Some(TypeClass::Text);
+                    self.check(tree, Some(if is_text { TypeClass::Text } else { TypeClass::Number }))
                 }
                 ParameterKind::Whole => self.whole_number(tree),
                 ParameterKind::Text | ParameterKind::TextOrList => self.check(tree, Some(TypeClass::Text)),
                 ParameterKind::Timestamp => self.check(tree, Some(TypeClass::Timestamp)),
-                // Skips a literal argument. An invalid argument is `Some(None)` instead.
-                _ => return None,
-            })
-        });
-        let checked: Vec<Option<Expression>> = checked.collect();
+                // A literal argument, which `build` checks.
+                _ => continue,
+            };
+            checked.push(argument);
+        }
         checked.into_iter().collect()
     }
 
@@ -152,9 +157,9 @@ impl TypeChecker<'_> {
                 return Some(Expression::call(ExpressionFunction::If, vec![is_equal, one, zero], ValueType::Int));
             }
             CallLowering::IsWeekend => {
-                let day = ExpressionFunction::Calendar(DatePart::Weekday, self.zone(trees)?);
+                let weekday = ExpressionFunction::Calendar(DatePart::Weekday, self.zone(trees)?);
                 let saturday = Expression::literal(ExpressionLiteral::Number(6), ValueType::Int);
-                let day = Expression::call(day, arguments, ValueType::Int);
+                let day = Expression::call(weekday, arguments, ValueType::Int);
                 return Some(Expression::call(
                     ExpressionFunction::Compare(CompareOp::Ge),
                     vec![day, saturday],
@@ -168,8 +173,8 @@ impl TypeChecker<'_> {
             }
             CallLowering::Hash => {
                 let value = convert(arguments.pop()?, ValueType::Text);
-                let below = ExpressionFunction::Hash(self.integer_literal(last?, 1, i128::from(i64::MAX))? as u64);
-                return Some(Expression::call(below, vec![value], ValueType::Int));
+                let hash = ExpressionFunction::Hash(self.integer_literal(last?, 1, i128::from(i64::MAX))? as u64);
+                return Some(Expression::call(hash, vec![value], ValueType::Int));
             }
             CallLowering::Capture => {
                 let needs_group = true;

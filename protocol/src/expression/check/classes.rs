@@ -91,9 +91,11 @@ impl Inference<'_> {
             SyntaxKind::List(items) => of_class(self.any(items)),
             SyntaxKind::Call(name, arguments) => match (name.as_str(), &arguments[..]) {
                 ("split", _) => of_class(Some(TypeClass::Text)),
-                ("map", [list, SyntaxTree { shape: SyntaxKind::Variable(name), .. }, body]) => {
-                    let variable = LoopVariable { name: name.clone(), item: self.item(list)? };
-                    of_class(Inference { variables: &[self.variables, &[variable]].concat(), ..self }.class(body))
+                // The items of `list.map(x, body)` have the class of `body`, inferred with `x` in scope.
+                ("map", [list, SyntaxTree { shape: SyntaxKind::Variable(variable_name), .. }, body]) => {
+                    let variable = LoopVariable { name: variable_name.clone(), item: self.item(list)? };
+                    let variables = [self.variables, &[variable]].concat();
+                    of_class(Inference { variables: &variables, ..self }.class(body))
                 }
                 // Other calls, such as `filter` or an index, have the item type of their first argument.
                 _ => self.item(arguments.first()?),

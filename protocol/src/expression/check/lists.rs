@@ -206,8 +206,10 @@ impl TypeChecker<'_> {
 
         let mut value = self.check(value, Some(list.of.class()))?;
         if list.of.is_number() {
-            // Convert the value and the items to a common numeric type. The variable is a placeholder for an item.
-            value = widened(vec![ListFunction::Variable(0).call(Vec::new(), list.of), value])?.pop()?;
+            // Convert the value and the items to a common numeric type. `widened` returns both of its inputs converted,
+            // of which only the value is needed.
+            let sample_item = ListFunction::Variable(0).call(Vec::new(), list.of);
+            value = widened(vec![sample_item, value])?.pop()?;
             list = with_items_of(list, value.of)?;
         }
         Some(ListFunction::Contains.call(vec![list, value], ValueType::Bool))
@@ -235,6 +237,7 @@ impl TypeChecker<'_> {
         }
     }
 
+    /// Checks `list.function(variable, body)`, where the function is `filter`, `map`, `exists` or `all`.
     fn list_loop(
         &mut self,
         function: ListFunction,
@@ -248,14 +251,15 @@ impl TypeChecker<'_> {
         let CheckedItems { expression: list, records } = self.list(list)?;
         let item = records.clone().map_or(ItemType::Value(list.of), ItemType::Record);
 
+        let body_class = if function == ListFunction::Map { None } else { Some(TypeClass::Bool) };
         self.variables.push(LoopVariable { name: name.clone(), item });
-        let body = self.check(body, (function != ListFunction::Map).then_some(TypeClass::Bool));
+        let body = self.check(body, body_class);
         self.variables.pop();
 
         let body = body?;
-        let keeps_items = function == ListFunction::Filter;
-        let of = if keeps_items { list.of } else { body.of };
-        Some(CheckedItems { expression: function.call(vec![list, body], of), records: records.filter(|_| keeps_items) })
+        // `filter` returns items of the list. The other loops have the type of their body.
+        let (of, records) = if function == ListFunction::Filter { (list.of, records) } else { (body.of, None) };
+        Some(CheckedItems { expression: function.call(vec![list, body], of), records })
     }
 
     /// Checks `dot` or `cosine`, which take two vectors of the same length.

@@ -11,8 +11,8 @@ impl TypeChecker<'_> {
     /// Checks the trees and converts them to one type. The class comes from a literal among them, or else from the
     /// first tree whose class is known, or else from `wanted`.
     pub(super) fn unify(&mut self, trees: &[&SyntaxTree], wanted: Option<TypeClass>) -> Option<Vec<Expression>> {
-        let written = trees.iter().filter(|tree| is_literal(tree)).find_map(|tree| self.class(tree));
-        let class = written.or_else(|| trees.iter().find_map(|tree| self.class(tree))).or(wanted);
+        let literal_class = trees.iter().filter(|tree| is_literal(tree)).find_map(|tree| self.class(tree));
+        let class = literal_class.or_else(|| trees.iter().find_map(|tree| self.class(tree))).or(wanted);
 
         // If no class is known, name resolution reports the unknown type.
         let checked: Vec<Option<Expression>> = trees.iter().map(|tree| self.check(tree, class)).collect();
@@ -62,6 +62,8 @@ pub(super) fn converted(value: Expression, of: ValueType) -> Option<Expression> 
     }
     match &value.kind {
         ExpressionKind::Literal(ExpressionLiteral::Null) => Some(Expression::literal(ExpressionLiteral::Null, of)),
+        // A literal is rescaled directly if the target is exact and loses no digits. A float's `None` is below every
+        // scale.
         ExpressionKind::Literal(ExpressionLiteral::Number(unscaled)) if of.scale() >= value.of.scale() => {
             let unscaled = literal::widen(*unscaled, value.of, of)?;
             Some(Expression::literal(ExpressionLiteral::Number(unscaled), of))

@@ -1,4 +1,5 @@
-//! The functions of geometry, texts and lists that need format level 4.
+//! The functions of geometry, texts and lists that need format level 4. The format level is the version that all nodes
+//! of a cluster support.
 //!
 //! Each entry has a name, parameters, a result type, the operation that a call compiles to, and a text for the
 //! documentation. `.null(..)` documents how nulls are treated.

@@ -30,7 +30,8 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
 
     // For `not a` the parser stops after the word, for `a and b` at it.
     let before = text[..at].iter().rposition(|c| !c.is_whitespace());
-    for (start, word) in before.into_iter().chain([at]).map(|at| run(text, at, is_name_char)) {
+    for position in before.into_iter().chain([at]) {
+        let (start, word) = run(text, position, is_name_char);
         let advice = match word.as_str() {
             "and" => "write &&",
             "or" => "write ||",
@@ -82,8 +83,8 @@ fn end(text: &[char]) -> String {
 
 /// Explains the invalid operator at a position.
 fn sign(text: &[char], at: usize) -> (usize, String) {
-    let (start, run) = run(text, at, |c| OPERATOR_CHARS.contains(c));
-    let advice = match run.as_str() {
+    let (start, operator) = run(text, at, |c| OPERATOR_CHARS.contains(c));
+    let advice = match operator.as_str() {
         "=" | "===" => "write ==",
         "<>" => "write !=",
         "=>" => "write >=",
@@ -92,13 +93,15 @@ fn sign(text: &[char], at: usize) -> (usize, String) {
         "|" => "write ||",
         _ => "use one of == != < <= > >= && || ! + - * / % ? :",
     };
-    (start, format!("unexpected {}; {advice}", quoted(&run)))
+    (start, format!("unexpected {}; {advice}", quoted(&operator)))
 }
 
 /// The number at a position, with its sign.
 fn number(text: &[char], at: usize) -> String {
-    let sign: String = text[at.min(text.len())..].iter().take_while(|c| **c == '-').collect();
-    sign.clone() + &run(text, (at + sign.len()).min(text.len()), is_token_char).1
+    let minus_signs: String = text[at.min(text.len())..].iter().take_while(|c| **c == '-').collect();
+    let digits_at = (at + minus_signs.len()).min(text.len());
+    let (_, digits) = run(text, digits_at, is_token_char);
+    minus_signs + &digits
 }
 
 fn is_name_char(c: char) -> bool {

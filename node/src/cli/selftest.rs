@@ -156,12 +156,17 @@ async fn check_store(arguments: StoreSelftestArguments) -> anyhow::Result<ExitCo
     Ok(exit_code(found.hold()))
 }
 
-/// Formats a tally as, for example, `winners_per_round=1 (1000/1000)`. A round has `held` if it had one winner whose
-/// write was read back, and is `astray` if the winner's write was not read back.
+/// Formats a tally as, for example, `winners_per_round=1 (1000/1000)`.
+///
+/// - `held`: the rounds with exactly one winner, whose write was then read back.
+/// - `mismatched`, printed as `astray`: the rounds in which the winner's write was not read back.
 fn as_text(tally: RoundTally) -> String {
-    let RoundTally { rounds, held, mismatched: astray, fewest, most } = tally;
+    let RoundTally { rounds, held, mismatched, fewest, most } = tally;
     let winners = if fewest == most { most.to_string() } else { format!("{fewest}..{most}") };
-    let astray = if astray == 0 { String::new() } else { format!(" astray={astray}") };
+    let astray = match mismatched {
+        0 => String::new(),
+        astray => format!(" astray={astray}"),
+    };
     format!("winners_per_round={winners} ({held}/{rounds}){astray}")
 }
 

@@ -101,9 +101,10 @@ pub(super) async fn run(
     }
 
     // The task must not keep the router alive after the node has stopped.
-    let router = Arc::downgrade(&node.router);
-    let _huge_pages = tasks::spawn(TaskKind::HugePages, router, move |router| {
-        huge_pages.enable_when_large(move || router.upgrade().map_or(0, |router| router.bytes()))
+    let weak_router = Arc::downgrade(&node.router);
+    let _huge_pages = tasks::spawn(TaskKind::HugePages, weak_router, move |weak_router| {
+        let state_bytes = move || weak_router.upgrade().map_or(0, |router| router.bytes());
+        huge_pages.enable_when_large(state_bytes)
     });
 
     let served = serve(&config, &node, &security, monitoring.as_ref(), arguments.child, stop).await;
@@ -205,6 +206,7 @@ async fn serve_until_stopped(
                 }
                 clock::next_tick(LEAVING_CHECK_INTERVAL).await;
             }
+            // Never finish, so that only the end of the rebuild ends the `select!` below.
             std::future::pending().await
         };
         // A halted partition does not block the rebuild of the others. The halt is logged and shown by GetStatus.
@@ -238,6 +240,7 @@ async fn serve_until_stopped(
         }
 
         let Some(cluster_members) = &node.cluster_members else {
+            // A node outside a cluster stays ready until it is stopped.
             return std::future::pending::<anyhow::Result<()>>().await;
         };
         // Report the node as leaving while it is drained (until `featuregrid drain --undo`) or its clock is wrong.

@@ -5,7 +5,8 @@ use std::marker::PhantomData;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use featuregrid_server::config::{FlagGroup, FlagValue, SettingFlag, SettingKind, SettingSpec, settings};
 
-/// Arguments that include a group of flags. clap selects flags by type, not by value.
+/// Names the group of setting flags that a command accepts, such as those of the object store. The group is a constant
+/// of a type, because clap builds the flags from the type alone.
 pub(super) trait HasFlagGroup {
     const GROUP: FlagGroup;
 }
@@ -28,8 +29,10 @@ fn id(flag: SettingFlag) -> &'static str {
 
 fn argument(setting: &SettingSpec, flag: SettingFlag) -> Arg {
     // The default appears only in the help text: a clap default would override the file and the environment.
-    let default = setting.default.filter(|_| setting.kind != SettingKind::Switch);
-    let default = default.map(|value| format!(" [default: {value}]")).unwrap_or_default();
+    let default = match setting.default {
+        Some(value) if setting.kind != SettingKind::Switch => format!(" [default: {value}]"),
+        _ => String::new(),
+    };
     let help = format!("{}{default}", flag.help);
     let SettingSpec { name, meaning, range, .. } = setting;
     let long_help = format!("{meaning}\n\n[values: {range}]{default} [setting: {name}] [env: {}]", setting.variable());
@@ -64,6 +67,7 @@ impl<A: HasFlagGroup> Args for SettingFlags<A> {
 impl<A: HasFlagGroup> FromArgMatches for SettingFlags<A> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let values = flags_of(A::GROUP).filter_map(|(setting, flag)| {
+            // A repeated flag becomes one value with a line for each occurrence.
             let lines: Vec<String> = matches.get_many(id(flag))?.cloned().collect();
             Some(FlagValue { name: setting.name, flag: flag.name, value: lines.join("\n") })
         });

@@ -93,27 +93,7 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
             verify(&mut client, address, name, cluster, output).await?
         }
         Some(SinksCommand::Resend { name, wait }) => {
-            answer(client.resend_sink(v1::ResendSinkRequest { sink: name.clone() }).await)?;
-            let status =
-                client::admin(&address, Duration::ZERO).await?.get_status(v1::GetStatusRequest::default()).await;
-            // A cluster stores resend requests only from format level 3 on.
-            if status.is_ok_and(|status| status.into_inner().format_level < 3) {
-                remark!(
-                    "warning: a crash or a move can lose this resend; after `featuregrid upgrade`, resends are stored"
-                );
-            }
-
-            let deadline = Instant::now() + wait;
-            let mut backoff = RetryPolicy::TRANSITION.backoff();
-            loop {
-                let sink = summary(&mut client, &name).await?;
-                // `offsets` is empty while some key range has no sender, and the count then misses that range.
-                if sink.resending_ranges == 0 && !sink.offsets.is_empty() {
-                    break;
-                }
-                let has_time_left = backoff.pause_before(deadline).await;
-                ensure!(has_time_left, "the resend has not finished, and continues; see `featuregrid sinks`");
-            }
+            resend(&mut client, &address, &name, wait).await?;
             output::report(output, &serde_json::json!({ "resent": name }));
             true
         }
@@ -121,6 +101,28 @@ pub(super) async fn run(SinksArguments { command, address, output }: SinksArgume
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// Requests a record for every entity from the sink `name`, and waits until all are delivered.
+async fn resend(client: &mut Client, address: &str, name: &str, wait: Duration) -> anyhow::Result<()> {
+    answer(client.resend_sink(v1::ResendSinkRequest { sink: name.to_owned() }).await)?;
+    let status = client::admin(address, Duration::ZERO).await?.get_status(v1::GetStatusRequest::default()).await;
+    // The format level is the version of the cluster's stored formats. Resend requests are stored from level 3 on.
+    if status.is_ok_and(|status| status.into_inner().format_level < 3) {
+        remark!("warning: a crash or a move can lose this resend; after `featuregrid upgrade`, resends are stored");
+    }
+
+    let deadline = Instant::now() + wait;
+    let mut backoff = RetryPolicy::TRANSITION.backoff();
+    loop {
+        let sink = summary(client, name).await?;
+        // The summary has offsets only if every key range has a sender that reports on it.
+        let covers_all_ranges = !sink.offsets.is_empty();
+        if covers_all_ranges && sink.resending_ranges == 0 {
+            return Ok(());
+        }
+        let has_time_left = backoff.pause_before(deadline).await;
+        ensure!(has_time_left, "the resend has not finished, and continues; see `featuregrid sinks`");
+    }
+}
 fn answer<T>(reply: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
     Ok(reply.map_err(needing("sinks"))?.into_inner())
 }

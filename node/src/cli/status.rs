@@ -1,4 +1,7 @@
 //! `featuregrid status`: prints the ingest progress, state size and accounting of a running node.
+//!
+//! The accounting is a self-check of the node, and "holds" if the counters of all outcomes (late, applied and so on)
+//! add up to the numbers of records and rows.
 
 mod definitions;
 mod imports;
@@ -45,7 +48,6 @@ pub(super) async fn run(arguments: StatusArguments) -> anyhow::Result<ExitCode> 
     Ok(if state.accounting_holds && !is_halted { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The accounting holds if the outcome counters add up to the numbers of records and rows.
 fn accounting(state: &GetStatusResponse) -> &'static str {
     if state.accounting_holds { "holds" } else { "broken" }
 }

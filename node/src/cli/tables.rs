@@ -11,13 +11,15 @@ use clap::Subcommand;
 use featuregrid_base::{remark, say};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
-use featuregrid_server::client;
+use featuregrid_server::client::{self, NodeChannel};
 use tonic::Code;
 
 use super::confirm::ConfirmArguments;
 use super::duration;
 use super::errors::needing;
 use super::output::{OutputFormat, table};
+
+type Client = v1::tables_client::TablesClient<NodeChannel>;
 
 /// A script may sync directly after `featuregrid serve &`, before the node listens.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
@@ -87,25 +89,45 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
     };
 
     if prune && confirm.would_ask() {
-        // A plain sync updates the count of stale rows. If it fails, the listed count may be too low.
-        let mut request = tonic::Request::new(v1::SyncTableRequest { table: name.clone(), ..Default::default() });
-        request.set_timeout(COUNT_TIMEOUT);
-        let is_counted = client.sync_table(request).await.is_ok();
-        let tables = client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?.into_inner().tables;
-        if let Some(table) =
-            tables.iter().find(|summary| summary.name == name && (summary.stale_rows > 0 || !is_counted))
-        {
-            let least = if is_counted { "" } else { "at least " };
-            remark!(
-                "this withdraws {least}{} rows of `{name}` that its files no longer have, also from training sets as happened",
-                table.stale_rows
-            );
-            confirm.ask()?;
-        }
+        confirm_prune(&mut client, &name, &confirm).await?;
+    }
+    sync_and_show(&mut client, v1::SyncTableRequest { table: name, compare, accept, prune }, wait, output).await
+}
+
+/// Asks the user to confirm the removal of the stale rows, unless the table is known to have none.
+async fn confirm_prune(client: &mut Client, name: &str, confirm: &ConfirmArguments) -> anyhow::Result<()> {
+    // A plain sync updates the count of stale rows. If it fails, the listed count may be too low.
+    let mut request = tonic::Request::new(v1::SyncTableRequest { table: name.to_owned(), ..Default::default() });
+    request.set_timeout(COUNT_TIMEOUT);
+    let is_count_exact = client.sync_table(request).await.is_ok();
+
+    let tables = client.list_tables(v1::ListTablesRequest {}).await.map_err(needing("tables"))?.into_inner().tables;
+    let Some(table) = tables.iter().find(|summary| summary.name == name) else { return Ok(()) };
+    if is_count_exact && table.stale_rows == 0 {
+        return Ok(());
     }
 
+    let least = if is_count_exact { "" } else { "at least " };
+    remark!(
+        "this withdraws {least}{} rows of `{name}` that its files no longer have, also from training sets as happened",
+        table.stale_rows
+    );
+    confirm.ask()?;
+    Ok(())
+}
+
+/// Sends `sync`, waits until the table has caught up, and prints the state of the table.
+///
+/// If a call reaches `CALL_TIMEOUT`, the next call only waits: its flags are cleared, so that the loader does not start
+/// the same work again.
+async fn sync_and_show(
+    client: &mut Client,
+    mut sync: v1::SyncTableRequest,
+    wait: Duration,
+    output: OutputFormat,
+) -> anyhow::Result<ExitCode> {
     let deadline = Instant::now() + wait;
-    let mut sync = v1::SyncTableRequest { table: name, compare, accept, prune };
+    let must_prune = sync.prune;
     let mut is_first_call = true;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -113,20 +135,20 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
         request.set_timeout(left.min(CALL_TIMEOUT));
         match client.sync_table(request).await {
             // Releases without pruning ignore the flag, and are recognized by the missing `last_load`.
-            Ok(reply) if prune && reply.get_ref().last_load.is_none() => {
+            Ok(reply) if must_prune && reply.get_ref().last_load.is_none() => {
                 bail!("the node runs a release that cannot prune a table; restart it with this one");
             }
-            // The prune request was sent with an earlier call that timed out (see the last arm). Stale rows remain, so
-            // the loader has dropped that request: send it again.
-            Ok(reply) if prune && !sync.prune && reply.get_ref().stale_rows > 0 => sync.prune = true,
+            // An earlier call has requested the prune, but stale rows remain. The loader has dropped that request, so
+            // send it again.
+            Ok(reply) if must_prune && !sync.prune && reply.get_ref().stale_rows > 0 => sync.prune = true,
             Ok(reply) => {
                 let summary = reply.into_inner();
                 show(std::slice::from_ref(&summary), output);
-                if prune && output != OutputFormat::Json {
-                    match summary.last_load.filter(|_| is_first_call) {
-                        Some(load) => say!("{}: {} rows were withdrawn", sync.table, load.deleted),
-                        // The last load may not be the one that has withdrawn the rows.
-                        None => say!("{}: {} stale rows remain", sync.table, summary.stale_rows),
+                if must_prune && output != OutputFormat::Json {
+                    match summary.last_load {
+                        Some(load) if is_first_call => say!("{}: {} rows were withdrawn", sync.table, load.deleted),
+                        // After several calls, the last load may not be the one that has withdrawn the rows.
+                        _ => say!("{}: {} stale rows remain", sync.table, summary.stale_rows),
                     }
                 }
                 return Ok(ExitCode::SUCCESS);
@@ -139,7 +161,7 @@ pub(super) async fn run(TablesArguments { command, address, output }: TablesArgu
                 remark!("the wait has ended: {}", status.message());
                 return Ok(ExitCode::from(WAIT_ENDED));
             }
-            // Only this call has timed out. A running comparison continues, so keep waiting without requesting another.
+            // Only this call has timed out, and `wait` has not ended yet.
             Err(_) => {
                 if sync.compare || sync.accept {
                     remark!(

@@ -149,16 +149,20 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         // Check that the event history covers the spine. `judge` fails or warns, according to --incomplete.
         let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
         print_warnings(&arguments.checks().judge(&findings, &events)?);
-        // Add the cluster's imports and erasures to the plan, and let each served row see only the imported events of
-        // its time.
+
+        // Add the cluster's imports and erasures to the plan. A spine row with a token reproduces an earlier online
+        // read, so the row must not see events that were imported after that read.
         let past = StoredPast::read(&plan, &events)?;
         past.limit_tokens(&mut rows, &findings.passes);
-        let plan = Arc::new(past.apply(&plan, &events)?);
+        let full_plan = Arc::new(past.apply(&plan, &events)?);
 
         // Rows that were served under earlier definitions or imports are computed in additional passes.
-        let earlier = findings.passes.drain(..).map(|pass| EarlierPlan::of(pass, &plan, &events));
-        let earlier = earlier.collect::<anyhow::Result<Vec<_>>>()?;
-        let mut set = build_with_progress(&plan, &earlier, rows, &events, options.clone(), &progress)?;
+        let earlier_plans = findings
+            .passes
+            .drain(..)
+            .map(|pass| EarlierPlan::of(pass, &full_plan, &events))
+            .collect::<anyhow::Result<Vec<_>>>()?;
+        let mut set = build_with_progress(&full_plan, &earlier_plans, rows, &events, options.clone(), &progress)?;
 
         let formula_warning = output::write(&set, output)?;
         set.report.warnings.extend(formula_warning);
@@ -247,7 +251,7 @@ impl TrainingSetArguments {
 
     /// Resolves `--events`. A Spark step passes no `files`, because each of its tasks would download them.
     fn events(&self, files: Option<&BucketFiles>) -> anyhow::Result<Vec<EventInput>> {
-        self.events.iter().map(|given| events(given, self.allow_gap, files)).collect()
+        self.events.iter().map(|given| event_input(given, self.allow_gap, files)).collect()
     }
 
     fn checks(&self) -> HistoryChecks {
@@ -259,18 +263,12 @@ impl TrainingSetArguments {
 }
 
 /// Resolves one `--events` argument to either event files or the event history in a cluster's object store.
-fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::Result<EventInput> {
-    let has_folder = |name| Path::new(given).join(name).is_dir();
-    let as_files =
-        || files.map_or_else(|| Ok(EventInput::File(given.to_owned())), |downloads| downloads.download_events(given));
-    let url = match given {
-        _ if strip_s3_scheme(given).is_some() || given.starts_with("file://") => given.to_owned(),
-        // These two subfolders identify a local folder as a cluster's object store.
-        _ if has_folder("control") && has_folder("lease") => {
-            format!("file://{}", std::path::absolute(given)?.display())
-        }
-        _ => return as_files(),
+fn event_input(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::Result<EventInput> {
+    let as_files = || match files {
+        Some(downloads) => downloads.download_events(given),
+        None => Ok(EventInput::File(given.to_owned())),
     };
+    let Some(url) = store_url(given)? else { return as_files() };
 
     let mut reader = match super::store::settings_from_url(&url, "--events") {
         Ok(settings) => HistoryReader::open(&settings)?,
@@ -278,6 +276,7 @@ fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::
         Err(_) if files.is_some() && has_plain_files(given, "--events")? => return as_files(),
         Err(error) => return Err(error),
     };
+    // A valid store URL may also point to ordinary event files.
     if files.is_some() && has_plain_files(given, "--events")? {
         return as_files();
     }
@@ -285,6 +284,19 @@ fn events(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> anyhow::
     Ok(EventInput::History(reader))
 }
 
+/// The URL under which `given` may be an object store. `None` for an ordinary local file or folder.
+fn store_url(given: &str) -> anyhow::Result<Option<String>> {
+    if strip_s3_scheme(given).is_some() || given.starts_with("file://") {
+        return Ok(Some(given.to_owned()));
+    }
+
+    // These two subfolders identify a local folder as a cluster's object store.
+    let has_folder = |name| Path::new(given).join(name).is_dir();
+    if has_folder("control") && has_folder("lease") {
+        return Ok(Some(format!("file://{}", std::path::absolute(given)?.display())));
+    }
+    Ok(None)
+}
 fn print(
     format: ReportFormat,
     report: &TrainingReport,
@@ -322,7 +334,7 @@ fn print(
         "rows": summary.rows, "results": summary.results, "records": records, "late": late,
         "dead_lettered": dead_lettered, "tombstones": tombstones, "unmatched": unmatched, "routed": routed,
         "applied": applied, "duplicate": duplicate, "spilled_bytes": spilled_bytes, "warnings": warnings,
-        // The number of passes over the events. Older releases made several when memory was short.
+        // Always 1. Older releases split the work into several parts when memory was short.
         "parts": 1,
     });
     result["erased"] = (*erased).into();

@@ -1,4 +1,6 @@
 //! `featuregrid upgrade`: raises the format level of a running cluster.
+//!
+//! The format level is the version of the formats that the cluster writes.
 
 use std::process::ExitCode;
 use std::time::Duration;

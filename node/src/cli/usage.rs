@@ -42,7 +42,9 @@ pub(super) async fn run(UsageArguments { view, unread, address, output }: UsageA
         usage.retain(|entry| entry.view == name || entry.service == name);
     }
 
-    usage.retain(|entry| !unread || entry.recent_readers(clock::wall()).is_empty());
+    if unread {
+        usage.retain(|entry| entry.recent_readers(clock::wall()).is_empty());
+    }
     match output {
         OutputFormat::Json => say!("{}", json!({ "usage": as_json(&usage), "warnings": warnings })),
         OutputFormat::Table => {

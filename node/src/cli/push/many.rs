@@ -78,10 +78,8 @@ async fn push(arguments: &PushArguments) -> anyhow::Result<ExitCode> {
     for batch in prepared.batches() {
         let mut batch = batch?;
         let skipped = to_skip.min(batch.len());
-        // Warn in the batch that contains the last skipped event.
-        if skipped == to_skip
-            && let Some(FileEvent { place, .. }) = batch[..skipped].last()
-        {
+        let is_end_of_skipping = skipped == to_skip;
+        if is_end_of_skipping && let Some(FileEvent { place, .. }) = batch[..skipped].last() {
             remark!("warning: the events up to {place} are skipped, which is right only if the files are unchanged");
         }
         batch.drain(..skipped);
@@ -180,22 +178,28 @@ async fn send(
             Err(status) => status,
         };
 
-        // Only a rejection by the rate limit has `retry-after`. Without it, or if the pause is too long, fail.
-        let seconds = status.metadata().get("retry-after").and_then(|value| value.to_str().ok()?.parse().ok());
-        let pause = seconds.map(Duration::from_secs).filter(|pause| *pause <= BATCH_DEADLINE);
-        tokio::time::sleep(pause.ok_or(status)?).await;
+        match rate_limit_pause(&status) {
+            Some(pause) if pause <= BATCH_DEADLINE => tokio::time::sleep(pause).await,
+            _ => return Err(status),
+        }
     }
 }
 
-/// The error for a failed batch of `batch_len` events that followed `done` events, with advice on how to continue.
-fn failure(status: Status, done: u64, batch_len: u64, output: OutputFormat) -> anyhow::Error {
+/// The pause that a rejection by the rate limit asks for. `None` for any other error.
+fn rate_limit_pause(status: &Status) -> Option<Duration> {
+    let seconds = status.metadata().get("retry-after")?.to_str().ok()?;
+    seconds.parse().ok().map(Duration::from_secs)
+}
+
+/// The error for a failed batch that followed `done_before` events, with advice on how to continue.
+fn failure(status: Status, done_before: u64, batch_len: u64, output: OutputFormat) -> anyhow::Error {
     let outcome = PushOutcome::of(&status);
     let cause: ClassifiedError = needing("`push --events`")(status);
-    if outcome == PushOutcome::NotAppended && done == 0 {
+    if outcome == PushOutcome::NotAppended && done_before == 0 {
         return anyhow!(cause).context("no event was appended");
     }
 
-    let done = if outcome == PushOutcome::Appended { done + batch_len } else { done };
+    let done = if outcome == PushOutcome::Appended { done_before + batch_len } else { done_before };
     let in_doubt = if outcome == PushOutcome::Unknown { batch_len } else { 0 };
     if output == OutputFormat::Json {
         say!("{}", json!({"error": {"reason": "partly_pushed", "done": done, "in_doubt": in_doubt}}));

@@ -73,9 +73,12 @@ pub(in crate::cli) async fn replay(
     Ok((reply.matched, reply.replayed))
 }
 
+/// Identifies a dead letter by the id of its record, or else by its skipped range.
 fn subject(dead: &UndeliveredRecord) -> String {
+    if !dead.id.is_empty() {
+        return dead.id.clone();
+    }
     match dead.partition {
-        _ if !dead.id.is_empty() => dead.id.clone(),
         Some(partition) => format!("partition {partition}, offsets {} to {}", dead.offset, dead.end_offset - 1),
         None => format!("intervals from {} to {}", Timestamp(dead.from_micros()), Timestamp(dead.until_micros())),
     }
@@ -83,9 +86,11 @@ fn subject(dead: &UndeliveredRecord) -> String {
 
 fn as_json(dead: &UndeliveredRecord) -> serde_json::Value {
     let [from, until] = [dead.from_micros, dead.until_micros].map(|micros| Some(Timestamp(micros?).to_string()));
+    let id = (!dead.id.is_empty()).then_some(&dead.id);
+    let has_offsets = dead.partition.is_some();
     json!({
-        "reason": dead.reason, "explanation": dead.explanation, "id": Some(&dead.id).filter(|id| !id.is_empty()),
+        "reason": dead.reason, "explanation": dead.explanation, "id": id,
         "record": dead.record.parse::<serde_json::Value>().ok(), "from": from, "until": until, "partition": dead.partition,
-        "offset": dead.partition.and(Some(dead.offset)), "end_offset": dead.partition.and(Some(dead.end_offset)),
+        "offset": has_offsets.then_some(dead.offset), "end_offset": has_offsets.then_some(dead.end_offset),
     })
 }

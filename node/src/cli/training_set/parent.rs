@@ -81,17 +81,18 @@ fn print_progress(progress: &Weak<TrainingProgress>) {
 /// (`IncompleteRows`), or older than the first load of a source (`UnversionedRows`).
 pub(super) fn error_report(error: &anyhow::Error) -> Json {
     let message = format!("{error:#}");
-    match error.downcast_ref::<IncompleteRows>() {
-        None if let Some(rows) = error.downcast_ref::<UnversionedRows>() => json!({"error": {
-            "code": "incomplete_history", "message": message, "rows": rows.count(), "complete_until": null,
-        }}),
-        None if error.is::<SpineTooLarge>() => {
-            json!({"error": {"code": "failed", "reason": "spine_too_large", "message": message}})
-        }
-        None => json!({"error": {"code": "failed", "message": message}}),
-        Some(rows) => json!({"error": {
+    if let Some(rows) = error.downcast_ref::<IncompleteRows>() {
+        json!({"error": {
             "code": "incomplete_history", "message": message, "rows": rows.count(),
             "complete_until": rows.complete_until().map(|time| time.to_string()),
-        }}),
+        }})
+    } else if let Some(rows) = error.downcast_ref::<UnversionedRows>() {
+        json!({"error": {
+            "code": "incomplete_history", "message": message, "rows": rows.count(), "complete_until": null,
+        }})
+    } else if error.is::<SpineTooLarge>() {
+        json!({"error": {"code": "failed", "reason": "spine_too_large", "message": message}})
+    } else {
+        json!({"error": {"code": "failed", "message": message}})
     }
 }

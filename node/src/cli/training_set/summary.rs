@@ -1,4 +1,7 @@
 //! Prints the times of a training set, and the share of its rows that each view did not find.
+//!
+//! The spine is the input table of entity keys and times. `applied_at` is the time at which an event became visible to
+//! reads.
 
 use featuregrid_base::say;
 use featuregrid_protocol::plan::MissingPolicy;

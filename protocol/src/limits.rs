@@ -9,6 +9,9 @@
 //! - A range is a part of the key space, and a shard runs several ranges on one node. The manifest of a range names its
 //!   owner and the parts of its snapshot: one base, and deltas.
 //! - A control entry is one change of the definitions.
+//! - A lease is a node's time-limited right to own ranges. A transfer moves a range from a source node to a target node.
+//!
+//! A trace, such as T16, is a failure scenario in docs/internals/protocols.md.
 
 use crate::time::Span;
 
@@ -19,8 +22,8 @@ pub const RECORD_BYTES_MAX: usize = 10 << 20;
 /// Rows of one record of a source with `explode`. A record is never split over frames, so a read waits for all its
 /// rows: about 2 ms per view.
 pub const RECORD_ROWS_MAX: usize = 1024;
-/// Size of the rows that one such record has in all views. With the rows before them in their frame, they must fit a
-/// message between nodes ([`OBJECT_BYTES_MAX`]).
+/// Total size of the rows of one exploded record, over all views. A frame must still fit into a message between nodes
+/// ([`OBJECT_BYTES_MAX`]) after these rows are added.
 pub const RECORD_ROW_BYTES_MAX: usize = 3 << 20;
 /// Measures of one view: a row's presence bits are one word.
 pub const MEASURES_PER_VIEW_MAX: usize = 64;
@@ -160,7 +163,7 @@ pub const JOIN_HOLD_BACKOFF: Span = Span::seconds(1);
 
 /// A lease holder trusts its lease this long after a successful renewal was sent.
 pub const LEASE_HOLDER: Span = Span::seconds(2);
-/// A successor waits this long after the last change of the lease it saw (PROTOCOLS C1, trace C8).
+/// A successor waits this long after the last change of the lease it saw (protocol C, rule 1; trace C8).
 pub const LEASE_SUCCESSOR: Span = Span::seconds(3);
 /// A holder renews this often.
 pub const LEASE_RENEW_EVERY: Span = Span::millis(500);
@@ -199,8 +202,8 @@ pub const PLACEMENT_SETTLED_AFTER: Span = Span::seconds(1);
 pub const RESTORE_RETRY_AFTER: Span = Span::seconds(5);
 /// Delay after the final snapshot of a transfer failed, usually because another scan of the range was running.
 pub const CUT_RETRY_AFTER: Span = Span::millis(5);
-/// A transfer begins its final snapshot when the previous one has ended, or began its own this long ago. Transfers that
-/// ran together would wait for one another while their ranges have no owner.
+/// Transfers take their final snapshots one at a time, but wait at most this long from the start of the previous one.
+/// Concurrent snapshots would delay one another while their ranges have no owner.
 pub const CUT_SPACING: Span = Span::millis(40);
 /// Resend interval of the source of a transfer.
 pub const MOVE_RESEND_EVERY: Span = Span::millis(200);
@@ -236,7 +239,8 @@ pub const LEASE_STALE_AFTER: Span = Span::millis(1200);
 
 /// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
 pub const OBJECT_BYTES_MAX: usize = 4 << 20;
-/// A read between nodes is split into far smaller messages, but the lists of one entity must come from one state.
+/// Largest read message between nodes. Reads are usually split into far smaller messages, but the lists of one entity
+/// cannot be split, because they must come from one state.
 pub const READ_MESSAGE_BYTES_MAX: usize = 2 * REPLY_VECTOR_BYTES_MAX;
 /// The ranges of a cluster.
 pub const RANGES_MAX: u32 = 1 << 14;

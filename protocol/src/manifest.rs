@@ -61,10 +61,11 @@ impl SnapshotPart {
 }
 
 impl Manifest {
-    /// Whether the base snapshot was taken before the erasure with this index (PROTOCOLS X R3).
+    /// Whether the base snapshot was taken before the erasure with this index (docs/internals/protocols.md, section X,
+    /// rule R3).
     #[must_use]
     pub fn precedes_erasure(&self, erasure: ControlIndex) -> bool {
-        self.base_erasure().is_some_and(|passed| passed < erasure)
+        self.base_erasure().is_some_and(|applied| applied < erasure)
     }
 
     /// The index of the latest erasure that was applied before the base snapshot; `None` without a base.
@@ -73,7 +74,8 @@ impl Manifest {
         self.parts.first().map(|base| SnapshotPart::erasure_in(self.location_of(base).1))
     }
 
-    /// The first state of a range that was split from this one, with the same parts (PROTOCOLS H2).
+    /// The first state of a range that was split from this one, with the same parts (protocol H, rule 2 in
+    /// docs/internals/protocols.md).
     #[must_use]
     pub fn for_child(&self, range: RangeId) -> Self {
         let inherit = |part: &SnapshotPart| match self.location_of(part) {
@@ -86,9 +88,13 @@ impl Manifest {
     /// The range and the name under which a part is stored.
     #[must_use]
     pub fn location_of<'p>(&self, part: &'p SnapshotPart) -> (RangeId, &'p str) {
-        let inherited = part.name.split_once('@').and_then(|(name, bits)| Some((bits.parse::<u8>().ok()?, name)));
-        inherited
-            .map_or((self.range, &part.name), |(bits, name)| (self.range.with_bits(bits.min(self.range.bits)), name))
+        if let Some((name, suffix)) = part.name.split_once('@')
+            && let Ok(ancestor_bits) = suffix.parse::<u8>()
+        {
+            let ancestor = self.range.with_bits(ancestor_bits.min(self.range.bits));
+            return (ancestor, name);
+        }
+        (self.range, &part.name)
     }
 
     /// Whether the range has had no snapshot since it was split from another.

@@ -23,6 +23,7 @@ struct PositionGroup {
     versions: Vec<ManifestVersion>,
 }
 
+/// Identifies one write of a manifest: the epoch counts changes of ownership, and the nonce is random for each write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ManifestVersion {
     range: RangeId,
@@ -58,11 +59,15 @@ impl NodeRecord {
     #[must_use]
     pub fn is_newer_than(&self, manifest: &Manifest) -> bool {
         let version = ManifestVersion::of(manifest);
+        let lists_range = |group: &&PositionGroup| group.versions.iter().any(|other| other.range == version.range);
+        let Some(group) = self.groups.iter().find(lists_range) else { return false };
+        if group.versions.contains(&version) {
+            return false;
+        }
+
         // Versions have no order. A different version is taken as later if the record has offsets beyond the
         // manifest's.
-        let of_range = |group: &&PositionGroup| group.versions.iter().any(|other| other.range == version.range);
-        let group = self.groups.iter().find(of_range).filter(|group| !group.versions.contains(&version));
-        group.is_some_and(|group| !all_offsets(&manifest.positions).covers(&all_offsets(&group.positions)))
+        !all_offsets(&manifest.positions).covers(&all_offsets(&group.positions))
     }
 
     pub(crate) fn positions(&self) -> impl Iterator<Item = &PartitionPosition> {

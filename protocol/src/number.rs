@@ -95,20 +95,34 @@ pub fn digits_beyond(text: &str, scale: u8) -> Option<usize> {
     }
 
     // `shortest` writes the number without an exponent and without needless zeros.
-    let text = shortest(text)?;
-    let digits = text.split_once('.').map(|(_, fraction)| fraction.len()).filter(|digits| *digits > scale.into())?;
-    let significant = text.bytes().skip_while(|byte| !matches!(byte, b'1'..=b'9')).filter(u8::is_ascii_digit).count();
-    if !(f64::DIGITS as usize + 1..=17).contains(&significant) {
-        return Some(digits);
+    let plain = shortest(text)?;
+    let (_, fraction) = plain.split_once('.')?;
+    let allowed_scale = usize::from(scale);
+    let written_scale = fraction.len();
+    if written_scale <= allowed_scale {
+        return None;
+    }
+    if !looks_like_printed_double(&plain) {
+        return Some(written_scale);
     }
 
-    // 16 or 17 significant digits suggest a printed double. Find the smallest scale that matches within its precision.
-    let float: f64 = text.parse().ok()?;
-    let holds = |scale: &usize| {
-        let scaled = float * 10f64.powi(*scale as i32);
-        (scaled - scaled.round()).abs() <= (2.0 * f64::EPSILON * scaled.abs()).max(1e-9)
-    };
-    Some((scale.into()..digits).find(holds).unwrap_or(digits)).filter(|needed| *needed > scale.into())
+    let double: f64 = plain.parse().ok()?;
+    let needed_scale =
+        (allowed_scale..written_scale).find(|candidate| fits_scale(double, *candidate)).unwrap_or(written_scale);
+    (needed_scale > allowed_scale).then_some(needed_scale)
+}
+
+/// Whether a number has 16 or 17 significant digits, as a double with a rounding error has when it is printed.
+fn looks_like_printed_double(text: &str) -> bool {
+    let significant = text.bytes().skip_while(|byte| !matches!(byte, b'1'..=b'9')).filter(u8::is_ascii_digit).count();
+    matches!(significant, 16 | 17)
+}
+
+/// Whether `double` has at most `scale` digits after the point, apart from its rounding error.
+fn fits_scale(double: f64, scale: usize) -> bool {
+    let scaled = double * 10f64.powi(scale as i32);
+    let tolerance = (2.0 * f64::EPSILON * scaled.abs()).max(1e-9);
+    (scaled - scaled.round()).abs() <= tolerance
 }
 
 /// Whether the number is negative, and the text after its sign.
@@ -132,6 +146,7 @@ fn parse_simple(text: &[u8], scale: u8) -> Option<i64> {
     }
     for (at, byte) in text.iter().enumerate() {
         match byte {
+            // Only 19 digits can wrap, and those are rejected below.
             b'0'..=b'9' => magnitude = magnitude.wrapping_mul(10).wrapping_add(i64::from(byte - b'0')),
             b'.' if point.is_none() => point = Some(at),
             _ => return None,
@@ -143,8 +158,8 @@ fn parse_simple(text: &[u8], scale: u8) -> Option<i64> {
     if digits == 0 || digits > 18 {
         return None;
     }
-    let missing = usize::from(scale).checked_sub(fraction)?;
-    magnitude.checked_mul(*POWERS.get(missing)?)
+    let padding_zeros = usize::from(scale).checked_sub(fraction)?;
+    magnitude.checked_mul(*POWERS.get(padding_zeros)?)
 }
 
 /// The powers of ten that fit an i64.
@@ -208,10 +223,11 @@ impl<'a> Mantissa<'a> {
             }
         }
 
-        // Pad with zeros if the digits end before the cut. Zero is skipped, because no overflow would end a long loop.
-        let missing = cut - (self.whole.len() + self.fraction.len()) as i64;
+        // Pad with zeros if the digits end before the cut. Zero needs no padding, and `0e999999999` would loop for
+        // long.
+        let padding_zeros = cut - (self.whole.len() + self.fraction.len()) as i64;
         if magnitude != 0 {
-            for _ in 0..missing.max(0) {
+            for _ in 0..padding_zeros.max(0) {
                 if magnitude > WIDE_MAX / 10 {
                     return None;
                 }

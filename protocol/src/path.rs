@@ -22,10 +22,14 @@ impl PathStep {
     /// A path in the syntax of definitions: with dots where that is possible, else as a list.
     #[must_use]
     pub fn join(path: &[Self]) -> String {
-        let names = path.iter().map(|step| step.name().filter(|name| needs_no_quotes(name)));
-        if let Some(names) = names.collect::<Option<Vec<_>>>().filter(|names| !names.is_empty()) {
+        let unquoted_names: Option<Vec<&str>> =
+            path.iter().map(|step| step.name().filter(|name| needs_no_quotes(name))).collect();
+        if let Some(names) = unquoted_names
+            && !names.is_empty()
+        {
             return names.join(".");
         }
+
         let steps = path.iter().map(|step| match step {
             Self::Name(name) => format!("{name:?}"),
             Self::Index(index) => index.to_string(),

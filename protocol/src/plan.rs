@@ -119,7 +119,7 @@ pub struct Plan {
     pub joined_views: SharedVec<JoinedViewPlan>,
     /// Named ordered lists of features.
     pub services: SharedVec<ServicePlan>,
-    /// For columns that started at an activation, which earlier events they lack, if known: see [`Plan::activated_at`].
+    /// Which earlier events are missing from columns that were added to a running cluster: see [`Plan::activated_at`].
     #[serde(default)]
     pub coverage: Vec<CoverageStart>,
     /// Sorted by name. An event is passed to sink n as a row with the view index [`Plan::first_trigger`] + n, which
@@ -258,7 +258,8 @@ pub struct SourcePlan {
     /// records applies only from a certain level, so that nodes of different releases agree on every record.
     #[serde(default)]
     pub level: FormatLevel,
-    /// How long an event id is known after its arrival, instead of the allowed lateness after its event time.
+    /// How long an event id is remembered after its arrival. By default, an id is remembered for the allowed lateness
+    /// after its event time.
     #[serde(default)]
     pub dedup_window: Option<Span>,
     #[serde(skip)]
@@ -331,7 +332,10 @@ impl SourcePlan {
     /// Whether all rows of an exploded record have the same event id.
     #[must_use]
     pub fn rows_share_ids(&self) -> bool {
-        self.explode.as_ref().zip(self.event_id.as_ref()).is_some_and(|(list, id)| !id.path.starts_with(list))
+        match (&self.explode, &self.event_id) {
+            (Some(list_path), Some(id)) => !id.path.starts_with(list_path),
+            _ => false,
+        }
     }
 
     /// Whether the rows of an exploded record can have different event times.
@@ -469,8 +473,8 @@ pub struct LadderPlan {
     pub lifetime: bool,
     /// Whether its windows are exact. If so, a tile also stores its rows, up to [`limits::EXACT_ROWS_MAX`].
     pub exact: bool,
-    /// Set for the ladder of the calendar quarters and years of a zone. The tiles of its last level are then these
-    /// quarters, since tiles of one hop would be too many.
+    /// Set if the ladder serves the calendar quarters and years of a time zone. Each tile of its last level is then one
+    /// quarter, because tiles of a fixed length would be too many.
     #[serde(default)]
     pub quarters: Option<CalendarWindow>,
     /// Column 0 is always measure 0, the view's rows. A measure has several columns if a later feature needed
@@ -482,23 +486,31 @@ impl LadderPlan {
     /// The level that reaches furthest back; `None` if the ladder only has lifetime aggregates.
     #[must_use]
     pub fn longest(&self) -> Option<LadderLevel> {
+        let last = *self.levels.last()?;
         // A ladder that serves only lifetime windows still has a level, whose span is 0.
-        self.levels.last().copied().filter(|level| level.span > Span(0) || !self.lifetime)
+        let is_lifetime_only = self.lifetime && last.span <= Span(0);
+        if is_lifetime_only { None } else { Some(last) }
     }
 
     /// The maximum age of a row that can affect a read, including rounding; `None` with lifetime windows.
     #[must_use]
     pub fn reach(&self) -> Option<Span> {
-        let LadderLevel { hop, span } = self.levels.last().copied().filter(|_| !self.lifetime)?;
-        Some(span + self.quarters.map_or(hop, CalendarWindow::longest) + limits::EVALUATION_TIME_STEP)
+        if self.lifetime {
+            return None;
+        }
+        let LadderLevel { hop, span } = *self.levels.last()?;
+        let longest_tile = self.quarters.map_or(hop, CalendarWindow::longest);
+        Some(span + longest_tile + limits::EVALUATION_TIME_STEP)
     }
 
     /// Whether its levels can separate the rows of a window from all other rows. Exact ladders serve only exact
     /// windows, and those of quarters only their quarters and years.
     #[must_use]
     pub fn covers(&self, window: Window, shift: WindowShift) -> bool {
+        if window.is_exact() != self.exact || window.quarters() != self.quarters {
+            return false;
+        }
         match window.tail() {
-            _ if window.is_exact() != self.exact || window.quarters() != self.quarters => false,
             Some(LadderLevel { hop, span }) => self.levels.iter().any(|level| level.covers(shift.reach(span), hop)),
             None => self.lifetime,
         }
@@ -508,8 +520,8 @@ impl LadderPlan {
     pub fn tiles_max(&self, slack: Span) -> impl Iterator<Item = i64> {
         // A level holds the time between the span of the next finer level and its own span, plus a partial tile at each
         // end. Level 0 also holds the slack, so it starts from a negative span.
-        let slack = slack + limits::EVALUATION_TIME_STEP;
-        let mut finer_span = Span(-slack.0);
+        let widened_slack = slack + limits::EVALUATION_TIME_STEP;
+        let mut finer_span = Span(-widened_slack.0);
         self.nominal_levels().map(move |level| {
             let held = level.span.0.saturating_sub(finer_span.0);
             finer_span = level.span;
@@ -517,7 +529,7 @@ impl LadderPlan {
         })
     }
 
-    /// The levels with the length of their tiles as the hop. For quarters, that is the length of the shortest one.
+    /// The levels, except that a level of quarters has the length of the shortest quarter as its hop.
     pub fn nominal_levels(&self) -> impl Iterator<Item = LadderLevel> {
         self.levels.iter().enumerate().map(|(at, level)| match self.quarters {
             Some(_) if at + 1 == self.levels.len() => LadderLevel { hop: Span::seconds(90 * 86_400), ..*level },

@@ -1,6 +1,7 @@
 //! Positions in partitions: next offset, maximum event time, record counters and the last record.
 //!
 //! A backfill partition is virtual: its offset records how far a backfill has reread a real partition.
+//! A format level is the version of the stored formats that all nodes of a cluster support.
 
 mod point;
 
@@ -79,6 +80,10 @@ impl PartitionCounters {
     /// `self - earlier`; `None` if `earlier` cannot be the counters of a prefix of the same records.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Option<Self> {
+        if earlier.views.keys().any(|view| !self.views.contains_key(view)) {
+            return None;
+        }
+
         let mut views = BTreeMap::new();
         for (view, now) in &self.views {
             let known = earlier.views.get(view);
@@ -91,7 +96,6 @@ impl PartitionCounters {
             }
         }
 
-        let knows = |view: &ViewId| self.views.contains_key(view);
         Some(Self {
             records: self.records.checked_sub(earlier.records)?,
             late: self.late.checked_sub(earlier.late)?,
@@ -101,7 +105,6 @@ impl PartitionCounters {
             routed: self.routed.checked_sub(earlier.routed)?,
             views,
         })
-        .filter(|_| earlier.views.keys().all(knows))
     }
 }
 
@@ -122,7 +125,7 @@ impl AddAssign<&Self> for PartitionCounters {
 }
 
 /// Identifies a record of a log that may lose its end and be refilled. In Kafka, equal offset and leader epoch imply an
-/// equal log up to that record (PROTOCOLS A6).
+/// equal log up to that record (protocol A, rule 6 in docs/internals/protocols.md).
 #[derive(Clone, Copy, Debug, Eq, Serialize, Deserialize)]
 pub struct RecordFingerprint {
     pub offset: Offset,
@@ -136,9 +139,11 @@ pub struct RecordFingerprint {
 /// Ignores the timestamp where possible, because Redpanda's compaction may shift the timestamps of retained records.
 impl PartialEq for RecordFingerprint {
     fn eq(&self, other: &Self) -> bool {
-        // Compare the hash of the content if there is one (`Ok`), and otherwise the whole checksum (`Err`).
-        let identity = |record: &Self| (record.offset, record.leader_epoch, record.of_content().ok_or(record.checksum));
-        identity(self) == identity(other)
+        let has_same_checksum = match (self.content_hash(), other.content_hash()) {
+            (Some(mine), Some(theirs)) => mine == theirs,
+            _ => self.checksum == other.checksum,
+        };
+        self.offset == other.offset && self.leader_epoch == other.leader_epoch && has_same_checksum
     }
 }
 
@@ -153,12 +158,13 @@ impl RecordFingerprint {
         level: FormatLevel,
     ) -> Self {
         let hash = |seed| parts.into_iter().flatten().fold(seed, |seed, part| xxh3_64_with_seed(part, seed)) as u32;
-        let of_content = if level >= FormatLevel::CONTENT_FINGERPRINTS { hash(0).max(1) } else { 0 };
-        Self { offset, leader_epoch, checksum: u64::from(of_content) << 32 | u64::from(hash(timestamp.0 as u64)) }
+        let content_hash = if level >= FormatLevel::CONTENT_FINGERPRINTS { hash(0).max(1) } else { 0 };
+        let hash_with_time = hash(timestamp.0 as u64);
+        Self { offset, leader_epoch, checksum: (u64::from(content_hash) << 32) | u64::from(hash_with_time) }
     }
 
     /// The hash of the key and payload alone; `None` before format level 4.
-    fn of_content(self) -> Option<u64> {
+    fn content_hash(self) -> Option<u64> {
         Some(self.checksum >> 32).filter(|half| *half != 0)
     }
 
@@ -177,7 +183,10 @@ impl RecordFingerprint {
     /// known and they differ.
     #[must_use]
     pub fn conflict(one: Option<Self>, other: Option<Self>) -> Option<Offset> {
-        one.zip(other).filter(|(one, other)| !one.matches(*other)).map(|(one, _)| one.offset)
+        match (one, other) {
+            (Some(one), Some(other)) if !one.matches(other) => Some(one.offset),
+            _ => None,
+        }
     }
 }
 

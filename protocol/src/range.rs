@@ -98,7 +98,8 @@ impl RangeId {
     }
 }
 
-/// Replaces the entry of each range that has fewer than `bits` bits by one for each child. All keys have equal bits.
+/// Splits the map's ranges to the prefix length `bits`, and copies each value to the children. All ranges of the map
+/// must have the same prefix length.
 pub fn split_keys<V: Clone>(map: &mut BTreeMap<RangeId, V>, bits: u8) {
     if map.keys().next().is_some_and(|range| range.bits < bits) {
         *map = map.iter().flat_map(|(range, value)| range.split(bits).map(|child| (child, value.clone()))).collect();
@@ -120,9 +121,9 @@ impl FromStr for RangeId {
     type Err = RangeError;
 
     fn from_str(text: &str) -> Result<Self, RangeError> {
-        let parsed = text.split_once('/').and_then(|(index, bits)| {
-            let bits = bits.parse::<u8>().ok().filter(|bits| *bits <= 16)?;
-            let index = u64::from_str_radix(index, 16).ok().filter(|index| index >> bits == 0)?;
+        let parsed = text.split_once('/').and_then(|(index_text, bits_text)| {
+            let bits = bits_text.parse::<u8>().ok().filter(|bits| *bits <= 16)?;
+            let index = u64::from_str_radix(index_text, 16).ok().filter(|index| *index < (1_u64 << bits))?;
             Some(Self { prefix: Self::align(index, bits), bits })
         });
         parsed.ok_or_else(|| RangeError(text.to_owned()))
@@ -150,12 +151,15 @@ impl RangeSet {
             return true;
         }
 
-        // Follow the overlapping members until there is a gap. `next` is the first hash that is not covered yet.
-        let extend = |next: u128, member: RangeId| {
-            (u128::from(member.prefix) <= next).then(|| next.max(u128::from(member.last()) + 1))
-        };
-        let covered_until = self.overlapping(range).try_fold(u128::from(range.prefix), extend);
-        covered_until.is_some_and(|next| next > u128::from(range.last()))
+        // The overlapping members must cover the range without a gap. A `u128` can hold the end of the hash space.
+        let mut first_uncovered = u128::from(range.prefix);
+        for member in self.overlapping(range) {
+            if u128::from(member.prefix) > first_uncovered {
+                return false;
+            }
+            first_uncovered = first_uncovered.max(u128::from(member.last()) + 1);
+        }
+        first_uncovered > u128::from(range.last())
     }
 
     /// Whether the set has some hash of this range.

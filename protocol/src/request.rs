@@ -119,11 +119,12 @@ impl TypedRequestColumns {
     /// Selects the values of the given entities, in that order.
     #[must_use]
     pub fn rows(&self, rows: &[usize]) -> Self {
-        let of = |column: &Vec<TypedRequestValue>| match column[..] {
+        let select = |column: &Vec<TypedRequestValue>| match column[..] {
+            // A single list is shared by all entities.
             [TypedRequestValue::List(_)] => column.clone(),
             _ => rows.iter().filter_map(|row| column.get(*row).cloned()).collect(),
         };
-        Self(self.0.iter().map(of).collect())
+        Self(self.0.iter().map(select).collect())
     }
 
     /// Whether all entities have the same values.
@@ -263,15 +264,16 @@ pub fn of_row<'r>(
 
     let mut columns = Vec::new();
     for RequestValue { name, records, .. } in request {
-        let value = match (sent(name), records) {
-            (None, Some(records)) => {
-                sent(records).map(|all| lists::field_of(&all, records, name, request)).transpose()?
-            }
-            (value, _) => value,
+        let value = if let Some(value) = sent(name) {
+            value
+        } else if let Some(records_name) = records
+            && let Some(whole_list) = sent(records_name)
+        {
+            lists::field_of(&whole_list, records_name, name, request)?
+        } else {
+            continue;
         };
-        if let Some(value) = value {
-            columns.push(RawRequestColumn { name, values: vec![value] });
-        }
+        columns.push(RawRequestColumn { name, values: vec![value] });
     }
 
     check(plan, &[view], 1, &columns)?;
@@ -310,8 +312,8 @@ fn check(
             return Err(RequestValueError::Duplicate(owned()));
         }
 
-        // Whether every view that declares the name declares a list or a vector.
-        let is_list = declared().all(|known| known.name != *name || !ResultType::from(known.kind).is_scalar());
+        let mut declarations = declared().filter(|known| known.name == *name);
+        let is_list = declarations.all(|known| !ResultType::from(known.kind).is_scalar());
         let is_one_list_for_all = is_list && matches!(values[..], [RawRequestValue::List(_)]);
         if values.len() != entities && !is_one_list_for_all {
             return Err(RequestValueError::LengthMismatch { name: owned(), count: values.len(), entities });
@@ -333,10 +335,16 @@ fn check(
 }
 
 fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<TypedRequestColumns, RequestValueError> {
-    let mut items = 0;
-    let convert_column = |RequestValue { name, kind, .. }: &RequestValue| {
-        let Some(column) = columns.iter().find(|column| column.name == *name) else { return Ok(Vec::new()) };
-        let values = column.values.iter().enumerate().map(|(row, raw)| {
+    let mut list_items = 0;
+    let mut converted = Vec::with_capacity(view.request().len());
+    for RequestValue { name, kind, .. } in view.request() {
+        let Some(column) = columns.iter().find(|column| column.name == *name) else {
+            converted.push(Vec::new());
+            continue;
+        };
+
+        let mut typed_values = Vec::with_capacity(column.values.len());
+        for (row, raw) in column.values.iter().enumerate() {
             let typed = TypedRequestValue::convert(raw, *kind).map_err(|found| RequestValueError::TypeMismatch {
                 name: name.clone(),
                 row,
@@ -344,14 +352,18 @@ fn of_view(view: ReadableView<'_>, columns: &[RawRequestColumn<'_>]) -> Result<T
                 view: view.name().to_owned(),
                 expected: (*kind).into(),
             })?;
-            items += typed.list_length();
-            if items > REQUEST_VALUES_MAX { Err(RequestValueError::TooManyItems) } else { Ok(typed) }
-        });
-        values.collect()
-    };
+            list_items += typed.list_length();
+            if list_items > REQUEST_VALUES_MAX {
+                return Err(RequestValueError::TooManyItems);
+            }
+            typed_values.push(typed);
+        }
+        converted.push(typed_values);
+    }
 
-    let typed = TypedRequestColumns(view.request().iter().map(convert_column).collect::<Result<_, _>>()?);
-    lists::check_records(view.request(), &typed).map(|()| typed)
+    let typed_columns = TypedRequestColumns(converted);
+    lists::check_records(view.request(), &typed_columns)?;
+    Ok(typed_columns)
 }
 
 impl TypedRequestValue {
@@ -363,11 +375,11 @@ impl TypedRequestValue {
 
     /// Converts a value to `kind`. The error is a description of the invalid value.
     fn convert(raw: &RawRequestValue<'_>, kind: FieldKind) -> Result<Self, String> {
-        match ResultType::from(kind) {
-            of if !of.is_scalar() && *raw != RawRequestValue::Null => {
-                lists::read(raw, of).map(|list| Self::List(list.into()))
-            }
-            _ => Self::single(raw, kind).ok_or_else(|| raw.to_string()),
+        let declared = ResultType::from(kind);
+        if declared.is_scalar() || *raw == RawRequestValue::Null {
+            Self::single(raw, kind).ok_or_else(|| raw.to_string())
+        } else {
+            lists::read(raw, declared).map(|list| Self::List(list.into()))
         }
     }
 

@@ -108,21 +108,25 @@ impl ParsedSchema {
     /// The full name of each record or message that a payload can be, and whether it has each of the paths.
     #[must_use]
     pub fn paths_by_record(&self, paths: &[&[PathStep]]) -> Vec<(String, Vec<bool>)> {
-        let each = |name: &str, has: &dyn Fn(&[PathStep]) -> bool| {
-            (name.to_owned(), paths.iter().map(|path| has(path)).collect())
-        };
+        let mut found = Vec::new();
         match self {
             Self::Avro(schema) => {
-                let records = schema.branches(&schema.root).iter();
-                records.map(|of| each(schema.type_name(*of), &|path| schema.has_path(*of, path))).collect()
+                // The root is one record, or a union of several.
+                for &record in schema.branches(&schema.root) {
+                    let has_paths = paths.iter().map(|path| schema.has_path(record, path)).collect();
+                    found.push((schema.type_name(record).to_owned(), has_paths));
+                }
             }
             Self::Protobuf(schema) => {
                 // `own` has the messages that the file itself declares, as opposed to imported ones.
-                let messages = schema.own.iter().copied();
-                messages.map(|of| each(&schema.messages[of].full_name, &|path| schema.has_path(of, path))).collect()
+                for &message in &schema.own {
+                    let has_paths = paths.iter().map(|path| schema.has_path(message, path)).collect();
+                    found.push((schema.messages[message].full_name.clone(), has_paths));
+                }
             }
-            Self::Other | Self::Unknown => Vec::new(),
+            Self::Other | Self::Unknown => {}
         }
+        found
     }
 }
 

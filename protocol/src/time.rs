@@ -85,12 +85,16 @@ impl Timestamp {
             return Ok(timestamp);
         }
 
-        // `jiff` cannot represent the last hours of 9999, so parse them one calendar cycle earlier.
-        let in_last_year = || {
-            let rest = text.strip_prefix(&format!("{LAST_YEAR}-"))?;
-            format!("{}-{rest}", LAST_YEAR - CYCLE_YEARS).parse().ok().map(cycle::later)
-        };
-        text.parse().ok().map(cycle::floor).or_else(in_last_year).ok_or_else(|| TimeError::Timestamp(text.to_owned()))
+        if let Ok(parsed) = text.parse::<jiff::Timestamp>() {
+            return Ok(cycle::floor(parsed));
+        }
+        Self::parse_in_last_year(text).ok_or_else(|| TimeError::Timestamp(text.to_owned()))
+    }
+
+    /// `jiff` cannot represent the last hours of 9999, so this parses them 400 years earlier and shifts the result.
+    fn parse_in_last_year(text: &str) -> Option<Self> {
+        let rest = text.strip_prefix(&format!("{LAST_YEAR}-"))?;
+        format!("{}-{rest}", LAST_YEAR - CYCLE_YEARS).parse().ok().map(cycle::later)
     }
 }
 

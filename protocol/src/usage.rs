@@ -46,6 +46,18 @@ impl StoredRecord for UsageRecord {
 }
 
 impl LastRead {
+    /// Whether this read is worth storing promptly, given the `stored` reads of the same subject.
+    fn is_news_for(&self, stored: &[Self]) -> bool {
+        let is_much_newer_than = |earlier: &Self| earlier.time + NEWS_AGE < self.time;
+        if let Some(of_same_reader) = stored.iter().find(|earlier| earlier.identity == self.identity) {
+            return is_much_newer_than(of_same_reader);
+        }
+
+        // In a full list, a new reader must be much newer than the oldest entry. Otherwise readers that displace each
+        // other would cause constant writes.
+        stored.len() < READERS_MAX || is_much_newer_than(&stored[READERS_MAX - 1])
+    }
+
     /// The encoded size: the time, the length of the identity, and the identity.
     fn bytes(&self) -> usize {
         2 * NUMBER_BYTES + self.identity.len()
@@ -124,14 +136,8 @@ impl UsageRecord {
     #[must_use]
     pub fn has_news_for(&self, stored: &Self) -> bool {
         self.0.iter().any(|(subject, reads)| {
-            let stored = stored.reads(subject);
-            reads.iter().any(|read| {
-                // If the list is full, compare a new reader with its oldest entry. Otherwise readers that displace each
-                // other would cause constant writes.
-                let known =
-                    stored.iter().find(|earlier| earlier.identity == read.identity).or(stored.get(READERS_MAX - 1));
-                known.is_none_or(|known| known.time + NEWS_AGE < read.time)
-            })
+            let stored_reads = stored.reads(subject);
+            reads.iter().any(|read| read.is_news_for(stored_reads))
         })
     }
 
@@ -145,8 +151,8 @@ impl UsageRecord {
         self.bytes() > FULL_BYTES
     }
 
-    /// As much of the record as can be stored or sent. The last reader of every subject takes precedence over any
-    /// earlier reader, and otherwise newer reads take precedence.
+    /// As much of the record as can be stored or sent. Takes the latest reader of every subject first, then the second
+    /// latest, and so on. Within each rank, newer reads come first.
     #[must_use]
     pub fn truncated(self) -> Self {
         if self.bytes() <= RECORD_BYTES_MAX {

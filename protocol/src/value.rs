@@ -205,8 +205,8 @@ fn decimal(unscaled: i128, scale: u8, f: &mut fmt::Formatter<'_>) -> fmt::Result
     let power = 10u128.pow(u32::from(scale));
     let magnitude = unscaled.unsigned_abs();
     let sign = if unscaled < 0 { "-" } else { "" };
-    let fraction = format!("{:0width$}", magnitude % power, width = usize::from(scale));
-    let fraction = if scale == 0 { "" } else { fraction.trim_end_matches('0') };
+    let padded_fraction = format!("{:0width$}", magnitude % power, width = usize::from(scale));
+    let fraction = padded_fraction.trim_end_matches('0');
     write!(f, "{sign}{}", magnitude / power)?;
     if fraction.is_empty() { Ok(()) } else { write!(f, ".{fraction}") }
 }

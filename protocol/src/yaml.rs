@@ -153,13 +153,19 @@ impl YamlFile {
 
     /// Adds a node to the innermost open collection. In a map, it is a key or the value of the waiting key.
     fn add(&mut self, node: YamlNode) -> Result<(), LocatedValue<YamlProblem>> {
-        match self.open.last_mut().map(|(parent, key)| (&mut parent.value, key)) {
-            Some((YamlValue::List(nodes), _)) => nodes.push(node),
-            Some((YamlValue::Map(entries), key)) => match key.take() {
+        let Some((parent, waiting_key)) = self.open.last_mut() else {
+            self.documents.push(node);
+            return Ok(());
+        };
+
+        match &mut parent.value {
+            YamlValue::List(nodes) => nodes.push(node),
+            YamlValue::Map(entries) => match waiting_key.take() {
                 Some(key) => entries.push((key, node)),
-                None => *key = Some(as_key(node)?),
+                None => *waiting_key = Some(as_key(node)?),
             },
-            _ => self.documents.push(node),
+            // Only lists and maps are ever open.
+            YamlValue::Scalar(_) => {}
         }
         Ok(())
     }
@@ -238,6 +244,7 @@ impl YamlProblem {
 
 /// YAML allows a tab after a colon, but the parser does not. Replaces those that are not inside a value.
 fn spaces_after_colons(text: &str) -> String {
+    // Replace all such tabs so that the parser can locate the scalars, then restore the tabs within scalars.
     let all_replaced = text.replace(":\t", ": ");
     let events = Parser::new_from_str(&all_replaced).map_while(Result::ok);
     let mut scalars = events.filter(|(event, _)| matches!(event, Event::Scalar(..))).map(|(_, span)| span).peekable();

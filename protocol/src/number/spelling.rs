@@ -18,10 +18,11 @@ pub fn shortest(text: &str) -> Option<Cow<'_, str>> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let mantissa = Mantissa::read(unsigned.as_bytes()).filter(|read| read.exponent.abs() <= EXPONENT_MAX)?;
     let all: String = mantissa.whole.iter().chain(mantissa.fraction).map(|digit| char::from(*digit)).collect();
-    let digits = all.trim_start_matches('0');
-    // The position of the decimal point, relative to the first non-zero digit.
-    let point = mantissa.whole.len() as i64 + mantissa.exponent - (all.len() - digits.len()) as i64;
-    let digits = digits.trim_end_matches('0');
+    let from_first_nonzero = all.trim_start_matches('0');
+    let leading_zeros = all.len() - from_first_nonzero.len();
+    let digits = from_first_nonzero.trim_end_matches('0');
+    // The position of the decimal point, relative to the start of `digits`: 2 for 12.5, and -1 for 0.05.
+    let point = mantissa.whole.len() as i64 + mantissa.exponent - leading_zeros as i64;
 
     let sign = if text.starts_with('-') { "-" } else { "" };
     let places = point.unsigned_abs() as usize;

@@ -1,4 +1,5 @@
-//! The part of a plan that concerns backfills (PROTOCOLS G): the prepared views, and the positions of their partitions.
+//! The part of a plan that concerns backfills (docs/internals/protocols.md, section G): the prepared views, and the
+//! positions of their partitions.
 //!
 //! A backfill computes new features from past events. One control entry begins it, and the past is then read into
 //! hidden prepared views. A second entry either switches to these views, so that they are served, or cancels it.
@@ -31,6 +32,7 @@ const FIXED_OFFSETS: Offset = 1 << 51;
 /// From level 4 on, how much longer an interval is than the longest partition. No partition receives this many records
 /// during a backfill. This size allows eight million backfills.
 const SPARE_OFFSETS: Offset = 1 << 40;
+/// No interval may start at or after this offset.
 const OFFSETS_END: Offset = 1 << 63;
 
 /// The backfills up to a control entry.
@@ -65,18 +67,19 @@ impl BackfillLog {
     /// About how many more backfills can begin at this format level.
     #[must_use]
     pub fn remaining(&self, level: FormatLevel) -> u64 {
-        let offsets = if level >= FormatLevel::COMPACT_BACKFILL_OFFSETS { SPARE_OFFSETS } else { FIXED_OFFSETS };
-        OFFSETS_END.saturating_sub(self.next_offset.max(FIXED_OFFSETS)).div_ceil(offsets)
+        let interval_length =
+            if level >= FormatLevel::COMPACT_BACKFILL_OFFSETS { SPARE_OFFSETS } else { FIXED_OFFSETS };
+        OFFSETS_END.saturating_sub(self.next_offset.max(FIXED_OFFSETS)).div_ceil(interval_length)
     }
 
     /// Registers a new backfill and returns its offset interval. `longest` is the current length of the longest
     /// partition that the backfill reads.
     pub(crate) fn begin(&mut self, level: FormatLevel, longest: Offset) -> RangeInclusive<Offset> {
         let first = self.next_offset.max(FIXED_OFFSETS);
-        let offsets =
+        let interval_length =
             if level >= FormatLevel::COMPACT_BACKFILL_OFFSETS { longest + SPARE_OFFSETS } else { FIXED_OFFSETS };
         self.count += 1;
-        self.next_offset = first + offsets;
+        self.next_offset = first + interval_length;
         first..=self.next_offset - 1
     }
 
@@ -121,7 +124,8 @@ pub struct BackfillPlan {
 }
 
 impl BackfillPlan {
-    /// Whether the backfill only adds imported rows to the served views (PROTOCOLS G R7).
+    /// Whether the backfill only adds imported rows to the served views (docs/internals/protocols.md, section G, rule
+    /// R7).
     #[must_use]
     pub fn is_addition(&self) -> bool {
         self.request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition)
@@ -138,7 +142,11 @@ impl BackfillPlan {
     /// already contain, only to learn their event ids.
     #[must_use]
     pub fn first_counted(&self) -> Offset {
-        let Some(added) = self.request.import.as_ref().filter(|_| self.is_addition()) else { return 0 };
+        let Some(added) = &self.request.import else { return 0 };
+        if !self.is_addition() {
+            return 0;
+        }
+
         let imported = self.target.source(added.source).and_then(|source| source.past.import.as_ref());
         // The added rows are numbered last among the imported rows.
         imported.map_or(0, |imported| imported.rows() - added.rows)
@@ -147,11 +155,13 @@ impl BackfillPlan {
     /// Maps a range's `cursor` to its position in the backfill partition. `None` means that nothing is left to read.
     #[must_use]
     pub fn position(&self, cursor: Option<LogCursor>) -> PartitionPosition {
-        let shifted = cursor.map(|cursor| LogCursor { next: self.offsets.start() + cursor.next, ..cursor });
-        shifted.unwrap_or(LogCursor::start(*self.offsets.end())).into()
+        match cursor {
+            Some(cursor) => LogCursor { next: self.offsets.start() + cursor.next, ..cursor }.into(),
+            None => LogCursor::start(*self.offsets.end()).into(),
+        }
     }
 
-    /// Where a range continues to read `partition`; `None` if live frames feed its prepared views.
+    /// Where a range continues to read the past of `partition`; `None` if nothing is left to read.
     #[must_use]
     pub fn cursor(&self, partition: PartitionId, positions: &PartitionPositions) -> Option<LogCursor> {
         let start = self.partitions.get(&partition)?.start;
@@ -177,7 +187,8 @@ impl BackfillPlan {
         if partition.is_import() {
             return Some(self.target.source(partition.source())?.past.import.as_ref()?.rows());
         }
-        Some(positions.get(&partition)?.next).filter(|next| *next >= self.at.offsets.get(partition))
+        let live_offset = positions.get(&partition)?.next;
+        (live_offset >= self.at.offsets.get(partition)).then_some(live_offset)
     }
 
     #[must_use]
@@ -210,6 +221,8 @@ impl BackfillPlan {
     /// A plan of the prepared views alone, for records that were written under `in_force` (trace G10).
     #[must_use]
     pub fn decoding_plan(&self, in_force: &Plan) -> Plan {
+        // The mutation is a deliberate bug that only the simulator enables.
+        let erasures = if enabled(Mutation::X4ReadsErased) { &in_force.erasures } else { &self.target.erasures };
         Plan {
             index: self.index,
             project: self.target.project.clone(),
@@ -221,8 +234,7 @@ impl BackfillPlan {
             sinks: Vec::new(),
             joined_views: SharedVec::default(),
             backfills: BackfillLog::default(),
-            // The target's erasures apply. The mutation is a deliberate bug that only the simulator enables.
-            erasures: if enabled(Mutation::X4ReadsErased) { in_force } else { &self.target }.erasures.clone(),
+            erasures: erasures.clone(),
             metadata: Arc::default(),
         }
     }
@@ -268,10 +280,11 @@ impl Plan {
     pub fn sources_as_under(&self, in_force: &Self) -> SourceList {
         let mut sources = self.sources.clone();
         for (id, source) in (0..).map(SourceId).zip(&mut sources) {
-            let Some(then) = in_force.source(self.sources.root_source(id)) else { continue };
-            source.format = then.format.clone();
-            source.topic.clone_from(&then.topic);
-            source.level = then.level;
+            // The root of a derived source is its parent. Any other source is its own root.
+            let Some(earlier) = in_force.source(self.sources.root_source(id)) else { continue };
+            source.format = earlier.format.clone();
+            source.topic.clone_from(&earlier.topic);
+            source.level = earlier.level;
         }
         sources
     }
@@ -302,7 +315,7 @@ impl Plan {
             || self.served_views().any(|view| view.is_backfilled_at(self.index))
     }
 
-    /// The views that have state, by the view index of rows: the served ones, then the prepared ones.
+    /// The views that have state: the served ones, then the prepared ones. A row names its view by an index into these.
     pub fn all_views(&self) -> impl Iterator<Item = &ViewPlan> + Clone {
         self.served_views().chain(self.backfill().into_iter().flat_map(|backfill| &backfill.views))
     }

@@ -27,6 +27,7 @@ impl CalendarWindow {
     #[must_use]
     pub fn new(unit: CalendarUnit, name: &str) -> Option<Self> {
         let found = zone::find(name)?;
+        // The zone's days start at multiples of this step.
         let step = zone::step(&found);
         let hop = if unit == CalendarUnit::Hour { step.min(HOUR) } else { step };
         Some(Self { unit, zone: ZoneName::new(found.iana_name()?)?, hop })

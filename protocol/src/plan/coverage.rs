@@ -6,8 +6,8 @@
 //! the time of that event, so the answer is the same on every replica and in every replay.
 //!
 //! As the time of a missing event, `Timestamp::MIN` means that none is missing, and `Timestamp::MAX` that the time is
-//! unknown. So `SourcePlan::newest_missing(Timestamp::MIN)` asks what is missing even if all records are read: the
-//! events that neither the topic nor an import from files has.
+//! unknown. An import supplies past events from files. A derived source adds values to its events by looking up the
+//! features of other views.
 
 use serde::{Deserialize, Serialize};
 
@@ -48,17 +48,11 @@ impl Plan {
         }
 
         if level >= FormatLevel::COVERAGE_STARTS && self.index > ControlIndex(0) {
-            let since = self.index;
-            let start = |(source, plan): (SourceId, &SourcePlan)| {
-                // A new column lacks all earlier events: those in the log, the deleted ones, and the imported ones,
-                // whose newest time is `clock_floor`.
-                let newest = at.max_event_time(source)?.max(plan.past.newest_deleted).max(plan.past.clock_floor);
-                // The period that an import lacks can end after the newest event. Nodes of level 3 do not flag that.
-                let gap =
-                    if level >= FormatLevel::IMPORT_INTERVALS { plan.newest_missing(Timestamp::MIN) } else { newest };
-                Some(CoverageStart { since, source, newest_missing: newest.max(gap) })
-            };
-            self.coverage.extend(self.sources.with_ids().filter_map(start));
+            for (source, source_plan) in self.sources.with_ids() {
+                let Some(newest_logged) = at.max_event_time(source) else { continue };
+                let newest_missing = newest_missing_at_activation(source_plan, newest_logged, level);
+                self.coverage.push(CoverageStart { since: self.index, source, newest_missing });
+            }
         }
 
         // New sinks also start at the activation.
@@ -79,11 +73,25 @@ impl Plan {
         let start = |(source, plan): (SourceId, &SourcePlan)| CoverageStart {
             since: ControlIndex(0),
             source,
-            newest_missing: plan.newest_missing(Timestamp::MIN),
+            newest_missing: newest_unavailable(plan),
         };
         let starts = self.sources.with_ids().map(start);
         self.coverage = starts.filter(|start| start.newest_missing > Timestamp::MIN).collect();
     }
+}
+
+/// The time of the newest event that neither the source's topic nor its import has.
+fn newest_unavailable(source: &SourcePlan) -> Timestamp {
+    source.newest_missing(Timestamp::MIN)
+}
+
+/// The time up to which a new column lacks events. `newest_logged` is the log's maximum event time at the activation.
+fn newest_missing_at_activation(source: &SourcePlan, newest_logged: Timestamp, level: FormatLevel) -> Timestamp {
+    let newest_imported = source.past.clock_floor;
+    let newest_event = newest_logged.max(source.past.newest_deleted).max(newest_imported);
+
+    // A gap in an import can end after the newest event. Nodes of earlier levels ignore such a gap.
+    if level >= FormatLevel::IMPORT_INTERVALS { newest_event.max(newest_unavailable(source)) } else { newest_event }
 }
 
 impl FeaturePlan {
@@ -104,8 +112,11 @@ pub(crate) fn first_whole_time(
     if missing == Timestamp::MIN || missing == Timestamp::MAX {
         return missing;
     }
-    let passed = |window| first_time_after(missing, window, shift);
-    passed(window).max(operator.baseline().map_or(Timestamp::MIN, |baseline| passed(baseline.window)))
+    let window_whole_from = first_time_after(missing, window, shift);
+    match operator.baseline() {
+        Some(baseline) => window_whole_from.max(first_time_after(missing, baseline.window, shift)),
+        None => window_whole_from,
+    }
 }
 
 /// The first evaluation time from which the window cannot reach back to `event`.
@@ -149,7 +160,7 @@ impl<'p> FeatureCoverage<'p> {
     /// The sources that have partial coverage at `now` because neither their topic nor their import has all events.
     pub fn truncated_sources(self, now: Timestamp) -> impl Iterator<Item = &'p SourcePlan> {
         let is_truncated = move |(id, source): &(SourceId, &SourcePlan)| {
-            self.features_reaching(*id, source.newest_missing(Timestamp::MIN), now).next().is_some()
+            self.features_reaching(*id, newest_unavailable(source), now).next().is_some()
         };
         self.plan.sources.with_ids().filter(is_truncated).map(|(_, source)| source)
     }
@@ -170,25 +181,31 @@ impl<'p> FeatureCoverage<'p> {
     /// source never received some of its events.
     #[must_use]
     pub fn input_whole_from(self, derived: &DerivedPlan, input: &LookupInput) -> Timestamp {
-        // Both must be whole: the earlier lookups that this lookup depends on, and the features that it reads.
-        let of_key =
-            derived.needs(input.lookup).into_iter().map(|at| self.input_whole_from(derived, &derived.inputs[at]));
-        let of_features =
-            self.plan.derivations().result_of_input(derived, input).into_iter().flat_map(|(view, result)| {
-                let missing = self.plan.source_of(view).newest_missing(Timestamp::MIN);
-                view.features_behind(result)
-                    .map(move |feature| feature.whole_after(missing.max(self.partial_lookups_until(view, feature))))
-            });
-        of_features.chain(of_key).fold(Timestamp::MIN, Timestamp::max)
+        let mut whole_from = Timestamp::MIN;
+
+        // The features that the lookup reads must be whole.
+        if let Some((view, result)) = self.plan.derivations().result_of_input(derived, input) {
+            let unavailable = newest_unavailable(self.plan.source_of(view));
+            for feature in view.features_behind(result) {
+                let missing = unavailable.max(self.partial_lookups_until(view, feature));
+                whole_from = whole_from.max(feature.whole_after(missing));
+            }
+        }
+
+        // The earlier lookups that this lookup depends on must be whole too.
+        for earlier in derived.needs(input.lookup) {
+            whole_from = whole_from.max(self.input_whole_from(derived, &derived.inputs[earlier]));
+        }
+        whole_from
     }
 
     /// The time after which no event of `feature` has a partial lookup, as defined by `input_whole_from`.
     pub(super) fn partial_lookups_until(self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
-        let Some(derived) =
-            self.plan.sources.derived(view.source).filter(|_| self.plan.sources.declares_derived(view.source))
-        else {
+        let Some(derived) = self.plan.sources.derived(view.source) else { return Timestamp::MIN };
+        if !self.plan.sources.declares_derived(view.source) {
             return Timestamp::MIN;
-        };
+        }
+
         let inputs = derived.inputs_of_measure(view, view.ladders[feature.ladder].columns[feature.column].measure);
         inputs.into_iter().map(|input| self.input_whole_from(derived, input)).fold(Timestamp::MIN, Timestamp::max)
     }

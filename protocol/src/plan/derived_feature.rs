@@ -52,12 +52,12 @@ impl ViewPlan {
     #[must_use]
     pub fn is_request_only(&self, result: usize) -> bool {
         // Results list the aggregated features first, and those always depend on state.
-        let derived = result.checked_sub(self.features.len()).and_then(|derived| self.derived.get(derived));
-        derived.is_some_and(|derived| {
-            derived.formula.inputs().into_iter().all(|(input, _)| match self.formula_input(input) {
-                FormulaInput::Request(_) => true,
-                FormulaInput::Result(used) => self.is_request_only(used),
-            })
+        let Some(derived_index) = result.checked_sub(self.features.len()) else { return false };
+        let Some(feature) = self.derived.get(derived_index) else { return false };
+
+        feature.formula.inputs().into_iter().all(|(input, _)| match self.formula_input(input) {
+            FormulaInput::Request(_) => true,
+            FormulaInput::Result(used) => self.is_request_only(used),
         })
     }
 }

@@ -1,4 +1,5 @@
-//! Derived sources, which enrich each event of a parent source with values from tables or views (PROTOCOLS L).
+//! Derived sources, which enrich each event of a parent source with values from tables or views
+//! (docs/internals/protocols.md, section L).
 //!
 //! A loader performs the lookups and writes the enriched records to the derived log, with the partition numbers and
 //! offsets of the parent. For past events, a fill computes the lookups during a backfill.
@@ -110,7 +111,8 @@ impl DerivedPlan {
     /// The index of the input that has its value or its mark in a slot.
     #[must_use]
     pub fn input_at(&self, slot: FieldSlot) -> Option<usize> {
-        Some(slot.checked_sub(self.inherited)? / 2).filter(|input| *input < self.inputs.len())
+        let input = slot.checked_sub(self.inherited)? / 2;
+        (input < self.inputs.len()).then_some(input)
     }
 
     /// The indexes of the inputs that must be known before a lookup is read.
@@ -128,10 +130,12 @@ impl DerivedPlan {
     /// view, so its inputs are those of the view's key and filter.
     #[must_use]
     pub fn inputs_of_measure(&self, view: &ViewPlan, measure: usize) -> Vec<&LookupInput> {
-        // `marks` is the index of a companion measure, whose filter tests the marks of exactly these inputs.
-        let marks = view.measures[measure].marks.and_then(|marks| view.measures[marks].filter.as_ref());
-        let slots = marks.into_iter().flat_map(Expression::inputs);
-        slots.filter_map(|(slot, _)| Some(&self.inputs[self.input_at(slot)?])).collect()
+        // A measure that uses lookups has a companion measure, whose filter tests the marks of exactly these inputs.
+        let Some(companion) = view.measures[measure].marks else { return Vec::new() };
+        let Some(filter) = &view.measures[companion].filter else { return Vec::new() };
+
+        let indexes = filter.inputs().into_iter().filter_map(|(slot, _)| self.input_at(slot));
+        indexes.map(|index| &self.inputs[index]).collect()
     }
 
     /// The inputs that any feature of a view depends on, perhaps with repeats.
@@ -183,11 +187,13 @@ impl ViewPlan {
         let mut next = 0;
         while let Some(input) = found.get(next) {
             // Inputs are numbered: features, derived features, request values. Only derived features have inputs.
-            let derived = input.checked_sub(self.features.len()).and_then(|at| self.derived.get(at));
-            let mut used: Vec<usize> =
-                derived.iter().flat_map(|feature| feature.formula.inputs()).map(|(at, _)| at).collect();
-            used.retain(|input| !found.contains(input));
-            found.extend(used);
+            if let Some(derived_index) = input.checked_sub(self.features.len())
+                && let Some(feature) = self.derived.get(derived_index)
+            {
+                let used = feature.formula.inputs().into_iter().map(|(number, _)| number);
+                let unseen: Vec<usize> = used.filter(|number| !found.contains(number)).collect();
+                found.extend(unseen);
+            }
             next += 1;
         }
 
@@ -286,16 +292,17 @@ impl<'p> DerivationGraph<'p> {
     /// a loader writes, to the parents of derived sources, and to the sources of looked-up views.
     #[must_use]
     pub fn needs_history(self, source: SourceId) -> bool {
-        let feeds = |derived| {
-            self.plan.sources.root_source(derived) == source
-                || self
-                    .declaring(derived)
-                    .any(|plan| plan.derivations().looked_up(derived).any(|view| view.source == source))
-        };
-        self.plan.sources.has_segments(source) || self.loaded_derived().any(feeds)
+        let sources = &self.plan.sources;
+        let is_needed_by = |derived| sources.root_source(derived) == source || self.looks_up_view_of(derived, source);
+        sources.has_segments(source) || self.loaded_derived().any(is_needed_by)
     }
 
-    /// The ends that the logs have when all loaders have caught up with `ends`.
+    /// Whether `derived` looks up a view of `source`, now or after the running backfill.
+    fn looks_up_view_of(self, derived: SourceId, source: SourceId) -> bool {
+        self.declaring(derived).any(|plan| plan.derivations().looked_up(derived).any(|view| view.source == source))
+    }
+
+    /// Raises the end offsets of the derived logs in `ends` to those of their parents, as if all loaders had caught up.
     #[must_use]
     pub fn with_derived_ends(self, mut ends: OffsetVector) -> OffsetVector {
         for source in self.loaded_derived() {
@@ -304,7 +311,8 @@ impl<'p> DerivationGraph<'p> {
         ends
     }
 
-    /// `at`, with each derived partition and its parent at the greater of their offsets (PROTOCOLS L R4).
+    /// `at`, with each derived partition and its parent at the greater of their offsets (docs/internals/protocols.md,
+    /// section L, rule R4).
     #[must_use]
     pub fn aligned(self, at: &ActivationPoint) -> ActivationPoint {
         let mut at = at.clone();
@@ -322,24 +330,27 @@ impl<'p> DerivationGraph<'p> {
 }
 
 impl SourceList {
-    /// Raises the offsets of a derived source to those that its parent has (PROTOCOLS L R9).
+    /// Raises the offsets of a derived source to those that its parent has (docs/internals/protocols.md, section L,
+    /// rule R9).
     pub fn follow_parent(&self, source: SourceId, offsets: &mut OffsetVector) {
-        let Some(derived) = self.derived(source).filter(|_| !enabled(Mutation::L11OwnOffsets)) else { return };
+        let Some(derived) = self.derived(source) else { return };
+        if enabled(Mutation::L11OwnOffsets) {
+            return;
+        }
+
         let of_parent = offsets.0.iter().filter(|(partition, _)| partition.source() == derived.parent);
         let of_derived =
             OffsetVector(of_parent.map(|(partition, next)| (partition.in_source(source), *next)).collect());
         offsets.raise(&of_derived);
     }
 
-    /// Adds the offsets of a derived source to a token (the offsets that a read must include) that lacks them, such as
-    /// the token of a push. The parent's offsets are used. The virtual partition of imported events is ignored in the
-    /// check.
+    /// Completes a token (the offsets that a read must include) for a read of `source`. If the source is derived and
+    /// the token has no offsets of its log, as after a push, the parent's offsets are used.
     #[must_use]
     pub fn token_of<'t>(&self, source: SourceId, token: &'t OffsetVector) -> Cow<'t, OffsetVector> {
         let mut token = Cow::Borrowed(token);
-        if self.derived(source).is_some()
-            && token.0.keys().all(|partition| partition.source() != source || partition.is_import())
-        {
+        let is_in_source_log = |partition: &PartitionId| partition.source() == source && !partition.is_import();
+        if self.derived(source).is_some() && !token.0.keys().any(is_in_source_log) {
             self.follow_parent(source, token.to_mut());
         }
         token

@@ -1,4 +1,5 @@
-//! Counter ids for events that may have been assigned to the wrong entity (PROTOCOLS L R8).
+//! Counter ids for events that may have been assigned to the wrong entity (docs/internals/protocols.md, section L, rule
+//! R8).
 //!
 //! A view of a derived source can use a looked-up value in its key or filter. If that value is approximate, the event
 //! may be added to the wrong entity, or to none. Such an event is a "doubt". The right entity is unknown, so reads of

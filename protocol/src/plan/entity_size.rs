@@ -20,8 +20,10 @@ const HEAD_WORDS: usize = 4;
 const LEVELS_PER_WORD: usize = 4;
 /// Words per partition: id, last offset and newest event time.
 const POSITION_WORDS: u64 = 3;
-/// Words of a raw row's header: with up to [`PACKED_COLUMNS_MAX`] columns, and with more.
-const ROW_WORDS: (usize, usize) = (3, 5);
+/// Words of a raw row's header in a ladder with up to [`PACKED_COLUMNS_MAX`] columns.
+const PACKED_ROW_HEAD_WORDS: usize = 3;
+/// Words of a raw row's header in a ladder with more columns.
+const WIDE_ROW_HEAD_WORDS: usize = 5;
 const PACKED_COLUMNS_MAX: usize = 16;
 
 /// Sizes of a boxed slice and of a vector.
@@ -107,33 +109,62 @@ impl LargestEntity {
     }
 }
 
-impl LargestPage {
-    fn new(ladder: &LadderPlan, measures: &[Measure], slack: Span) -> Self {
-        let has_value = |measure: usize| measures.get(measure).is_some_and(|measure| measure.value.is_some());
-        let mut cell_words = 0;
-        let mut value_words = 0;
-        let mut texts = 0;
-        let mut collection_bytes = 0;
+/// The space that all columns of a ladder need together.
+#[derive(Default)]
+struct ColumnSizes {
+    /// The cells of one tile.
+    cell_words: usize,
+    /// The collections of one tile.
+    collection_bytes: u64,
+    /// The numbers of one raw row.
+    value_words: usize,
+    /// The texts of one raw row.
+    text_bytes: u64,
+}
+
+impl ColumnSizes {
+    fn of(ladder: &LadderPlan, measures: &[Measure]) -> Self {
+        let mut sizes = Self::default();
         for column in &ladder.columns {
-            let is_valued = has_value(column.measure);
+            let measure = measures.get(column.measure);
+            let has_value = measure.is_some_and(|measure| measure.value.is_some());
             // A measure without a value only counts rows, so only the accumulators that need no value apply.
-            let accumulators = if is_valued { column.accumulators } else { column.accumulators.of_rows() };
-            // The row count and the count of bad values.
-            cell_words += 1 + usize::from(is_valued);
-            cell_words +=
-                WORDS.iter().filter(|(what, _)| accumulators.has(*what)).map(|(_, words)| words).sum::<usize>();
-            value_words += usize::from(is_valued);
-            let Some(measure) = measures.get(column.measure) else { continue };
-            texts += if measure.has_text() { BOX_BYTES + measure.text_bytes_max() as u64 } else { 0 };
-            collection_bytes += accumulators.collected_bytes_max(measure.text_bytes_max(), measure.exact_limits());
+            let accumulators = if has_value { column.accumulators } else { column.accumulators.of_rows() };
+
+            // Every cell counts its rows. A cell with a value also counts the bad values.
+            let count_words = if has_value { 2 } else { 1 };
+            let accumulator_words: usize =
+                WORDS.iter().filter(|(kind, _)| accumulators.has(*kind)).map(|(_, words)| words).sum();
+            sizes.cell_words += count_words + accumulator_words;
+            sizes.value_words += usize::from(has_value);
+
+            let Some(measure) = measure else { continue };
+            if measure.has_text() {
+                sizes.text_bytes += BOX_BYTES + measure.text_bytes_max() as u64;
+            }
+            sizes.collection_bytes +=
+                accumulators.collected_bytes_max(measure.text_bytes_max(), measure.exact_limits());
         }
 
-        // Texts and collections are stored in lists parallel to rows and tiles.
-        let text_bytes = if texts > 0 { BOX_BYTES + texts } else { 0 };
-        let collection_bytes = if collection_bytes > 0 { LIST_BYTES + collection_bytes } else { 0 };
+        // Add the containers that hold the texts of a row and the collections of a tile.
+        if sizes.text_bytes > 0 {
+            sizes.text_bytes += BOX_BYTES;
+        }
+        if sizes.collection_bytes > 0 {
+            sizes.collection_bytes += LIST_BYTES;
+        }
+        sizes
+    }
+}
+
+impl LargestPage {
+    fn new(ladder: &LadderPlan, measures: &[Measure], slack: Span) -> Self {
+        let ColumnSizes { cell_words, collection_bytes, value_words, text_bytes } = ColumnSizes::of(ladder, measures);
         let bytes = |words: usize| words as u64 * WORD_BYTES;
-        let row_head = if ladder.columns.len() > PACKED_COLUMNS_MAX { ROW_WORDS.1 } else { ROW_WORDS.0 };
+        let row_head =
+            if ladder.columns.len() > PACKED_COLUMNS_MAX { WIDE_ROW_HEAD_WORDS } else { PACKED_ROW_HEAD_WORDS };
         let row_bytes = bytes(row_head + value_words) + text_bytes;
+
         // For exact windows, a tile also stores its rows, so that a window can begin within the tile.
         let tile_rows = if ladder.exact { EXACT_ROWS_MAX as u64 } else { 0 };
         let stored_rows_bytes = if ladder.exact { TILE_ROWS_BYTES + tile_rows * row_bytes } else { 0 };

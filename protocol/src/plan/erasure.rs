@@ -1,4 +1,4 @@
-//! Determines which entities and records an erasure removes (PROTOCOLS X R2 and R4).
+//! Determines which entities and records an erasure removes (docs/internals/protocols.md, section X, rules R2 and R4).
 //!
 //! An erasure names values of join keys, such as one `user_id`. A record is erased if it precedes the erasure and one
 //! of its keys has such a value. Definitions can change how a key is read from a record, so each source also remembers
@@ -82,18 +82,21 @@ impl RecordKeys {
     #[must_use]
     pub fn deciding_time(partition: PartitionId, log_timestamp: Timestamp, event_time: Option<Timestamp>) -> Timestamp {
         // A record without a log timestamp has `Timestamp::MAX`. With no time at all, it precedes every erasure.
-        let logged = Some(log_timestamp).filter(|time| *time < Timestamp::MAX && !partition.is_import());
-        logged.or(event_time).unwrap_or(Timestamp::MIN)
+        let has_log_time = log_timestamp < Timestamp::MAX && !partition.is_import();
+        if has_log_time { log_timestamp } else { event_time.unwrap_or(Timestamp::MIN) }
     }
 
     /// Whether a record is from before an erasure. `time` decides if the erasure has no offset for it.
     #[must_use]
     pub fn precedes(&self, erasure: &Erasure, partition: PartitionId, offset: Offset, time: Timestamp) -> bool {
         // `erasure.sources` is the number of sources at the time of the erasure. Only their logs have offsets in it.
-        match self.log.filter(|log| usize::from(log.0) < erasure.sources && !partition.is_import()) {
-            Some(log) => offset < erasure.at.get(partition.in_source(log)),
-            None => time < erasure.request.time,
+        if let Some(log) = self.log
+            && usize::from(log.0) < erasure.sources
+            && !partition.is_import()
+        {
+            return offset < erasure.at.get(partition.in_source(log));
         }
+        time < erasure.request.time
     }
 }
 
@@ -120,6 +123,17 @@ impl SourcePlan {
 
     pub(crate) fn without_past(&self) -> Arc<Self> {
         Arc::new(Self { past: SourcePast::default(), ..self.clone() })
+    }
+
+    /// The key definitions that a reader of this source's past must apply for `erasures`.
+    fn former_keys_for(&self, erasures: &ErasureList) -> Vec<FormerKeys> {
+        let mut source = self.clone();
+        // The cluster also erases from its files by its current key definitions, so these are included. See
+        // `note_erasure` for why a source with `row_key` is an exception.
+        if !source.has_row_key() && !erasures.is_empty() {
+            source.note_erasure(erasures.last_index());
+        }
+        source.past.keys.former
     }
 
     /// Records that the current key definitions apply to the erasure at `index`.
@@ -167,16 +181,11 @@ impl Plan {
     pub fn adopt_erasures(&mut self, cluster: &Self) {
         self.erasures = cluster.erasures.clone();
         for source in &mut self.sources {
-            let mut served = cluster.sources.id_of(&source.name).and_then(|id| cluster.source(id)).cloned();
-            // The cluster also erases from its files by its current key definitions, which this plan may lack. Add them
-            // to `former`, which is copied below.
-            if let Some(served) = &mut served
-                && !served.has_row_key()
-                && !cluster.erasures.is_empty()
-            {
-                served.note_erasure(cluster.erasures.last_index());
-            }
-            source.past.keys.former = served.map(|served| served.past.keys.former).unwrap_or_default();
+            let served = cluster.sources.id_of(&source.name).and_then(|id| cluster.source(id));
+            source.past.keys.former = match served {
+                Some(served) => served.former_keys_for(&cluster.erasures),
+                None => Vec::new(),
+            };
             // `import_name` is the source's own name, or its parent's name if the source is derived.
             source.past.keys.log = cluster.sources.id_of(source.import_name());
         }
@@ -279,8 +288,9 @@ impl<'p> ErasureRules<'p> {
     #[must_use]
     pub fn may_erase(self, partition: PartitionId, offset: Offset, log_timestamp: Timestamp) -> bool {
         let time = RecordKeys::deciding_time(partition, log_timestamp, None);
-        let both = self.plan.source(partition.source()).zip(self.plan.erasures.all().last());
-        both.is_some_and(|(source, last)| source.past.keys.precedes(last, partition, offset, time))
+        let Some(source) = self.plan.source(partition.source()) else { return false };
+        let Some(latest) = self.plan.erasures.all().last() else { return false };
+        source.past.keys.precedes(latest, partition, offset, time)
     }
 
     /// A copy of this plan with a single erasure, at the next control index, which covers every record of the request's
@@ -294,10 +304,12 @@ impl<'p> ErasureRules<'p> {
     /// erasures.
     #[must_use]
     pub fn searching(self, keys: &[ErasureKey]) -> Plan {
-        self.with_only_erasure(&self.plan.erasures.request(keys, ErasureSalt::default(), Timestamp::MAX), |former| {
-            keys.iter()
-                .any(|key| self.plan.erasures.find(&key.join_key, key.value.as_bytes(), &former.erasures).is_some())
-        })
+        let erasures = &self.plan.erasures;
+        let request = erasures.request(keys, ErasureSalt::default(), Timestamp::MAX);
+        let has_erased_any_key = |former: &FormerKeys| {
+            keys.iter().any(|key| erasures.find(&key.join_key, key.value.as_bytes(), &former.erasures).is_some())
+        };
+        self.with_only_erasure(&request, has_erased_any_key)
     }
 
     /// Replaces all erasures with `request`. The former key definitions for which `still_counts` is true apply to it

@@ -147,11 +147,12 @@ impl FieldRules {
     #[must_use]
     pub fn lists_as_null(&self, text: &str, is_number: bool) -> bool {
         let is_same_number =
-            |null: &str| number::shortest(null).is_some_and(|null| number::shortest(text) == Some(null));
+            |null: &str| number::shortest(null).is_some_and(|canonical| number::shortest(text) == Some(canonical));
         self.nulls.iter().any(|null| null == text || (is_number && is_same_number(null)))
     }
 
-    /// The settings that differ from [`Self::of`], each after a comma. The text is hashed into stored column ids.
+    /// The settings that differ from [`Self::of`], such as `, zone: UTC, encoding: hex`. The text is hashed into stored
+    /// column ids.
     pub(crate) fn settings(&self) -> String {
         let settings = [
             ("type", self.unit.map(|unit| format!("timestamp({})", unit.name()))),

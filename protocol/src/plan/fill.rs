@@ -1,4 +1,5 @@
-//! Plans fills: which lookups of past events a backfill computes before it reads a derived source (PROTOCOLS L R11).
+//! Plans fills: which lookups of past events a backfill computes before it reads a derived source
+//! (docs/internals/protocols.md, section L, rule R11).
 //!
 //! A derived source adds looked-up values, its inputs, to the events of a parent source. A value that could not be
 //! looked up exactly is marked, and a repair is an automatic backfill that recomputes the marked values.
@@ -23,8 +24,8 @@ const ALL_TIME: Range<Timestamp> = Timestamp::MIN..Timestamp::MAX;
 pub struct FillPlan {
     /// For each value, the times of the events for which it is computed again.
     pub recomputed: BTreeMap<LookupId, Range<Timestamp>>,
-    /// The part of `recomputed` whose looked-up views the backfill changes, so that the served views return other
-    /// values.
+    /// The part of `recomputed` that is outdated: the backfill changes the looked-up view, so the view that is
+    /// currently served would return a different value.
     pub outdated: BTreeMap<LookupId, Range<Timestamp>>,
     /// The event times that an import changes in the parent source.
     pub imported: Option<Range<Timestamp>>,
@@ -37,16 +38,16 @@ impl FillPlan {
         let mut change = PastChange { served, target, request, times: imported_times(served, request) };
         let mut fills = BTreeMap::new();
         for source in target.derivations().derived_sources() {
-            let Some(fill) = target.sources.derived(source).map(|derived| change.fill(source, derived)) else {
-                continue;
-            };
+            let Some(derived) = target.sources.derived(source) else { continue };
+            let fill = change.fill(source, derived);
             if let Some(times) = fill.times() {
                 change.times.insert(source, times);
             }
 
-            let is_read = target.views.iter().any(|view| view.source == source && view.is_backfilled_at(target.index));
+            let has_backfilled_view =
+                target.views.iter().any(|view| view.source == source && view.is_backfilled_at(target.index));
             let is_repaired = request.fill.repair.contains(&target.sources[source].name);
-            if is_read || is_repaired || fill.times().is_some() {
+            if has_backfilled_view || is_repaired || fill.times().is_some() {
                 fills.insert(source, fill);
             }
         }
@@ -70,21 +71,26 @@ struct PastChange<'a> {
 }
 
 impl PastChange<'_> {
+    /// The served definition of `source`, if its looked-up values can be reused.
+    fn reusable_definition(&self, source: SourceId) -> Option<&DerivedPlan> {
+        let recomputes_all = self.request.fill.refill.contains(&self.target.sources[source].name);
+        let served = self.served.source(source)?;
+        // A pending source is listed in the plan, but is not in service.
+        if recomputes_all || served.past.is_pending { None } else { served.derived() }
+    }
+
     fn fill(&self, source: SourceId, derived: &DerivedPlan) -> FillPlan {
-        // No earlier value is reused if the request asks to recompute all (`refill`), or if the source is not served
-        // (`is_pending`).
-        let is_refilled = self.request.fill.refill.contains(&self.target.sources[source].name);
-        let before = self.served.source(source).filter(|served| !served.past.is_pending && !is_refilled);
-        let before = before.and_then(|source| source.derived());
+        let reusable = self.reusable_definition(source);
 
         let mut fill = FillPlan { imported: self.times.get(&derived.parent).cloned(), ..FillPlan::default() };
         for input in &derived.inputs {
-            // `needs` lists the earlier inputs that this lookup depends on.
-            let of_key =
-                derived.needs(input.lookup).into_iter().filter_map(|at| fill.outdated.get(&derived.inputs[at].id));
-            let outdated = hull(of_key.cloned().chain(self.outdated(derived, input)));
-            let is_known = before.is_some_and(|before| before.has_input(input.id));
-            let recomputed = if is_known { outdated.clone() } else { Some(ALL_TIME) };
+            // A value is outdated wherever its view changes, or an earlier input that its lookup needs is outdated.
+            let needed_ids = derived.needs(input.lookup).into_iter().map(|index| derived.inputs[index].id);
+            let outdated_by_inputs = needed_ids.filter_map(|id| fill.outdated.get(&id).cloned());
+            let outdated = hull(outdated_by_inputs.chain(self.outdated_by_view(derived, input)));
+
+            let is_reusable = reusable.is_some_and(|definition| definition.has_input(input.id));
+            let recomputed = if is_reusable { outdated.clone() } else { Some(ALL_TIME) };
 
             if let Some(times) = recomputed {
                 fill.recomputed.insert(input.id, times);
@@ -97,7 +103,7 @@ impl PastChange<'_> {
     }
 
     /// The times of the events whose lookup of `input` is affected by the backfill's changes to the looked-up view.
-    fn outdated(&self, derived: &DerivedPlan, input: &LookupInput) -> Option<Range<Timestamp>> {
+    fn outdated_by_view(&self, derived: &DerivedPlan, input: &LookupInput) -> Option<Range<Timestamp>> {
         let (view, result) = self.target.derivations().result_of_input(derived, input)?;
         let mut features = view.features_behind(result);
         if self.request.import.is_some() {
@@ -105,27 +111,31 @@ impl PastChange<'_> {
             // before it are affected too, because a miss is repeated that much later.
             let changed = self.times.get(&view.source)?;
             let end = features.map(|feature| feature.whole_after(changed.end)).max()?;
-            return Some(changed.start - derived.lookups[input.lookup].wait..end);
+            let start = changed.start - derived.lookups[input.lookup].wait;
+            return Some(start..end);
         }
 
         // A feature is rebuilt if its column of aggregates begins with this backfill.
         let is_rebuilt =
             features.any(|feature| view.ladders[feature.ladder].columns[feature.column].since == self.target.index);
         // A repair changes only values that were flagged. Lookups of such values are marked, and so recomputed anyway.
-        (is_rebuilt && self.request.fill.repair.is_empty()).then_some(ALL_TIME)
+        let is_repair = !self.request.fill.repair.is_empty();
+        if is_rebuilt && !is_repair { Some(ALL_TIME) } else { None }
     }
 }
 
 /// The event times that the requested import changes, including those of an earlier import that it replaces.
 fn imported_times(served: &Plan, request: &BackfillRequest) -> BTreeMap<SourceId, Range<Timestamp>> {
-    let times = request.import.iter().map(|import| {
-        let earlier = served.source(import.source).and_then(|source| source.past.import.as_ref());
+    let Some(import) = &request.import else { return BTreeMap::new() };
+    let earlier: Option<&ImportedPast> = served.source(import.source).and_then(|source| source.past.import.as_ref());
+
+    let start = import.from(earlier);
+    let end = match earlier {
         // With the scope `All`, the earlier imports are dropped, so events change up to their end too.
-        let dropped_until =
-            earlier.filter(|_| import.scope == ImportScope::All).map_or(Timestamp::MIN, ImportedPast::until);
-        (import.source, import.from(earlier)..import.until.max(dropped_until))
-    });
-    times.collect()
+        Some(dropped) if import.scope == ImportScope::All => import.until.max(dropped.until()),
+        _ => import.until,
+    };
+    BTreeMap::from([(import.source, start..end)])
 }
 
 /// The smallest interval that contains all the given intervals; `None` if there are none.

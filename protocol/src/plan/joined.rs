@@ -47,9 +47,10 @@ impl JoinedViewPlan {
     /// Resolves the input number of a formula. Results are numbered through `inputs` and then `derived`.
     #[must_use]
     pub fn formula_input(&self, input: usize) -> FormulaInput {
-        input
-            .checked_sub(self.inputs.len() + self.derived.len())
-            .map_or(FormulaInput::Result(input), FormulaInput::Request)
+        match input.checked_sub(self.inputs.len() + self.derived.len()) {
+            None => FormulaInput::Result(input),
+            Some(request_index) => FormulaInput::Request(request_index),
+        }
     }
 
     /// The joins that have a `key`, with their indexes.
@@ -60,8 +61,9 @@ impl JoinedViewPlan {
     /// Whether the key of a join is known only after other joins are read.
     #[must_use]
     pub fn waits_for_joins(&self, join: &JoinPlan) -> bool {
-        let mut inputs = join.key.iter().flatten().flat_map(|part| part.formula.inputs());
-        inputs.any(|(input, _)| input < self.inputs.len())
+        let Some(key_parts) = &join.key else { return false };
+        let is_join_result = |number: usize| number < self.inputs.len();
+        key_parts.iter().flat_map(|part| part.formula.inputs()).any(|(number, _)| is_join_result(number))
     }
 }
 

@@ -23,19 +23,22 @@ impl FieldPlan {
     /// plausible ids, and merging two entities is worse than keeping two spellings apart.
     #[must_use]
     pub fn text_key<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        let is_declared_number = self.scale().is_some();
-        let is_number = self.rules.reading == ReadingVersion::Two
-            && (is_declared_number || (self.kind.is_none() && is_whole_float(text)));
+        if self.rules.reading != ReadingVersion::Two {
+            return text.into();
+        }
+
+        let is_number = match self.kind {
+            // Only numeric types have a scale.
+            Some(_) => self.scale().is_some(),
+            None => is_whole_float(text),
+        };
         if is_number { self.rules.reading.number_key(text) } else { text.into() }
     }
 }
 
 /// Whether `text` is an integer followed by a point and only zeros, such as `7.0` or `7.00`.
 fn is_whole_float(text: &str) -> bool {
-    let Some(whole) = text.strip_suffix('0').and_then(|text| text.trim_end_matches('0').strip_suffix('.')) else {
-        return false;
-    };
-    number::is_shortest_integer(whole)
+    text.ends_with('0') && text.trim_end_matches('0').strip_suffix('.').is_some_and(number::is_shortest_integer)
 }
 
 impl SourcePlan {
@@ -44,10 +47,11 @@ impl SourcePlan {
         match key {
             JoinKey::Field(slot) => {
                 let field = &self.fields[*slot];
-                Some(field.text_key(text)).filter(|_| !field.rules.lists_as_null(text, field.scale().is_some()))
+                let is_number = field.scale().is_some();
+                if field.rules.lists_as_null(text, is_number) { None } else { Some(field.text_key(text)) }
             }
             // Only numeric types have a domain.
-            JoinKey::Computed(key) if key.of.domain().is_some() => Some(self.reading.number_key(text)),
+            JoinKey::Computed(expression) if expression.of.domain().is_some() => Some(self.reading.number_key(text)),
             JoinKey::Computed(_) => Some(text.into()),
         }
     }
@@ -117,6 +121,7 @@ impl ReadKeyEncoder<'_> {
     /// `None` if the text represents null.
     #[must_use]
     pub fn read_key<'t>(self, view: &ViewPlan, part: usize, text: &'t str) -> Option<Cow<'t, str>> {
-        view.keys.get(part).map_or(Some(text.into()), |(_, key)| self.plan.source_of(view).spell(key, text))
+        let Some((_, key)) = view.keys.get(part) else { return Some(text.into()) };
+        self.plan.source_of(view).spell(key, text)
     }
 }

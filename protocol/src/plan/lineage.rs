@@ -18,7 +18,7 @@ fn joined_inputs(joined: &JoinedViewPlan, view: usize, formula: &Expression) -> 
             let join = &joined.joins[input.join];
             found.push(ServiceResult { view: join.view, result: input.result });
             found.extend(join.key.iter().flatten().flat_map(|part| joined_inputs(joined, view, &part.formula)));
-        } else if let FormulaInput::Result(number) = joined.formula_input(number) {
+        } else if matches!(joined.formula_input(number), FormulaInput::Result(_)) {
             found.push(ServiceResult { view, result: number - joined.inputs.len() });
         }
     }
@@ -62,14 +62,16 @@ impl<'p> FeatureLineage<'p> {
         inputs: impl IntoIterator<Item = &'p LookupInput>,
     ) -> Vec<ServiceResult> {
         let mut waiting = Vec::from_iter(inputs);
-        let mut lookups = BTreeSet::new();
+        let mut visited_lookups = BTreeSet::new();
         let mut found = BTreeSet::new();
         while let Some(input) = waiting.pop() {
-            let view = self.plan.reads().readable_index(&derived.lookups[input.lookup].view);
-            if let Some((view, (_, result))) = view.zip(self.plan.derivations().result_of_input(derived, input)) {
+            let view_name = &derived.lookups[input.lookup].view;
+            if let Some(view) = self.plan.reads().readable_index(view_name)
+                && let Some((_, result)) = self.plan.derivations().result_of_input(derived, input)
+            {
                 found.insert(ServiceResult { view, result });
             }
-            if lookups.insert(input.lookup) {
+            if visited_lookups.insert(input.lookup) {
                 waiting.extend(derived.needs(input.lookup).into_iter().map(|at| &derived.inputs[at]));
             }
         }
@@ -90,25 +92,26 @@ impl<'p> FeatureLineage<'p> {
     }
 
     fn direct_inputs(self, ServiceResult { view, result }: ServiceResult) -> Vec<ServiceResult> {
-        match self.plan.reads().readable(view) {
-            ReadableView::Joined(joined) => joined_inputs(joined, view, &joined.derived[result].formula),
-            ReadableView::Stored(stored) => {
-                // An aggregate over a derived source depends on the lookups in its filter, key and value (its measure).
-                if let Some((feature, source)) =
-                    stored.features.get(result).zip(self.plan.sources.derived(stored.source))
-                {
-                    let measure = stored.ladders[feature.ladder].columns[feature.column].measure;
-                    return self.looked_up_results(source, source.inputs_of_measure(stored, measure));
-                }
+        let stored = match self.plan.reads().readable(view) {
+            ReadableView::Joined(joined) => return joined_inputs(joined, view, &joined.derived[result].formula),
+            ReadableView::Stored(stored) => stored,
+        };
 
-                // Derived features are numbered after the aggregates. Any other result has no inputs.
-                let derived = result.checked_sub(stored.features.len()).and_then(|at| stored.derived.get(at));
-                let input = |(input, _)| match stored.formula_input(input) {
-                    FormulaInput::Result(result) => Some(ServiceResult { view, result }),
-                    FormulaInput::Request(_) => None,
-                };
-                derived.into_iter().flat_map(|feature| feature.formula.inputs()).filter_map(input).collect()
+        // An aggregate depends only on the lookups in its filter, key and value (its measure).
+        if let Some(aggregate) = stored.features.get(result) {
+            let Some(source) = self.plan.sources.derived(stored.source) else { return Vec::new() };
+            let measure = stored.ladders[aggregate.ladder].columns[aggregate.column].measure;
+            return self.looked_up_results(source, source.inputs_of_measure(stored, measure));
+        }
+
+        // Derived features are numbered after the aggregates. Any other result is a table field, which has no inputs.
+        let Some(derived_feature) = stored.derived.get(result - stored.features.len()) else { return Vec::new() };
+        let mut found = Vec::new();
+        for (number, _) in derived_feature.formula.inputs() {
+            if let FormulaInput::Result(used) = stored.formula_input(number) {
+                found.push(ServiceResult { view, result: used });
             }
         }
+        found
     }
 }

@@ -26,8 +26,8 @@ pub struct Measure {
     pub rank: Option<Expression>,
     /// Overrides the default number of distinct values that are counted exactly.
     pub exact_up_to: Option<u32>,
-    /// If this measure uses lookups, the index of the measure that counts the rows in which one of them is marked as
-    /// approximate or late.
+    /// Set if this measure uses values that are looked up in other views. The index of a companion measure, which
+    /// counts the rows whose looked-up values are marked as approximate or late.
     #[serde(skip)]
     pub marks: Option<usize>,
 }
@@ -44,8 +44,9 @@ impl Measure {
     #[must_use]
     pub fn text_bytes_max(&self) -> usize {
         match &self.value {
-            Some((record, MeasureType::Records)) => {
-                record.arguments().iter().map(|field| record::field_bytes_max(field.of)).sum()
+            // The expression packs a record, and has one argument for each field.
+            Some((packing, MeasureType::Records)) => {
+                packing.arguments().iter().map(|field| record::field_bytes_max(field.of)).sum()
             }
             _ if self.has_text() => limits::TEXT_BYTES_MAX,
             _ => 0,
@@ -67,7 +68,7 @@ impl Measure {
             (ResultType::Counts(counts), None) => {
                 ResultType::Counts(ListType { max: self.exact_limits().categories, ..counts })
             }
-            (of, None) => of,
+            (unchanged, None) => unchanged,
         }
     }
 

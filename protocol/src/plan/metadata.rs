@@ -33,6 +33,7 @@ pub struct DeclaredMetadata {
     pub owner: String,
     pub tags: BTreeMap<String, String>,
     pub is_protected: bool,
+    /// The advice for users of a deprecated object or feature; empty unless it is deprecated.
     pub deprecated: String,
 }
 
@@ -132,20 +133,20 @@ impl ReadCatalog<'_> {
         let metadata = &self.plan.metadata;
         let mut found = BTreeSet::from_iter(metadata.deprecation(ObjectKind::Service, service));
         for of_view in results.chunk_by(|one, next| one.view == next.view) {
-            let view = self.readable(of_view[0].view).name();
+            let view_index = of_view[0].view;
+            let view = self.readable(view_index).name();
             found.extend(metadata.deprecation(ObjectKind::View, view));
             // Joined views are numbered after `views`, and have neither a source nor an entity.
-            if let Some(stored) = self.plan.views.get(of_view[0].view) {
-                let source = metadata.deprecation(ObjectKind::Source, &self.plan.source_of(stored).name);
+            if let Some(stored) = self.plan.views.get(view_index) {
                 // A table is its own source, and was already reported as a view.
                 if stored.table.is_none() {
-                    found.extend(source);
+                    found.extend(metadata.deprecation(ObjectKind::Source, &self.plan.source_of(stored).name));
                 }
                 found.extend(metadata.deprecation(ObjectKind::Entity, &stored.entity));
             }
 
-            let declared = metadata.of_kind(ObjectKind::View).get(view).into_iter().flat_map(|object| &object.results);
-            for (name, DeclaredMetadata { deprecated, .. }) in declared {
+            let Some(view_metadata) = metadata.of_kind(ObjectKind::View).get(view) else { continue };
+            for (name, DeclaredMetadata { deprecated, .. }) in &view_metadata.results {
                 if !deprecated.is_empty() && of_view.iter().any(|result| self.result_name(*result) == name) {
                     found.insert(format!("feature `{view}:{name}` is deprecated: {deprecated}"));
                 }

@@ -1,4 +1,7 @@
 //! What a view returns for an entity that has no event in its longest window.
+//!
+//! A `LadderLevel` describes a window here: `span` is its length, and its start is rounded down to a multiple of `hop`.
+//! A ladder stores the aggregates for a group of a view's windows.
 
 use serde::{Deserialize, Serialize};
 
@@ -31,8 +34,10 @@ impl ViewPlan {
     /// The window in which an entity needs an event to be found; `None` if the view has a lifetime window.
     #[must_use]
     pub fn longest_window(&self) -> Option<LadderLevel> {
-        let levels = self.ladders.iter().map(|ladder| ladder.longest().filter(|_| !ladder.lifetime));
-        levels.max_by_key(|level| level.map_or(Span(i64::MAX), |level| level.span + level.hop))?
+        if self.ladders.iter().any(|ladder| ladder.lifetime || ladder.levels.is_empty()) {
+            return None;
+        }
+        self.ladders.iter().filter_map(super::LadderPlan::longest).max_by_key(|level| level.span + level.hop)
     }
 }
 
@@ -41,7 +46,9 @@ impl FeaturePlan {
     #[must_use]
     pub fn reach(&self) -> Option<LadderLevel> {
         let LadderLevel { hop, span } = self.window.tail()?;
-        Some(LadderLevel { hop: if self.window.is_exact() { Span::TICK } else { hop }, span: self.shift.reach(span) })
+        // The start of an exact window is not rounded. A shifted window reaches further back than its span.
+        let rounding = if self.window.is_exact() { Span::TICK } else { hop };
+        Some(LadderLevel { hop: rounding, span: self.shift.reach(span) })
     }
 }
 

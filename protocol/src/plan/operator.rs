@@ -1,6 +1,8 @@
 //! Aggregation operators, with their argument and result types.
 //!
 //! `accumulators` defines the state that operators need. `parameter` and `baseline` define their parameters.
+//!
+//! A row is what one event contributes to a view. "Empty" means that the window contains no row.
 
 mod baseline;
 mod accumulators;

@@ -47,7 +47,9 @@ pub struct SourcePast {
     pub backlog_ends: BTreeMap<u32, Offset>,
     /// Training sets only: the columns or schemas that older records in the history have, oldest first.
     pub earlier_formats: Vec<EarlierFormat>,
+    /// For a derived source, where its log begins and how its past lookups are obtained.
     pub derived: DerivedPast,
+    /// The current and earlier key definitions, by which erasures find records.
     pub keys: RecordKeys,
 }
 
@@ -78,7 +80,8 @@ impl Default for SourcePast {
     }
 }
 
-/// Rules that were in force up to an activation. Whatever had expired by then stays expired (trace G15).
+/// Rules that were in force up to an activation. Whatever had expired by then stays expired (trace G15 in
+/// docs/internals/protocols.md).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EarlierTimeRules {
     pub lateness_horizon: Span,
@@ -91,7 +94,7 @@ pub struct EarlierTimeRules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdAnchor {
     EventTime,
-    /// Like `EventTime`, but like `Arrival` for an event that is accepted so late that its id would expire immediately.
+    /// The event time, unless the event is so late that its id would expire immediately. Then `Arrival` applies.
     ArrivalIfExpired,
     /// The partition's maximum event time after the event.
     Arrival,
@@ -116,12 +119,19 @@ impl IdRules<'_> {
     /// Ids whose anchor is before the returned time have expired. `max` is the partition's maximum event time.
     #[must_use]
     pub fn horizon(&self, max: Timestamp) -> Timestamp {
+        let mut horizon = max - self.retention;
         // The mutation is a deliberate bug that only the simulator enables.
-        let earlier = self.earlier.iter().filter(|_| !enabled(Mutation::G15ExpiredIdsReturn));
+        if enabled(Mutation::G15ExpiredIdsReturn) {
+            return horizon;
+        }
+
         // Each earlier rule expired ids until it was replaced. A longer retention must not bring them back.
-        let expired =
-            earlier.filter_map(|rules| Some(max.min(*rules.maxima.get(&self.partition)?) - rules.id_retention));
-        expired.fold(max - self.retention, Timestamp::max)
+        for rules in self.earlier {
+            if let Some(&max_when_replaced) = rules.maxima.get(&self.partition) {
+                horizon = horizon.max(max.min(max_when_replaced) - rules.id_retention);
+            }
+        }
+        horizon
     }
 }
 
@@ -161,7 +171,7 @@ impl SourcePlan {
     }
 
     /// Whether an event is dropped as a duplicate because of an import: a log event at an imported time, or an imported
-    /// event outside the interval that its import supplies (trace G13).
+    /// event outside the interval that its import supplies.
     #[inline]
     #[must_use]
     pub fn is_replaced(&self, partition: PartitionId, offset: Offset, ts: Timestamp) -> bool {
@@ -187,11 +197,11 @@ impl SourcePlan {
         self.past.import.as_ref().map_or(from, |import| import.log_needed_from(from))
     }
 
-    /// The time of the newest event that neither the log nor an import supplies. The parameter is the time up to which
-    /// the records that are read from the log lack events.
+    /// The time of the newest event that neither the log nor an import supplies, if the records that are read from the
+    /// log lack the events up to `newest_unread`.
     #[must_use]
-    pub fn newest_missing(&self, newest_missing: Timestamp) -> Timestamp {
-        let missing = newest_missing.max(self.past.newest_deleted);
+    pub fn newest_missing(&self, newest_unread: Timestamp) -> Timestamp {
+        let missing = newest_unread.max(self.past.newest_deleted);
         match &self.past.import {
             // The import replaces all that the log lacks, so only its own gaps remain.
             Some(import) if missing < import.until() => import.newest_missing(),
@@ -210,13 +220,18 @@ impl SourcePlan {
         newest: Timestamp,
         known: Option<ReplayedEvents>,
     ) -> Timestamp {
+        let mut missing = self.newest_missing(newest);
+        let Some(import) = &self.past.import else { return missing };
+
+        let known_and_lost = known.filter(|replays| replays.last < end);
         // Assume the worst: the last lost record may have been a replay with the newest time.
-        let possible = end.checked_sub(1).map(|last| ReplayedEvents::one(last, newest));
-        let replayed = known.filter(|known| known.last < end).into_iter().chain(possible);
-        // `newest_beside` returns the newest replayed time that no import replaces.
-        let not_imported =
-            replayed.filter_map(|replayed| self.past.import.as_ref()?.newest_beside(partition, replayed));
-        not_imported.fold(self.newest_missing(newest), Timestamp::max)
+        let worst_case = end.checked_sub(1).map(|last_lost| ReplayedEvents::one(last_lost, newest));
+        for replays in [known_and_lost, worst_case].into_iter().flatten() {
+            if let Some(newest_not_imported) = import.newest_beside(partition, replays) {
+                missing = missing.max(newest_not_imported);
+            }
+        }
+        missing
     }
 }
 

@@ -72,12 +72,15 @@ impl<'p> ReadCatalog<'p> {
     /// If the plan has no such view.
     #[must_use]
     pub fn result_names(self, views: &[usize], are_full: bool) -> Vec<Vec<String>> {
-        let views = views.iter().map(|view| self.readable(*view));
-        let all = views
-            .clone()
-            .flat_map(|view| view.results().map(move |feature| QualifiedName { view: view.name(), feature }));
-        let mut names = QualifiedName::column_names(&all.collect::<Vec<_>>(), are_full).into_iter();
-        views.map(|view| names.by_ref().take(view.results().count()).collect()).collect()
+        let readables = views.iter().map(|read| self.readable(*read));
+        let mut qualified = Vec::new();
+        for view in readables.clone() {
+            qualified.extend(view.results().map(|feature| QualifiedName { view: view.name(), feature }));
+        }
+
+        // Name all columns together, then split the names by view again.
+        let mut names = QualifiedName::column_names(&qualified, are_full).into_iter();
+        readables.map(|view| names.by_ref().take(view.results().count()).collect()).collect()
     }
 
     /// The feature views and the joined views, by read index.
@@ -99,9 +102,12 @@ impl<'p> ReadCatalog<'p> {
     /// If the plan has no such read.
     #[must_use]
     pub fn readable(self, read: usize) -> ReadableView<'p> {
-        match self.joined_view(read) {
-            Some(joined) => ReadableView::Joined(joined),
-            None => ReadableView::Stored(&self.plan.views[self.keyed_join(read).map_or(read, |(_, join)| join.view)]),
+        if let Some(joined) = self.joined_view(read) {
+            ReadableView::Joined(joined)
+        } else if let Some((_, join)) = self.keyed_join(read) {
+            ReadableView::Stored(&self.plan.views[join.view])
+        } else {
+            ReadableView::Stored(&self.plan.views[read])
         }
     }
 
@@ -123,9 +129,9 @@ impl<'p> ReadCatalog<'p> {
     /// The inverse of [`Self::read_name`].
     #[must_use]
     pub fn read_index(self, name: &str) -> Option<usize> {
-        let Some((joined, join)) = name.split_once('.') else { return self.readable_index(name) };
-        let mut joins = self.joined_view(self.readable_index(joined)?)?.keyed_joins();
-        joins.find(|(_, keyed)| keyed.name == join).map(|(_, keyed)| keyed.read)
+        let Some((view_name, join_name)) = name.split_once('.') else { return self.readable_index(name) };
+        let mut joins = self.joined_view(self.readable_index(view_name)?)?.keyed_joins();
+        joins.find(|(_, keyed)| keyed.name == join_name).map(|(_, keyed)| keyed.read)
     }
 
     fn keyed_join(self, read: usize) -> Option<(&'p JoinedViewPlan, &'p JoinPlan)> {
@@ -165,7 +171,7 @@ impl<'p> ReadCatalog<'p> {
         let read = self.find_readable(view)?;
         let readable = self.readable(read);
         let all = readable.results().enumerate();
-        let named = all.filter(|(at, result)| *result == name || readable.sequence_of(*at) == Some(name));
+        let named = all.filter(|(at, result_name)| *result_name == name || readable.sequence_of(*at) == Some(name));
         let found: Vec<_> = named.map(|(result, _)| ServiceResult { view: read, result }).collect();
         if found.is_empty() {
             let known = readable.results().collect::<Vec<_>>().join(", ");

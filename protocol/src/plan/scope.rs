@@ -32,10 +32,13 @@ impl ObjectScope {
 
     #[must_use]
     pub fn covers(&self, plan: &Plan, kind: ObjectKind, name: &str) -> bool {
-        let is_table = || matches!(kind, ObjectKind::Source | ObjectKind::View) && plan.has_table(name);
-        self.owners.contains(plan.metadata.owner(kind, name))
-            || self.lists(kind, name)
-            || is_table() && (self.views.contains(name) || self.sources.contains(name))
+        if self.owners.contains(plan.metadata.owner(kind, name)) || self.lists(kind, name) {
+            return true;
+        }
+
+        // A table is both a source and a view, so either list covers it.
+        let is_table = matches!(kind, ObjectKind::Source | ObjectKind::View) && plan.has_table(name);
+        is_table && (self.views.contains(name) || self.sources.contains(name))
     }
 
     pub(crate) fn lists(&self, kind: ObjectKind, name: &str) -> bool {

@@ -1,5 +1,7 @@
-//! Sequences: features that keep several fields of each event. A sequence is stored as one list of records, and read as
-//! one result per field, named `SEQUENCE_FIELD`.
+//! Sequences: features that keep several fields of each event.
+//!
+//! For example, a feature `recent` with `last_n: [item, price]` is stored as one list of records, each with an item and
+//! a price. A read returns one result per field: the lists `recent_item` and `recent_price`.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,8 +13,9 @@ use crate::expression::ValueType;
 pub struct SequenceField {
     /// The name of the sequence, by which expressions refer to its records.
     pub sequence: String,
-    /// The index among the packed fields; `None` for the event time, which every stored row has anyway.
+    /// The index of the field in the record; `None` for the event time, which is stored outside the record.
     pub place: Option<u8>,
+    /// The type of the field's values.
     pub of: ValueType,
 }
 
@@ -21,23 +24,28 @@ impl<'p> ReadableView<'p> {
     #[must_use]
     pub fn sequence_of(self, result: usize) -> Option<&'p str> {
         let Self::Stored(view) = self else { return None };
-        Some(&view.features.get(result)?.field.as_ref()?.sequence)
+        let field = view.features.get(result)?.field.as_ref()?;
+        Some(&field.sequence)
     }
 }
 
 impl ViewPlan {
-    /// The fields of a list of records; empty if no sequence has this name.
+    /// The field names of a sequence, such as `item` and `price` for `recent`. Empty if there is no such sequence, or
+    /// if it returns a single record instead of a list, as `max_by` does without `n`.
     #[must_use]
     pub fn sequence_fields(&self, sequence: &str) -> Vec<String> {
-        let lists = self.features.iter().enumerate().filter(|(at, feature)| {
-            feature.field.as_ref().is_some_and(|field| field.sequence == sequence)
-                && matches!(self.result_type(*at), ResultType::List(_))
+        let list_names = self.features.iter().enumerate().filter_map(|(index, feature)| {
+            let field = feature.field.as_ref()?;
+            let is_list_of_sequence =
+                field.sequence == sequence && matches!(self.result_type(index), ResultType::List(_));
+            is_list_of_sequence.then_some(feature.name.as_str())
         });
-        record_fields(sequence, lists.map(|(_, feature)| feature.name.as_str()))
+        record_fields(sequence, list_names)
     }
 }
 
-/// Extracts the field names from the list names that have the form `RECORDS_FIELD`.
-pub fn record_fields<'n>(records: &str, lists: impl Iterator<Item = &'n str>) -> Vec<String> {
-    lists.filter_map(|list| list.strip_prefix(records)?.strip_prefix('_')).map(str::to_owned).collect()
+/// Converts list names to field names: with the prefix `recent`, `recent_price` becomes `price`. Names without the
+/// prefix are skipped.
+pub fn record_fields<'n>(prefix: &str, list_names: impl Iterator<Item = &'n str>) -> Vec<String> {
+    list_names.filter_map(|name| name.strip_prefix(prefix)?.strip_prefix('_')).map(str::to_owned).collect()
 }

@@ -32,7 +32,8 @@ impl SessionWindow {
     #[must_use]
     pub fn new(gap: Span, within: Option<Span>) -> Option<Self> {
         let hop = hop(gap);
-        let within = within.unwrap_or(Span((hop.0 * TILES).max(gap.0.saturating_mul(GAPS))));
+        let default_lookback = Span((hop.0 * TILES).max(gap.0.saturating_mul(GAPS)));
+        let within = within.unwrap_or(default_lookback);
         (Self::GAP_MIN <= gap && gap <= within).then_some(Self { gap, within, hop })
     }
 

@@ -75,7 +75,7 @@ pub struct SinkInterval {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkSlot {
     pub name: String,
-    /// The value of a timestamp is an integer: microseconds since 1970.
+    /// The type of the value. A timestamp is held as an integer: microseconds since 1970.
     pub of: ResultType,
 }
 
@@ -95,6 +95,7 @@ pub struct SinkView {
     /// Whether the view's entity or source differs from the sink's, so that another node may hold its state. Always
     /// true for tables and joined views.
     pub is_joined: bool,
+    /// The slots that hold the view's join keys.
     pub keys: Vec<SlotIndex>,
     /// The event field for each request value of the view, if the source has one of that name.
     pub request: Vec<Option<SlotIndex>>,
@@ -123,8 +124,11 @@ pub struct SinkCondition {
 /// The first moment at which all inputs of a condition are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConditionStage {
+    /// The condition needs only the triggering event.
     Event,
+    /// After the views have been read.
     Features,
+    /// After the model has answered.
     Prediction,
 }
 

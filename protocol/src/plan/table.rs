@@ -1,9 +1,11 @@
-//! Tables, which hold the current row of each key (PROTOCOLS T).
+//! Tables, which hold the current row of each key (docs/internals/protocols.md, section T).
 //!
 //! A loader copies the rows from a topic or from files into the table log in the object store. In the plan, a table is
-//! a source whose only partition is that log, plus a view of the same name. The view has no windows, and the id of its
-//! only `Measure` is a hash of everything that the stored rows depend on. For each key, the view stores several
+//! a source whose only partition is that log, plus a view of the same name. For each key, the view stores several
 //! versions of the row, each with the time from which it applies.
+//!
+//! The view aggregates nothing. Nevertheless it has one `Measure`, whose id hashes all settings that the stored rows
+//! depend on.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +29,7 @@ pub struct TablePlan {
     pub dated: Option<DatedRows>,
     /// How far before the newest load a read may look.
     pub keep: Span,
-    /// The share of the rows of the table that a load may delete because the source lacks them.
+    /// The largest share of the table's rows that one load may delete because the source no longer has them.
     pub max_missing: RowShare,
     /// The share of the rows of the source that a load may reject.
     pub max_rejected: RowShare,
@@ -126,13 +128,13 @@ impl TableRow {
     /// An upper bound on the size of a row's values.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
-        let item = |of| if of == ValueType::Text { TABLE_TEXT_BYTES_MAX } else { size_of::<i128>() };
-        let bytes = |field: &TableField| match field.value.result_type() {
-            ResultType::List(list) => usize::from(list.max) * item(list.item),
-            // `vector_bytes` is 0 for a scalar.
-            of => of.vector_bytes().max(item(of.item())),
+        let item_bytes = |of| if of == ValueType::Text { TABLE_TEXT_BYTES_MAX } else { size_of::<i128>() };
+        let field_bytes = |field: &TableField| match field.value.result_type() {
+            ResultType::List(list) => usize::from(list.max) * item_bytes(list.item),
+            vector @ ResultType::Vector(_) => vector.vector_bytes().max(item_bytes(vector.item())),
+            scalar => item_bytes(scalar.item()),
         };
-        self.fields.iter().map(bytes).sum::<usize>().min(TABLE_ROW_BYTES_MAX)
+        self.fields.iter().map(field_bytes).sum::<usize>().min(TABLE_ROW_BYTES_MAX)
     }
 
     /// How many versions of one key may have a future timestamp. Large rows allow fewer, so that an entity stays within
@@ -202,8 +204,9 @@ impl Plan {
     pub fn loaded_tables(&self) -> impl Iterator<Item = (&Self, &ViewPlan)> {
         let added = self.backfill().into_iter().flat_map(|backfill| {
             // A backfill works on hidden (prepared) copies of views. Return the real view from its target plan.
-            let new = backfill.views.iter().filter(|view| view.table.is_some() && self.view(&view.name).is_none());
-            new.filter_map(|prepared| Some((&backfill.target, backfill.target.view(&prepared.name)?)))
+            let new_tables =
+                backfill.views.iter().filter(|view| view.table.is_some() && self.view(&view.name).is_none());
+            new_tables.filter_map(|prepared| Some((&backfill.target, backfill.target.view(&prepared.name)?)))
         });
         self.tables().map(move |view| (self, view)).chain(added)
     }

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ReadingVersion;
 
-/// `max_skew` cannot check such a record, so a wrong event time in it makes the later records of its partition late.
+/// A source's `max_skew` normally rejects an event time that is far ahead of the record's log timestamp. Without a log
+/// timestamp, that check is impossible, and one event time in the future makes the partition's later records late.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UndatedPolicy {
     #[default]
@@ -16,7 +17,7 @@ pub enum UndatedPolicy {
 impl UndatedPolicy {
     pub const ALL: [Self; 2] = [Self::Accept, Self::Reject];
 
-    /// The policy of a source that names none.
+    /// The policy of a source that declares none. `reading` is the version of the source's default decoding rules.
     #[must_use]
     pub fn default_of(reading: ReadingVersion) -> Self {
         match reading {

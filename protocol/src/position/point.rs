@@ -50,8 +50,9 @@ impl ActivationPoint {
 
     fn raise_partition(&mut self, partition: PartitionId, next: Offset, max: Option<Timestamp>) {
         let offset = self.offsets.0.entry(partition).or_default();
-        // At equal offsets, a known maximum wins.
-        if (next, max) > (*offset, self.maxima.get(&partition).copied()) {
+        let current_max = self.maxima.get(&partition).copied();
+        // At equal offsets, a known maximum wins, because `Some` is greater than `None`.
+        if next > *offset || (next == *offset && max > current_max) {
             *offset = next;
             match max {
                 Some(max) => self.maxima.insert(partition, max),
@@ -63,8 +64,11 @@ impl ActivationPoint {
     /// The time of the source's newest event before this point: [`Timestamp::MIN`] if it has none, `None` if unknown.
     #[must_use]
     pub fn max_event_time(&self, source: SourceId) -> Option<Timestamp> {
-        let mut partitions = self.offsets.0.keys().filter(|partition| partition.source() == source);
-        partitions.try_fold(Timestamp::MIN, |max, partition| Some(max.max(*self.maxima.get(partition)?)))
+        let mut newest = Timestamp::MIN;
+        for partition in self.offsets.0.keys().filter(|partition| partition.source() == source) {
+            newest = newest.max(*self.maxima.get(partition)?);
+        }
+        Some(newest)
     }
 }
 

@@ -50,9 +50,15 @@ fn of_items<'r>(items: impl ExactSizeIterator<Item = RawRequestValue<'r>>, of: R
 }
 
 fn item(raw: &RawRequestValue<'_>, of: ValueType) -> Option<Value> {
+    if *raw == RawRequestValue::Null {
+        return Some(Value::Null);
+    }
+    if text_bytes(raw) > REQUEST_TEXT_BYTES_MAX {
+        return None;
+    }
+
+    // Apart from floats, an item is converted like a single request value.
     let kind = match of {
-        _ if *raw == RawRequestValue::Null => return Some(Value::Null),
-        _ if text_bytes(raw) > REQUEST_TEXT_BYTES_MAX => return None,
         ValueType::Float => return float(raw).map(Value::Float),
         ValueType::Bool => FieldKind::Bool,
         ValueType::Text => FieldKind::Text,
@@ -90,8 +96,8 @@ pub(super) fn text_bytes(raw: &RawRequestValue<'_>) -> usize {
     }
 }
 
-/// Extracts one field from `all`, the JSON list of objects that was sent under the name `records`. `name` is the name
-/// of the resulting list, `RECORDS_FIELD`.
+/// Extracts one field from `all`, a JSON list of objects. For example, if `records` is `cart` and `name` is
+/// `cart_price`, then `[{"price": 3}, {"price": 5}]` becomes `[3,5]`.
 pub(super) fn field_of(
     all: &RawRequestValue<'_>,
     records: &str,
@@ -101,13 +107,19 @@ pub(super) fn field_of(
     let is_declared = |field: &String| declared.iter().any(|value| value.name == field_name(records, field));
     let extract = |json: &str| {
         let objects: Vec<BTreeMap<String, &RawValue>> = serde_json::from_str(json).ok()?;
-        // The slice strips the prefix `RECORDS_` from `name`, which leaves the name of the field.
-        let items = objects.iter().map(|object| match object.get(&name[records.len() + 1..]) {
-            Some(item) => Some(item.get()),
-            // An absent field is null, unless the object has an unknown member, which may be a misspelling.
-            None => object.keys().all(is_declared).then_some("null"),
-        });
-        Some(RawRequestValue::Composite(format!("[{}]", items.collect::<Option<Vec<_>>>()?.join(",")).into()))
+        // Skip the prefix, such as `cart_`.
+        let field = &name[records.len() + 1..];
+
+        let mut items = Vec::with_capacity(objects.len());
+        for object in &objects {
+            match object.get(field) {
+                Some(item) => items.push(item.get()),
+                None if object.keys().all(is_declared) => items.push("null"),
+                // The object has an unknown member, which may be a misspelling of the absent field.
+                None => return None,
+            }
+        }
+        Some(RawRequestValue::Composite(format!("[{}]", items.join(",")).into()))
     };
 
     let list = match all {
@@ -126,14 +138,17 @@ pub(super) fn check_records(declared: &[RequestValue], sent: &TypedRequestColumn
     // The fields of one list are declared next to each other, so comparing adjacent declarations is enough. `sent.0`
     // has one column for each declaration.
     for (at, pair) in declared.windows(2).enumerate() {
-        if pair[0].records.is_none() || pair[0].records != pair[1].records {
+        let are_of_same_list = pair[0].records.is_some() && pair[0].records == pair[1].records;
+        if !are_of_same_list {
             continue;
         }
-        for row in 0..sent.0[at].len().max(sent.0[at + 1].len()) {
+
+        let rows = sent.0[at].len().max(sent.0[at + 1].len());
+        for row in 0..rows {
             let lengths = [at, at + 1].map(|value| sent.row(row).get(value).list_length());
             if lengths[0] != lengths[1] {
                 return Err(RequestValueError::UnevenRecords {
-                    names: [0, 1].map(|side| pair[side].name.clone()),
+                    names: [pair[0].name.clone(), pair[1].name.clone()],
                     row,
                     lengths,
                 });

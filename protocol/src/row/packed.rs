@@ -43,12 +43,11 @@ pub fn pack_value(value: &Value, out: &mut Vec<u8>) {
 
 /// The words of a row whose values are `packed`.
 pub fn row_words(checksum: u64, packed: &[u8]) -> impl Iterator<Item = i64> {
-    // Reads fewer than eight bytes as a little-endian word. `rest` yields at most one such chunk.
-    let word = |bytes: &[u8]| bytes.iter().rev().fold(0, |word, byte| word << 8 | i64::from(*byte));
-    let (whole, rest) = packed.as_chunks();
-    std::iter::once(checksum as i64)
-        .chain(whole.iter().copied().map(i64::from_le_bytes))
-        .chain(rest.chunks(8).map(word))
+    let (whole_words, rest) = packed.as_chunks();
+    // The remaining bytes form a little-endian word whose high bytes are zero.
+    let padded_word =
+        (!rest.is_empty()).then(|| rest.iter().rev().fold(0_i64, |word, byte| (word << 8) | i64::from(*byte)));
+    std::iter::once(checksum as i64).chain(whole_words.iter().copied().map(i64::from_le_bytes)).chain(padded_word)
 }
 
 /// Recovers the bytes that were passed to [`row_words`], including the padding.

@@ -1,7 +1,7 @@
 //! The place of a row in its partition: the offset of its record and, with `explode`, its number in that record.
 //!
 //! A source with `explode` turns each element of a list in a record into a row. In a source with `row_key`, a record
-//! replaces an earlier row, and its two rows are numbered in the same way.
+//! yields two numbered rows: one retracts the row that the record replaces, and one adds the new row.
 //!
 //! ```text
 //! single row:    0 | offset (63 bits)
@@ -21,14 +21,15 @@ const _: () = assert!(RECORD_ROWS_MAX <= 1 << ROW_BITS);
 
 /// Orders the rows of one partition, and so breaks ties between equal event times.
 ///
-/// Without `explode` it is the offset. A place records which form it has, so the feed, deduplication and snapshots find
-/// the offset without a plan. A partition has only one form, because `explode` cannot change.
+/// The top bit tells the two forms apart, so the offset can be extracted without the source's definition. All rows of a
+/// partition have the same form, because `explode` cannot change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RowPlace(u64);
 
 impl RowPlace {
-    /// In a source with `row_key`, the row number of the replaced row, which is subtracted (PROTOCOLS U R3).
+    /// In a source with `row_key`, the row number of the replaced row, which is subtracted
+    /// (docs/internals/protocols.md, section U, rule R3).
     pub const RETRACTION: usize = 0;
     /// In a source with `row_key`, the row number of the record's new row.
     pub const ADDITION: usize = 1;
@@ -44,7 +45,7 @@ impl RowPlace {
     #[must_use]
     pub const fn of_row(offset: Offset, row: usize) -> Self {
         debug_assert!(row < RECORD_ROWS_MAX, "larger records are dead letters");
-        Self(EXPLODED | offset << ROW_BITS | row as u64)
+        Self(EXPLODED | (offset << ROW_BITS) | row as u64)
     }
 
     /// The offset of the row's record in the log.

@@ -37,18 +37,19 @@ impl AvroSchema {
         let mut reached = BTreeSet::new();
         // Each entry is a type, and the number of path steps that lead to it.
         let mut pending = vec![(of, 0)];
-        while let Some((of, steps)) = pending.pop() {
+        while let Some((current, steps)) = pending.pop() {
             let Some(step) = path.get(steps) else { return true };
-            if !reached.insert((of, steps)) {
+            if !reached.insert((current, steps)) {
                 continue;
             }
-            match (&self.types[of], step.name()) {
+            match (&self.types[current], step.name()) {
                 // A text may contain JSON, in which the path continues.
                 (AvroType::Text, _) => return true,
                 (AvroType::Union(branches), _) => pending.extend(branches.iter().map(|branch| (*branch, steps))),
-                // An index is consumed by the list. A name applies to its items, because a source can explode the list
-                // into one event per item.
-                (AvroType::Array(item), name) => pending.push((*item, steps + usize::from(name.is_none()))),
+                // A step without a name is a list index.
+                (AvroType::Array(item), None) => pending.push((*item, steps + 1)),
+                // A name applies to the items, because a source can explode the list into one event per item.
+                (AvroType::Array(item), Some(_)) => pending.push((*item, steps)),
                 (AvroType::Map(value), Some(_)) => pending.push((*value, steps + 1)),
                 (AvroType::Record(fields), Some(name)) => {
                     let is_named =
@@ -110,6 +111,7 @@ pub enum AvroType {
 pub struct AvroField {
     /// Indexes into [`AvroSchema::field_names`]: its name, then the aliases that no other field of the record has.
     pub names: Range<usize>,
+    /// The field's type, as an index into `AvroSchema::types`.
     pub of: usize,
 }
 
@@ -141,6 +143,7 @@ impl Parser {
         self.schema.types.len() - 1
     }
 
+    /// Parses a type and returns its index. A type is written as a name, a list (a union), or an object with `type`.
     fn any_type(&mut self, json: &Value, namespace: &str) -> Result<usize, String> {
         let name = match json {
             Value::String(name) => name,
@@ -191,8 +194,8 @@ impl Parser {
         Ok(index)
     }
 
-    fn record(&mut self, name: &str, json: &Value) -> Result<AvroType, String> {
-        let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
+    fn record(&mut self, record_name: &str, json: &Value) -> Result<AvroType, String> {
+        let namespace = record_name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
         let declared = member(json, "fields", Value::as_array)?;
 
         // Count how often each name occurs, so that ambiguous aliases can be ignored.
@@ -204,16 +207,19 @@ impl Parser {
         let mut fields = Vec::new();
         for field in declared {
             let name = member(field, "name", Value::as_str)?;
-            let of = member(field, "type", Some).and_then(|of| self.any_type(of, namespace));
-            let of = of.map_err(|why| format!("field `{name}`: {why}"))?;
-            let all = &mut self.schema.field_names;
-            let first = all.len();
-            all.extend([name].into_iter().chain(aliases(field).filter(|alias| uses[alias] == 1)).map(str::to_owned));
-            fields.push(AvroField { names: first..all.len(), of });
+            let of = member(field, "type", Some)
+                .and_then(|type_json| self.any_type(type_json, namespace))
+                .map_err(|why| format!("field `{name}`: {why}"))?;
+
+            let field_names = &mut self.schema.field_names;
+            let first = field_names.len();
+            field_names.push(name.to_owned());
+            field_names.extend(aliases(field).filter(|alias| uses[alias] == 1).map(str::to_owned));
+            fields.push(AvroField { names: first..field_names.len(), of });
         }
 
         let types = fields.iter().map(|field| &self.schema.types[field.of]);
-        let is_decimal = name == "io.debezium.data.VariableScaleDecimal"
+        let is_decimal = record_name == "io.debezium.data.VariableScaleDecimal"
             && types.eq(&[AvroType::Integer(None), AvroType::Bytes { size: None, scale: None }]);
         Ok(if is_decimal { AvroType::VariableDecimal } else { AvroType::Record(fields) })
     }

@@ -24,6 +24,7 @@ impl SchemaId {
             }
             None => Self::Number(text.parse().ok()?),
         };
+        // Reject other spellings, such as `007` or misplaced hyphens.
         id.to_string().eq_ignore_ascii_case(text).then_some(id)
     }
 }

@@ -1,5 +1,7 @@
-//! Compiles a `.proto` file to tables of messages and enums. `imports` supplies the files, also the `implied`
-//! ones, and `selection` finds the message that a record names.
+//! Compiles a `.proto` file to tables of messages and enums.
+//!
+//! `imports` resolves imported files, `implied` contains those that are built into schema registries, and `selection`
+//! finds the message that a record names. A format level is the version that all nodes of a cluster support.
 
 mod implied;
 mod imports;
@@ -22,6 +24,7 @@ pub struct ProtobufSchema {
     pub enums: Vec<BTreeMap<i32, String>>,
     /// The names of the fields and `oneof`s of all messages.
     pub field_names: Vec<String>,
+    /// The messages that the file declares outside of any other message.
     top_level: Vec<usize>,
     /// The messages that the file declares, at any depth, without the entries of maps.
     pub(super) own: Vec<usize>,
@@ -66,6 +69,7 @@ pub struct ProtobufField {
     pub is_repeated: bool,
     /// Whether an absent value is null, and not the default of its type.
     pub has_presence: bool,
+    /// The index of the `oneof` that contains the field, among those of its message.
     pub oneof: Option<i32>,
 }
 

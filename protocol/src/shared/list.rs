@@ -52,8 +52,9 @@ impl<T> SharedList<T> {
 
     /// A binary search, like [`slice::partition_point`].
     pub fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
-        let passed = self.chunks.partition_point(|chunk| is_before(&chunk[CHUNK_ITEMS - 1]));
-        passed * CHUNK_ITEMS + self.chunks.get(passed).unwrap_or(&self.tail).partition_point(is_before)
+        let chunks_before = self.chunks.partition_point(|chunk| is_before(&chunk[CHUNK_ITEMS - 1]));
+        let boundary_chunk = self.chunks.get(chunks_before).unwrap_or(&self.tail);
+        chunks_before * CHUNK_ITEMS + boundary_chunk.partition_point(is_before)
     }
 
     /// Finds an item in a list that is sorted by `key_of`.
@@ -74,6 +75,7 @@ impl<T: Clone> SharedList<T> {
         if len >= self.len() {
             return;
         }
+        // If the new end lies in a full chunk, that chunk becomes the tail.
         if let Some(chunk) = self.chunks.get(len / CHUNK_ITEMS) {
             self.tail = chunk.clone();
             self.chunks.truncate(len / CHUNK_ITEMS);

@@ -1,4 +1,6 @@
 //! The record of a sink, and what is stored if it cannot be delivered.
+//!
+//! A sink exports feature values. An event triggers a record, or the end of an interval does if the sink has `every`.
 
 use std::ops::Range;
 
@@ -25,6 +27,7 @@ pub struct SinkRecord {
     pub values: Vec<Value>,
     /// The evaluation time. Together with offsets and index it determines the features.
     pub at: Timestamp,
+    /// The log offsets of the state from which the features were read.
     pub offsets: OffsetVector,
     /// The version of the definitions (the control index) under which the record was evaluated.
     pub index: ControlIndex,
@@ -32,6 +35,7 @@ pub struct SinkRecord {
     pub epoch: Epoch,
     /// Orders the evaluations of a range within an epoch.
     pub sequence: u64,
+    /// The W3C trace context.
     pub traceparent: Option<String>,
 }
 

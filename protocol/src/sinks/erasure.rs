@@ -1,7 +1,9 @@
-//! Determines which records of a sink belong to an erased key (PROTOCOLS X R2 and R5).
+//! Determines which records of a sink belong to an erased key (docs/internals/protocols.md, section X, rules R2 and
+//! R5).
 //!
-//! A record of a sink is a list of values, whose named positions are called slots. A cache is a sink, such as Redis, in
-//! which each record replaces the previous one of its entity.
+//! An erasure deletes the earlier data of a join key value, such as one `user_id`. A sink's record is a list of values,
+//! whose named positions are called slots. A record is dropped if it precedes an erasure and one of its slots has the
+//! erased name and value.
 
 use std::sync::Arc;
 
@@ -11,7 +13,7 @@ use crate::plan::sink::{EventInput, SinkPlan, SlotIndex};
 use crate::plan::{ErasureRules, FieldPlan};
 use crate::value::Value;
 
-/// A slot of a sink's record that identifies an entity if it is named like a join key.
+/// A slot whose value is checked against the erasures of the join key with the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SinkKey<'p> {
     pub slot: SlotIndex,
@@ -24,47 +26,68 @@ impl SinkKey<'_> {
     /// The latest erasure of `value` for this key.
     #[must_use]
     pub fn erasure<'e>(&self, erasures: &'e ErasureList, value: &str) -> Option<&'e Arc<Erasure>> {
-        let spelled = self.field.map_or(value.into(), |field| field.text_key(value));
-        erasures.find(self.name, spelled.as_bytes(), &(..))
+        let normalized = self.field.map_or(value.into(), |field| field.text_key(value));
+        let among_all_erasures = ..;
+        erasures.find(self.name, normalized.as_bytes(), &among_all_erasures)
     }
 }
 
 impl<'p> ErasureRules<'p> {
-    /// The slots that may identify an entity: the join keys of the sink's views, and the fields of its event. A cache
-    /// ignores the event fields, because dropping such a record would leave another entity with stale values.
+    /// The slots that may identify an entity: the join keys of the sink's views, and the fields of the triggering
+    /// event.
     pub fn sink_keys(self, sink: &'p SinkPlan) -> impl Iterator<Item = SinkKey<'p>> {
-        let key =
-            |slot: SlotIndex| SinkKey { slot, name: sink.slots[slot].name.trim_start_matches("event."), field: None };
-        let fields = self.plan.source(sink.source).map_or(&[][..], |source| &source.fields);
-        // The other kind of input, `EventInput::Key`, is a join key, which the views already list.
-        let values = sink.inputs.iter().filter(|(_, input)| matches!(input, EventInput::Value(_)) && !sink.is_cache());
-        let values = values.map(|(slot, _)| *slot).map(key);
-        let values =
-            values.map(move |key| SinkKey { field: fields.iter().find(|field| field.name == key.name), ..key });
+        // The slot `event.user_id` is checked as the key `user_id`.
+        let key_name = move |slot: SlotIndex| sink.slots[slot].name.trim_start_matches("event.");
 
-        sink.views.iter().flat_map(|view| &view.keys).copied().map(key).chain(values)
+        let join_key_slots = sink.views.iter().flat_map(|view| &view.keys);
+        let join_keys = join_key_slots.map(move |&slot| SinkKey { slot, name: key_name(slot), field: None });
+
+        // A cache, such as Redis, holds the latest record of each entity. Dropping a merchant's record because its
+        // event names an erased user would leave the merchant with stale values, so event fields are not checked.
+        let event_inputs = if sink.is_cache() { &[][..] } else { sink.inputs.as_slice() };
+        let source_fields = self.plan.source(sink.source).map_or(&[][..], |source| &source.fields);
+        let event_fields = event_inputs.iter().filter_map(move |(slot, input)| match input {
+            // Already among `join_keys`.
+            EventInput::Key(_) => None,
+            EventInput::Value(_) => {
+                let name = key_name(*slot);
+                let field = source_fields.iter().find(|field| field.name == name);
+                Some(SinkKey { slot: *slot, name, field })
+            }
+        });
+
+        join_keys.chain(event_fields)
     }
 
     /// Whether a record with the slots of `sink` was evaluated or triggered before an erasure of one of its keys.
     #[must_use]
     pub fn erases_sink_record(self, sink: &SinkPlan, record: &SinkRecord) -> bool {
-        // Erasures and versions of the definitions are numbered by the same `index`. An event of a derived source has
-        // the offset of its parent's record, so it is compared in the parent's (root) partition.
-        let precedes = |erasure: &Arc<Erasure>| {
-            record.index < erasure.index
-                || record.event.is_some_and(|event| {
-                    event.offset < erasure.at.get(self.plan.sources.root_partition(event.partition))
-                })
-        };
+        // A shortcut: a record after the latest erasure needs no lookup of its keys.
+        let Some(latest) = self.plan.erasures.all().last() else { return false };
+        if !self.sink_record_precedes(record, latest) {
+            return false;
+        }
+
         let erasure_of = |key: SinkKey<'_>| match record.values.get(key.slot)? {
             Value::Null => None,
             Value::Text(text) => key.erasure(&self.plan.erasures, text),
             other => key.erasure(&self.plan.erasures, &other.to_string()),
         };
+        self.sink_keys(sink).filter_map(erasure_of).any(|erasure| self.sink_record_precedes(record, erasure))
+    }
 
-        // The first test is a shortcut: a record after the latest erasure needs no lookup of its keys.
-        self.plan.erasures.all().last().is_some_and(precedes)
-            && self.sink_keys(sink).filter_map(erasure_of).any(precedes)
+    /// Whether the record was evaluated before the erasure, or was triggered by an event from before it.
+    fn sink_record_precedes(self, record: &SinkRecord, erasure: &Erasure) -> bool {
+        // `index` numbers all changes to a cluster, including erasures.
+        if record.index < erasure.index {
+            return true;
+        }
+
+        let Some(event) = record.event else { return false };
+        // A source that is derived from another has the same offsets, so the original (root) partition decides.
+        let partition = self.plan.sources.root_partition(event.partition);
+        let erased_until = erasure.at.get(partition);
+        event.offset < erased_until
     }
 }
 

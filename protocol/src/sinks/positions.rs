@@ -3,8 +3,9 @@
 //! A position is valid regardless of which node wrote it, so tables are merged by taking the later version for each
 //! range.
 //!
-//! The fields of two positions are never mixed. A sink with `every` sends a record when an interval of time closes, and
-//! a correction if an event arrives after that. Only matching `cursors` and `interval` show which came first.
+//! A merge takes a position whole, never field by field. The reason is that a sink with `every` sends a record when an
+//! interval closes, and a correction for each event that arrives later. To tell whether an event arrived before or
+//! after the close, `cursors` and `interval` must be from the same moment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,18 +56,21 @@ pub struct PositionTable(pub BTreeMap<RangeId, (PositionVersion, Arc<SinkPositio
 pub struct SinkPositions(pub BTreeMap<(String, ControlIndex), PositionTable>);
 
 impl PositionTable {
-    /// The position of a range, or else that of the range from which it was split (PROTOCOLS H4).
+    /// The position of a range, or else that of the range from which it was split (protocol H, rule 4 in
+    /// docs/internals/protocols.md).
     #[must_use]
     pub fn get(&self, range: RangeId) -> Option<&(PositionVersion, Arc<SinkPosition>)> {
-        // Normally all ancestors are searched. The mutation is a deliberate bug that only the simulator enables.
-        let looked_up = if enabled(Mutation::H4SinkIgnoresParent) { 1 } else { usize::MAX };
-        range.and_ancestors().take(looked_up).find_map(|range| self.0.get(&range))
+        // A deliberate bug that only the simulator enables.
+        if enabled(Mutation::H4SinkIgnoresParent) {
+            return self.0.get(&range);
+        }
+        range.and_ancestors().find_map(|candidate| self.0.get(&candidate))
     }
 
     pub fn merge(&mut self, other: Self) {
-        for (range, theirs) in other.0 {
-            if self.0.get(&range).is_none_or(|mine| mine.0 < theirs.0) {
-                self.0.insert(range, theirs);
+        for (range, (version, position)) in other.0 {
+            if self.0.get(&range).is_none_or(|(known_version, _)| *known_version < version) {
+                self.0.insert(range, (version, position));
             }
         }
     }
@@ -75,17 +79,26 @@ impl PositionTable {
 impl SinkPositions {
     /// Drops the positions of the sinks that were removed up to `plan`. Sinks that a later plan adds are retained.
     pub fn retain_sinks_of(&mut self, plan: &Plan) {
-        self.0
-            .retain(|(name, since), _| *since > plan.index || plan.sink(name).is_some_and(|sink| sink.since == *since));
+        self.0.retain(|(name, since), _| {
+            let is_added_later = *since > plan.index;
+            is_added_later || plan.sink(name).is_some_and(|sink| sink.since == *since)
+        });
     }
 
     /// Whether `other` contains no newer position.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.0.iter().all(|(sink, table)| {
-            let known_version = |range: &RangeId| Some(self.0.get(sink)?.0.get(range)?.0);
-            table.0.iter().all(|(range, (version, _))| known_version(range) >= Some(*version))
+            table
+                .0
+                .iter()
+                .all(|(range, (version, _))| self.version_of(sink, *range).is_some_and(|known| known >= *version))
         })
+    }
+
+    fn version_of(&self, sink: &(String, ControlIndex), range: RangeId) -> Option<PositionVersion> {
+        let table = self.0.get(sink)?;
+        table.0.get(&range).map(|(version, _)| *version)
     }
 
     pub fn merge(&mut self, other: Self) {

@@ -43,11 +43,11 @@ pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
         put(out, list.view.0.into());
         put(out, list.known.len() as u128);
 
-        let mut last = 0;
+        let mut previous_place = 0;
         for known in &list.known {
             let place = known.place.word();
-            put(out, place.wrapping_sub(last).into());
-            last = place;
+            put(out, place.wrapping_sub(previous_place).into());
+            previous_place = place;
             out.extend_from_slice(&known.key.0.to_le_bytes());
             put_signed(out, known.ts.0.into());
             out.extend_from_slice(&known.hash.to_le_bytes());
@@ -55,6 +55,7 @@ pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
     }
 }
 
+/// The inverse of `put_lists`. `small` and `count` read an unsigned varint, and `word` reads a signed one.
 pub(super) fn take_lists(input: &mut ByteReader<'_>) -> Result<Vec<IdList>, CorruptState> {
     let mut lists: Vec<IdList> = Vec::new();
     for _ in 0..input.count()? {
@@ -64,16 +65,18 @@ pub(super) fn take_lists(input: &mut ByteReader<'_>) -> Result<Vec<IdList>, Corr
             return Err(CorruptState("lists of event ids are not sorted"));
         }
 
-        let mut last: Option<u64> = None;
+        let mut previous_place: Option<u64> = None;
         let mut known = Vec::new();
         for _ in 0..input.count()? {
             let distance: u64 = input.small()?;
-            let packed_place = match last {
-                None => Some(distance),
-                Some(last) => last.checked_add(distance).filter(|_| distance > 0),
+            let packed_place = match previous_place {
+                None => distance,
+                Some(previous) if distance > 0 && distance <= u64::MAX - previous => previous + distance,
+                Some(_) => return Err(CorruptState("event ids are not sorted")),
             };
-            last = packed_place;
-            let place = RowPlace::from_word(packed_place.ok_or(CorruptState("event ids are not sorted"))?);
+            previous_place = Some(packed_place);
+
+            let place = RowPlace::from_word(packed_place);
             let key = KeyHash(u64::from_le_bytes(input.array()?));
             known.push(KnownId { key, ts: Timestamp(input.word()?), place, hash: u128::from_le_bytes(input.array()?) });
         }

@@ -42,11 +42,11 @@ impl SnapshotPage {
     pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let view = ViewId(input.small()?);
         let ladder = input.small()?;
-        let mut part = || {
+        let mut take_bytes = || {
             let length = input.count()?;
             input.take(length).map(<[u8]>::to_vec)
         };
-        Ok(Self { view, ladder, key: part()?, bytes: part()? })
+        Ok(Self { view, ladder, key: take_bytes()?, bytes: take_bytes()? })
     }
 }
 
@@ -66,8 +66,11 @@ pub fn seal_pages(pages: &[SnapshotPage]) -> Vec<u8> {
 
 /// Verifies and decodes the output of [`seal_pages`].
 pub fn unseal_pages(bytes: &[u8]) -> Result<Vec<SnapshotPage>, CorruptState> {
-    let sealed = bytes.split_last_chunk().filter(|(pages, checksum)| crc32c::crc32c(pages).to_le_bytes() == **checksum);
-    let mut input = ByteReader(sealed.ok_or(CorruptState("a checksum does not match"))?.0);
+    let mut input = match bytes.split_last_chunk() {
+        Some((content, checksum)) if crc32c::crc32c(content) == u32::from_le_bytes(*checksum) => ByteReader(content),
+        _ => return Err(CorruptState("a checksum does not match")),
+    };
+
     let mut pages = Vec::new();
     while !input.0.is_empty() {
         pages.push(SnapshotPage::take(&mut input)?);

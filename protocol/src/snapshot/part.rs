@@ -121,9 +121,9 @@ impl PartWriter {
             self.flush_block()?;
         }
 
-        let mut raw = Vec::new();
-        head.put(&mut raw);
-        let head = bulk::compress(&raw, LEVEL)?;
+        let mut raw_head = Vec::new();
+        head.put(&mut raw_head);
+        let stored_head = bulk::compress(&raw_head, LEVEL)?;
 
         let mut index = Vec::new();
         put(&mut index, self.blocks.len() as u128);
@@ -136,15 +136,15 @@ impl PartWriter {
         }
 
         let footer = [
-            head.len() as u32,
-            raw.len() as u32,
-            crc32c::crc32c(&head),
+            stored_head.len() as u32,
+            raw_head.len() as u32,
+            crc32c::crc32c(&stored_head),
             index.len() as u32,
             crc32c::crc32c(&index),
             VERSION,
             u32::from_le_bytes(MAGIC),
         ];
-        self.out.extend_from_slice(&head);
+        self.out.extend_from_slice(&stored_head);
         self.out.extend_from_slice(&index);
         for field in footer {
             self.out.extend_from_slice(&field.to_le_bytes());
@@ -182,8 +182,7 @@ impl PartFooter {
     /// Parses the footer of a part of length `part_bytes`.
     pub fn read(bytes: &[u8], part_bytes: u64) -> Result<Self, PartError> {
         let (fields, []) = bytes.as_chunks::<4>() else { return Err(PartError::Foreign) };
-        // `head`, `head_raw` and `index` are lengths in bytes.
-        let [head, head_raw, head_crc32c, index, index_crc32c, version, magic] = *fields else {
+        let [head_length, head_raw, head_crc32c, index_length, index_crc32c, version, magic] = *fields else {
             return Err(PartError::Foreign);
         };
         let field = |bytes| u64::from(u32::from_le_bytes(bytes));
@@ -196,8 +195,9 @@ impl PartFooter {
         }
 
         let end = part_bytes.checked_sub(FOOTER_BYTES).ok_or(PartError::Foreign)?;
-        let index_at = end.checked_sub(field(index)).ok_or(PartError::Foreign)?;
-        let head_at = index_at.checked_sub(field(head)).filter(|at| *at >= HEADER_BYTES).ok_or(PartError::Foreign)?;
+        let index_at = end.checked_sub(field(index_length)).ok_or(PartError::Foreign)?;
+        let head_at =
+            index_at.checked_sub(field(head_length)).filter(|at| *at >= HEADER_BYTES).ok_or(PartError::Foreign)?;
         Ok(Self {
             head: head_at..index_at,
             head_raw: field(head_raw),
@@ -235,21 +235,21 @@ pub struct PartIndex {
 impl PartIndex {
     /// Parses the bytes at [`PartFooter::index`].
     pub fn read(footer: &PartFooter, bytes: &[u8]) -> Result<Self, PartError> {
-        let cut = usize::try_from(footer.head.end - footer.head.start).ok();
-        let (head, index) = cut.and_then(|cut| bytes.split_at_checked(cut)).ok_or(PartError::Foreign)?;
+        let head_length = usize::try_from(footer.head.end - footer.head.start).ok();
+        let (stored_head, index) =
+            head_length.and_then(|head_length| bytes.split_at_checked(head_length)).ok_or(PartError::Foreign)?;
         if crc32c::crc32c(index) != footer.index_crc32c {
             return Err(PartError::Checksum(PartSection::Index));
         }
-        if crc32c::crc32c(head) != footer.head_crc32c {
+        if crc32c::crc32c(stored_head) != footer.head_crc32c {
             return Err(PartError::Checksum(PartSection::Head));
         }
 
         let blocks =
             take_blocks(index, footer.head.start).map_err(|damaged| PartError::Body(PartSection::Index, damaged))?;
-        let raw = decompress(head, footer.head_raw).map_err(|damaged| PartError::Body(PartSection::Head, damaged))?;
-        let mut input = ByteReader(&raw);
-        let head = RangeHead::take(&mut input).and_then(|head| expect_end(&input).map(|()| head));
-        Ok(Self { head: head.map_err(|damaged| PartError::Body(PartSection::Head, damaged))?, blocks })
+        let head =
+            take_head(stored_head, footer.head_raw).map_err(|damaged| PartError::Body(PartSection::Head, damaged))?;
+        Ok(Self { head, blocks })
     }
 
     /// The block that holds the pages of a key, if one does.
@@ -290,8 +290,8 @@ pub fn check_order(number: usize, last: Option<&SnapshotPage>, pages: &[Snapshot
 /// The part is damaged, or was written by a newer release.
 pub fn read_index(bytes: &[u8]) -> Result<PartIndex, PartError> {
     check_start(bytes)?;
-    let footer = bytes.last_chunk::<{ FOOTER_BYTES as usize }>().ok_or(PartError::Foreign)?;
-    let footer = PartFooter::read(footer, bytes.len() as u64)?;
+    let footer_bytes = bytes.last_chunk::<{ FOOTER_BYTES as usize }>().ok_or(PartError::Foreign)?;
+    let footer = PartFooter::read(footer_bytes, bytes.len() as u64)?;
     PartIndex::read(&footer, within(bytes, &footer.index())?)
 }
 
@@ -312,6 +312,14 @@ pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartErr
 }
 
 const OUT_OF_ORDER: CorruptState = CorruptState("pages are not sorted");
+
+fn take_head(stored: &[u8], raw_length: u64) -> Result<RangeHead, CorruptState> {
+    let raw = decompress(stored, raw_length)?;
+    let mut input = ByteReader(&raw);
+    let head = RangeHead::take(&mut input)?;
+    expect_end(&input)?;
+    Ok(head)
+}
 
 /// Parses the block index. The blocks must exactly fill the part from its header up to the byte offset `end`.
 fn take_blocks(index: &[u8], end: u64) -> Result<Vec<PartBlock>, CorruptState> {

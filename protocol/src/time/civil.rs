@@ -23,13 +23,17 @@ pub fn parse(text: &str, zone: &str) -> Option<Timestamp> {
 #[must_use]
 pub fn parse_exported(text: &str) -> Option<Timestamp> {
     let (local, place) = text.trim().rsplit_once(' ')?;
+    // Reject a text that has an offset before the zone, which the parser would ignore.
+    if Timestamp::parse(local).is_ok() {
+        return None;
+    }
+
     match place {
-        // The parser would ignore an offset before the zone.
-        _ if Timestamp::parse(local).is_ok() => None,
         "Z" | "UTC" | "GMT" => parse(local, "UTC"),
         _ if place.starts_with(['+', '-']) => Timestamp::parse(&[local, place].concat()).ok(),
+        _ if place.contains('/') => parse(local, place),
         // Abbreviations such as CST have several meanings.
-        _ => parse(local, place).filter(|_| place.contains('/')),
+        _ => None,
     }
 }
 
@@ -42,12 +46,20 @@ pub fn parse_pattern(text: &str, pattern: &str, zone: Option<&str>) -> Option<Ti
         None if parsed.offset().is_some() || parsed.timestamp().is_some() => parsed.to_timestamp(),
         None => return in_zone(parsed.to_datetime().ok()?, zone?),
     };
-    exact.ok().map(cycle::floor).or_else(|| {
-        // `jiff` cannot represent the last hours of 9999, which `cycle` handles.
-        let local = parsed.to_datetime().ok().filter(|local| local.year() == cycle::LAST_YEAR)?;
-        let written_zone = parsed.offset().map(TimeZone::fixed).or_else(|| zone::find(parsed.iana_time_zone()?))?;
-        cycle::in_zone(local, &written_zone)
-    })
+    if let Ok(time) = exact {
+        return Some(cycle::floor(time));
+    }
+
+    // The conversion may have failed only because the time lies in the last hours of 9999.
+    let local = parsed.to_datetime().ok()?;
+    if local.year() != cycle::LAST_YEAR {
+        return None;
+    }
+    let written_zone = match parsed.offset() {
+        Some(offset) => TimeZone::fixed(offset),
+        None => zone::find(parsed.iana_time_zone()?)?,
+    };
+    cycle::in_zone(local, &written_zone)
 }
 
 /// The local date and time in `zone`, and the years to add to it (0, except at the end of 9999). `None` if the time is

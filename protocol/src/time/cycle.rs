@@ -25,13 +25,20 @@ pub(super) fn later(earlier: jiff::Timestamp) -> Timestamp {
     (floor(earlier) + CYCLE).min(Timestamp::LATEST)
 }
 
+/// Converts a local time in `zone` to a timestamp. `None` if the time is out of range.
 pub(super) fn in_zone(local: DateTime, zone: &TimeZone) -> Option<Timestamp> {
-    zone.to_timestamp(local).ok().map(floor).or_else(|| {
-        let earlier = local.with().year(LAST_YEAR - CYCLE_YEARS).build().ok().filter(|_| local.year() == LAST_YEAR)?;
-        zone.to_timestamp(earlier).ok().map(later)
-    })
+    if let Ok(time) = zone.to_timestamp(local) {
+        return Some(floor(time));
+    }
+    if local.year() != LAST_YEAR {
+        return None;
+    }
+
+    let earlier = local.with().year(LAST_YEAR - CYCLE_YEARS).build().ok()?;
+    zone.to_timestamp(earlier).ok().map(later)
 }
 
+/// Rounds down to whole microseconds.
 pub(super) fn floor(time: jiff::Timestamp) -> Timestamp {
     Timestamp(time.as_nanosecond().div_euclid(1_000) as i64)
 }

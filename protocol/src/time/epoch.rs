@@ -92,18 +92,24 @@ pub fn parse(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
         return Timestamp::from_micros((time + Span(500)).floor(Span::millis(1)).0);
     }
 
+    parse_decimal(text, unit)
+}
+
+/// Converts the whole part and the fraction separately, so that no float is needed.
+fn parse_decimal(text: &str, unit: Option<TimeUnit>) -> Option<Timestamp> {
     // `shortest` writes the number without an exponent.
-    let text = number::shortest(text)?;
-    let (whole, fraction) = text.split_once('.').unwrap_or((&text, "0"));
-    let whole: i128 = whole.parse().ok()?;
+    let plain = number::shortest(text)?;
+    let (whole_digits, fraction_digits) = plain.split_once('.').unwrap_or((&plain, "0"));
+    let whole: i128 = whole_digits.parse().ok()?;
     let unit_nanos = i128::from(unit.unwrap_or(TimeUnit::of_size(whole)).nanos());
-    let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS)];
-    let sign = if text.starts_with('-') { -1 } else { 1 };
-    let fraction_nanos =
-        (sign * fraction.parse::<i128>().ok()? * unit_nanos).div_euclid(10i128.pow(fraction.len() as u32));
-    Timestamp::from_micros(
-        whole.checked_mul(unit_nanos)?.checked_add(fraction_nanos)?.div_euclid(1_000).try_into().ok()?,
-    )
+
+    let places = fraction_digits.len().min(FRACTION_DIGITS);
+    let sign: i128 = if plain.starts_with('-') { -1 } else { 1 };
+    let numerator = sign * fraction_digits[..places].parse::<i128>().ok()?;
+    let fraction_nanos = (numerator * unit_nanos).div_euclid(10i128.pow(places as u32));
+
+    let nanos = whole.checked_mul(unit_nanos)?.checked_add(fraction_nanos)?;
+    Timestamp::from_micros(nanos.div_euclid(1_000).try_into().ok()?)
 }
 
 /// `before 1980` or `after 2069`, unless the time is plausible.
@@ -117,10 +123,13 @@ pub fn implausibility(time: Timestamp) -> Option<&'static str> {
 pub fn plausible_settings(count: i64) -> Option<String> {
     let is_plausible = |time: Option<Timestamp>| time.is_some_and(|time| implausibility(time).is_none());
     let digits = count.to_string();
-    // The pattern for a date with 8, 12 or 14 digits is two characters shorter than the date.
-    let pattern = "%Y%m%d%H%M%S".get(..digits.len().saturating_sub(2)).filter(|_| matches!(digits.len(), 8 | 12 | 14));
-    if let Some(pattern) = pattern.filter(|pattern| is_plausible(civil::parse_pattern(&digits, pattern, Some("UTC")))) {
-        return Some(format!("pattern: \"{pattern}\", zone: UTC"));
+    // The number may be a date such as 20260131, optionally followed by a time to the minute or second.
+    if matches!(digits.len(), 8 | 12 | 14) {
+        // Each directive matches two digits, except that `%Y` matches four.
+        let pattern = &"%Y%m%d%H%M%S"[..digits.len() - 2];
+        if is_plausible(civil::parse_pattern(&digits, pattern, Some("UTC"))) {
+            return Some(format!("pattern: \"{pattern}\", zone: UTC"));
+        }
     }
 
     let unit = TimeUnit::ALL.into_iter().find(|unit| is_plausible(unit.timestamp(count)))?;

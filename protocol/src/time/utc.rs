@@ -27,7 +27,8 @@ pub(super) fn parse(text: &[u8]) -> Option<Timestamp> {
     let micros = match rest.strip_suffix(b"Z").or_else(|| rest.strip_suffix(b"+00:00"))? {
         [] => 0,
         [b'.', fraction @ ..] if (1..=9).contains(&fraction.len()) => {
-            digits(fraction)? * 10_u32.pow(9 - fraction.len() as u32) / 1000
+            let nanos = digits(fraction)? * 10_u32.pow(9 - fraction.len() as u32);
+            nanos / 1000
         }
         _ => return None,
     };
@@ -43,9 +44,12 @@ fn digits(text: &[u8]) -> Option<u32> {
 
 /// Days since 1970. Years count from March, so that a leap day is the last of its year.
 fn days(year: u32, month: u32, day: u32) -> i64 {
-    let year = year - u32::from(month < 3);
-    let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    i64::from(year * 365 + year / 4 - year / 100 + year / 400 + of_year) - i64::from(EPOCH_DAYS)
+    let march_year = year - u32::from(month < 3);
+    let months_since_march = (month + 9) % 12;
+    // From March on, the month lengths 31, 30, 31, 30, 31 repeat: 153 days in every five months.
+    let days_before_month = (153 * months_since_march + 2) / 5;
+    let leap_days = march_year / 4 - march_year / 100 + march_year / 400;
+    i64::from(march_year * 365 + leap_days + days_before_month + day - 1) - i64::from(EPOCH_DAYS)
 }
 
 #[cfg(test)]

@@ -16,7 +16,8 @@ pub fn find(name: &str) -> Option<TimeZone> {
     TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown())
 }
 
-/// The largest step to which all midnights of the zone since 1970 are aligned, or else the smallest step.
+/// The largest of `STEPS` that divides every UTC offset of the zone since 1970, or else the smallest. Local midnights
+/// are then multiples of the step: an hour for Europe/Berlin, and 30 minutes for Asia/Kolkata.
 #[must_use]
 pub fn step(zone: &TimeZone) -> Span {
     let [from, to] =

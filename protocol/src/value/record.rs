@@ -4,6 +4,8 @@
 //! Each field begins with a length character: code point 0 for null, and otherwise the number of following bytes plus
 //! one. The bytes are a text, or the decimal digits of an unscaled number, a timestamp in microseconds, or a boolean (0
 //! or 1). This is a stored format.
+//!
+//! For example, the fields `"ab"`, null and 7 are packed as `\x03ab`, `\x00` and `\x027`.
 
 use super::Value;
 use crate::expression::ValueType;
@@ -58,6 +60,8 @@ fn field_text(record: &str, place: u8) -> Option<&str> {
         let length = (rest.next()? as usize).saturating_sub(1);
         rest = rest.as_str().get(length..)?.chars();
     }
+
+    // A null has the length character 0, and yields `None`.
     let length = (rest.next()? as usize).checked_sub(1)?;
     rest.as_str().get(..length)
 }

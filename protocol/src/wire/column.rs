@@ -17,7 +17,7 @@ impl Values {
     pub fn of<'v>(values: impl Iterator<Item = CompactValue<'v>> + Clone) -> Option<Self> {
         let all = values.clone();
         // The first non-null value selects the type. `None` means that some value does not fit a packed list.
-        let packed = match values.clone().find(|value| !matches!(value, CompactValue::Null))? {
+        let packed_column = match values.clone().find(|value| !matches!(value, CompactValue::Null))? {
             CompactValue::Int(_) => {
                 packed(all, |value| if let CompactValue::Int(int) = value { Some(int) } else { None })
                     .map(|values| Self::Ints(Ints { values }))
@@ -60,7 +60,7 @@ impl Values {
             }
             CompactValue::Large(_) | CompactValue::Null => None,
         };
-        Some(packed.unwrap_or_else(|| Self::Mixed(Mixed { values: values.map(v1::Value::from).collect() })))
+        Some(packed_column.unwrap_or_else(|| Self::Mixed(Mixed { values: values.map(v1::Value::from).collect() })))
     }
 }
 
@@ -134,14 +134,14 @@ impl FeatureColumn {
     /// The status of the entity at this index of the request.
     #[must_use]
     pub fn status(&self, entity: usize) -> Status {
-        let status = item(&self.statuses, entity).and_then(|status| Status::try_from(status).ok());
+        let status = entry_for_entity(&self.statuses, entity).and_then(|status| Status::try_from(status).ok());
         status.unwrap_or(Status::Unspecified)
     }
 
     /// The flags of the entity at this index of the request.
     #[must_use]
     pub fn flags_of(&self, entity: usize) -> u32 {
-        item(&self.flags, entity).unwrap_or(Self::NO_VALUE)
+        entry_for_entity(&self.flags, entity).unwrap_or(Self::NO_VALUE)
     }
 
     /// The value of the entity at this index of the request; null if the index is out of range.
@@ -201,7 +201,7 @@ fn typed(value: Value, of: v1::DataType) -> Value {
 }
 
 /// The item of `entity` in a list that has either one item per entity, or a single item for all.
-fn item<T: Copy>(items: &[T], entity: usize) -> Option<T> {
+fn entry_for_entity<T: Copy>(items: &[T], entity: usize) -> Option<T> {
     match items {
         [all] => Some(*all),
         each => each.get(entity).copied(),

@@ -49,17 +49,20 @@ fn result_metadata(plan: &Plan, view: &str, result: &str) -> Option<Metadata> {
 }
 
 fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescription {
-    // A derived source adds looked-up values (`inputs`) to the events of a parent. The list `fields` begins with the
-    // `record_fields` of the parent. Of the rest, only the looked-up values are shown.
+    // A derived source adds looked-up values (`inputs`) to the events of a parent source.
     let derived = source.derived();
+    let record_fields = &source.fields[..source.record_fields()];
     let looked_up = derived.iter().flat_map(|derived| &derived.inputs).map(|input| &source.fields[input.slot]);
     // A pending source is not in the definitions in force, so the views that it looks up may not exist.
-    let lookups = derived.iter().filter(|_| !source.past.is_pending).flat_map(|derived| &derived.lookups);
+    let lookups = match derived {
+        Some(derived) if !source.past.is_pending => derived.lookups.as_slice(),
+        _ => &[],
+    };
 
     SourceDescription {
         id,
         name: source.name.clone(),
-        fields: source.fields[..source.record_fields()].iter().chain(looked_up).map(describe_field).collect(),
+        fields: record_fields.iter().chain(looked_up).map(describe_field).collect(),
         event_timestamp: Some(describe_field(&source.event_timestamp)),
         event_id: source.event_id.as_ref().map(describe_field),
         is_table: source.is_table(),
@@ -67,6 +70,7 @@ fn describe_source(plan: &Plan, id: u32, source: &SourcePlan) -> SourceDescripti
         metadata: plan.metadata.of(ObjectKind::Source, &source.name).map(Into::into),
         parent: derived.map(|derived| derived.parent_name.clone()).unwrap_or_default(),
         lookups: lookups
+            .iter()
             .map(|lookup| LookupDescription { name: lookup.name.clone(), view: lookup.view.clone() })
             .collect(),
     }

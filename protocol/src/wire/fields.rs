@@ -17,14 +17,21 @@ pub(super) fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<EncodedF
     std::iter::from_fn(move || (!message.is_empty()).then(|| take_field(&mut message)))
 }
 
+/// Splits off the first field, and advances `message` past it.
 #[inline]
 fn take_field<'a>(message: &mut &'a [u8]) -> Result<EncodedField<'a>, DecodeError> {
     let start = *message;
     let (tag, wire_type) = decode_key(message)?;
-    let mut value = *message;
+    let mut after_key = *message;
+    // Skipping also checks that the field is complete, so the slices below are in bounds.
     skip_field(wire_type, tag, message, DecodeContext::default())?;
+    let whole = &start[..start.len() - message.len()];
 
-    let length = if wire_type == WireType::LengthDelimited { Some(decode_varint(&mut value)?) } else { None };
-    let content = length.map(|length| &value[..length as usize]);
-    Ok(EncodedField { tag, whole: &start[..start.len() - message.len()], content })
+    let content = if wire_type == WireType::LengthDelimited {
+        let length = decode_varint(&mut after_key)?;
+        Some(&after_key[..length as usize])
+    } else {
+        None
+    };
+    Ok(EncodedField { tag, whole, content })
 }

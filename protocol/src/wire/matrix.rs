@@ -113,6 +113,7 @@ impl PackedFeatures {
     /// wrong size.
     fn ranks(&self, columns: &[FeatureColumn]) -> Option<Vec<usize>> {
         let entities = self.entities as usize;
+        // The number of features of each kind so far.
         let [mut absent, mut ints, mut floats, mut bools, mut vectors, mut others] = [0; 6];
         let mut ranks = Vec::with_capacity(columns.len());
         for (kind, column) in self.kinds.iter().zip(columns) {
@@ -122,20 +123,26 @@ impl PackedFeatures {
                 Kind::Ints | Kind::Decimals => &mut ints,
                 Kind::Floats => &mut floats,
                 Kind::Bools => &mut bools,
-                Kind::Vectors if self.vectors.get::<usize>(vectors)?.len() != vector_bytes => return None,
-                Kind::Vectors => &mut vectors,
+                Kind::Vectors => {
+                    let buffer = self.vectors.get::<usize>(vectors)?;
+                    if buffer.len() != vector_bytes {
+                        return None;
+                    }
+                    &mut vectors
+                }
                 Kind::Other => &mut others,
             };
             ranks.push(*count);
             *count += 1;
         }
 
-        // `kinds` and `scales` have one byte per feature. An integer or a float has eight bytes, and a boolean one.
-        let sizes = [&self.kinds, &self.scales, &self.ints, &self.floats, &self.bools].map(Vec::len);
-        let expected_sizes =
-            [columns.len(), columns.len(), 8 * ints * entities, 8 * floats * entities, bools * entities];
-        let has_all_states = [1, columns.len() * entities].contains(&self.states.len());
-        let is_whole = sizes == expected_sizes && self.others.len() == others && has_all_states;
-        is_whole.then_some(ranks)
+        let features = columns.len();
+        let describes_all_features = self.kinds.len() == features && self.scales.len() == features;
+        let has_all_values = self.ints.len() == size_of::<i64>() * ints * entities
+            && self.floats.len() == size_of::<f64>() * floats * entities
+            && self.bools.len() == bools * entities
+            && self.others.len() == others;
+        let has_all_states = self.states.len() == 1 || self.states.len() == features * entities;
+        (describes_all_features && has_all_values && has_all_states).then_some(ranks)
     }
 }

@@ -56,8 +56,18 @@ impl<'a> BorrowedRequest<'a> {
     /// Whether the encoded keys of a message take more than `bytes`. Does not decode them.
     #[must_use]
     pub fn keys_exceed(message: &[u8], bytes: usize) -> bool {
-        let mut keys = fields(message).map_while(Result::ok).filter(|field| [ENTITIES, KEYS].contains(&field.tag));
-        message.len() > bytes && keys.try_fold(bytes, |left, field| left.checked_sub(field.whole.len())).is_none()
+        if message.len() <= bytes {
+            return false;
+        }
+
+        let mut key_bytes = 0;
+        for field in fields(message).map_while(Result::ok).filter(|field| [ENTITIES, KEYS].contains(&field.tag)) {
+            key_bytes += field.whole.len();
+            if key_bytes > bytes {
+                return true;
+            }
+        }
+        false
     }
 
     fn add(&mut self, EncodedField { tag, whole, content }: EncodedField<'a>) -> Result<(), DecodeError> {
@@ -74,10 +84,14 @@ impl<'a> BorrowedRequest<'a> {
         let mut rest = v1::EntityKey::default();
         for field in fields(entity) {
             let EncodedField { tag, whole, content } = field?;
-            match content.filter(|_| tag == PARTS).map(str::from_utf8) {
-                Some(Ok(part)) => self.parts.push(part),
+            if tag == PARTS
+                && let Some(bytes) = content
+                && let Ok(part) = str::from_utf8(bytes)
+            {
+                self.parts.push(part);
+            } else {
                 // The generated decoder reads the other fields, and reports a part that is not UTF-8.
-                _ => rest.merge(whole)?,
+                rest.merge(whole)?;
             }
         }
         self.entities.push(RequestedEntity { parts: first..self.parts.len(), as_of_micros: rest.as_of_micros });

@@ -37,22 +37,35 @@ impl RequestColumn {
 
     /// Decodes the column for `entities` entities, without type conversion.
     pub fn to_raw(&self, entities: usize) -> Result<RawRequestColumn<'_>, RequestValueError> {
-        let malformed = |why| RequestValueError::Malformed { name: self.name.clone(), why };
-        let items: usize = self.lengths.iter().map(|length| *length as usize).sum();
-        if items.max(self.lengths.len()) > REQUEST_VALUES_MAX {
+        let item_count: usize = self.lengths.iter().map(|length| *length as usize).sum();
+        if item_count.max(self.lengths.len()) > REQUEST_VALUES_MAX {
             return Err(RequestValueError::TooManyItems);
         }
 
-        let mut values: Vec<RawRequestValue<'_>> = match &self.values {
-            // Without `values`, everything is null. For lists, `null_items` must then name every item, or the check of
-            // `lengths` below fails.
+        let flat = self.flat_values(entities, item_count)?;
+        let mut values = if self.lengths.is_empty() { flat } else { self.group_into_lists(flat, item_count)? };
+
+        for entity in &self.nulls {
+            let Some(value) = usize::try_from(*entity).ok().and_then(|index| values.get_mut(index)) else {
+                return Err(self.malformed("nulls name an entity that has no value anyway"));
+            };
+            *value = RawRequestValue::Null;
+        }
+        Ok(RawRequestColumn { name: &self.name, values })
+    }
+
+    /// Decodes `values`: one value per entity, or the `item_count` items of all lists.
+    fn flat_values(&self, entities: usize, item_count: usize) -> Result<Vec<RawRequestValue<'_>>, RequestValueError> {
+        Ok(match &self.values {
+            // Without `values`, everything is null.
             None if self.lengths.is_empty() => vec![RawRequestValue::Null; entities],
-            None => vec![RawRequestValue::Null; self.null_items.len().min(items)],
+            // `null_items` must name every item. If it names fewer, `group_into_lists` rejects the column.
+            None => vec![RawRequestValue::Null; self.null_items.len().min(item_count)],
             Some(Values::Ints(ints)) => ints.values.iter().map(|int| number(int)).collect(),
             Some(Values::Floats(floats)) => floats.values.iter().copied().map(RawRequestValue::Float).collect(),
             Some(Values::Decimals(decimals)) => {
                 let scale = u8::try_from(decimals.scale).ok().filter(|scale| *scale <= SCALE_MAX);
-                let scale = scale.ok_or(malformed("a scale is at most 18"))?;
+                let scale = scale.ok_or_else(|| self.malformed("a scale is at most 18"))?;
                 let decimal = |unscaled: &i64| number(&Value::Decimal { unscaled: (*unscaled).into(), scale });
                 decimals.unscaled.iter().map(decimal).collect()
             }
@@ -63,30 +76,30 @@ impl RequestColumn {
             Some(Values::TimestampsMicros(at)) => {
                 at.values.iter().map(|micros| RawRequestValue::Timestamp(Timestamp(*micros))).collect()
             }
-        };
+        })
+    }
 
-        // For a column of lists, the values so far are the items of all lists. Group them by `lengths`.
-        if !self.lengths.is_empty() {
-            if values.len() != items {
-                return Err(malformed("`lengths` must add up to the number of values"));
-            }
-            for place in &self.null_items {
-                *values.get_mut(*place as usize).ok_or_else(|| malformed("`null_items` names no item"))? =
-                    RawRequestValue::Null;
-            }
-            let mut items = values.into_iter();
-            values = self
-                .lengths
-                .iter()
-                .map(|length| RawRequestValue::List(items.by_ref().take(*length as usize).collect()))
-                .collect();
+    /// Applies `null_items`, and groups the items by `lengths`, whose sum is `item_count`.
+    fn group_into_lists<'r>(
+        &self,
+        mut items: Vec<RawRequestValue<'r>>,
+        item_count: usize,
+    ) -> Result<Vec<RawRequestValue<'r>>, RequestValueError> {
+        if items.len() != item_count {
+            return Err(self.malformed("`lengths` must add up to the number of values"));
+        }
+        for index in &self.null_items {
+            let item = items.get_mut(*index as usize).ok_or_else(|| self.malformed("`null_items` names no item"))?;
+            *item = RawRequestValue::Null;
         }
 
-        for place in &self.nulls {
-            let value = usize::try_from(*place).ok().and_then(|place| values.get_mut(place));
-            *value.ok_or(malformed("nulls name an entity that has no value anyway"))? = RawRequestValue::Null;
-        }
-        Ok(RawRequestColumn { name: &self.name, values })
+        let mut remaining = items.into_iter();
+        let take_list = |length: &u32| RawRequestValue::List(remaining.by_ref().take(*length as usize).collect());
+        Ok(self.lengths.iter().map(take_list).collect())
+    }
+
+    fn malformed(&self, why: &'static str) -> RequestValueError {
+        RequestValueError::Malformed { name: self.name.clone(), why }
     }
 }
 

@@ -4,8 +4,10 @@ use super::{YamlNode, YamlStyle, YamlValue};
 
 /// A list or a map that fits into this width is written on one line.
 const WIDTH: usize = 120;
-/// The depth from which a value may be written on one line. A flat value, without nested maps, may be one level higher.
+/// The depth from which any value may be written on one line.
 const FIRST_INLINE_DEPTH: usize = 2;
+/// The same for a flat value: one that has no map as a member.
+const FIRST_FLAT_INLINE_DEPTH: usize = 1;
 
 #[must_use]
 pub fn write(root: &YamlNode) -> String {
@@ -23,18 +25,22 @@ fn has_children(node: &YamlNode) -> bool {
 
 fn write_children(parent: &YamlNode, depth: usize, out: &mut String) {
     let indent = "  ".repeat(depth);
+    // A parent has either members or items. Each child follows a head: `key:` or `-`.
     let members = parent.members().map(|(key, node)| (format!("{indent}{}:", scalar(key, YamlStyle::Plain)), node));
-    for (head, node) in members.chain(parent.items().iter().map(|item| (format!("{indent}-"), item))) {
+    let items = parent.items().iter().map(|item| (format!("{indent}-"), item));
+
+    for (head, node) in members.chain(items) {
         out.push_str(&head);
-        let line = inline(node);
+        let one_line = inline(node);
         let is_flat = node.members().all(|(_, value)| value.entries().is_empty());
-        let fits = depth + usize::from(is_flat) >= FIRST_INLINE_DEPTH && head.len() + line.len() < WIDTH;
+        let first_inline_depth = if is_flat { FIRST_FLAT_INLINE_DEPTH } else { FIRST_INLINE_DEPTH };
+        let fits = depth >= first_inline_depth && head.len() + one_line.len() < WIDTH;
 
         if let Some(text) = node.text().filter(|text| is_literal(text)) {
             out.push_str(" |\n");
             out.extend(text.lines().flat_map(|line| [&indent, "  ", line, "\n"]));
         } else if fits || !has_children(node) {
-            out.extend([" ", &line, "\n"]);
+            out.extend([" ", &one_line, "\n"]);
         } else {
             out.push('\n');
             write_children(node, depth + 1, out);

@@ -28,7 +28,8 @@ const fn bits(bits: u32) -> AccumulatorSet {
     AccumulatorSet { bits, rows: [0; 5], decay: None }
 }
 
-const fn rows(list: usize, n: u16) -> AccumulatorSet {
+/// The set with only one list of `n` rows. `list` is an index into the field `rows`.
+const fn row_list(list: usize, n: u16) -> AccumulatorSet {
     let mut set = bits(0);
     set.rows[list] = n;
     set
@@ -117,31 +118,31 @@ impl AccumulatorSet {
     /// The `n` earliest rows in the total order.
     #[must_use]
     pub const fn first_rows(n: u16) -> Self {
-        rows(0, n)
+        row_list(0, n)
     }
 
     /// The `n` latest rows in the total order.
     #[must_use]
     pub const fn last_rows(n: u16) -> Self {
-        rows(1, n)
+        row_list(1, n)
     }
 
     /// The latest row of each of the last `n` distinct values.
     #[must_use]
     pub const fn last_distinct(n: u16) -> Self {
-        rows(2, n)
+        row_list(2, n)
     }
 
     /// The `n` rows with the smallest numbers.
     #[must_use]
     pub const fn least_rows(n: u16) -> Self {
-        rows(3, n)
+        row_list(3, n)
     }
 
     /// The `n` rows with the largest numbers.
     #[must_use]
     pub const fn greatest_rows(n: u16) -> Self {
-        rows(4, n)
+        row_list(4, n)
     }
 
     /// The capacities of the five row lists: earliest, latest, latest with distinct values, least and greatest.
@@ -154,10 +155,10 @@ impl AccumulatorSet {
     #[must_use]
     pub fn collected_bytes_max(self, text_bytes: usize, limits: ExactLimits) -> u64 {
         let text = text_bytes as u64;
-        let rows = self.rows.into_iter().filter(|most| *most > 0).map(|most| {
-            let most = u64::from(most);
+        let list_sizes = self.rows.into_iter().filter(|capacity| *capacity > 0).map(|capacity| {
+            let capacity = u64::from(capacity);
             // A list grows by doubling, from four.
-            COLLECTION_BYTES + most.next_power_of_two().max(4) * LIST_ROW_BYTES + most * text
+            COLLECTION_BYTES + capacity.next_power_of_two().max(4) * LIST_ROW_BYTES + capacity * text
         });
 
         // A distinct value needs 8 bytes, and a bucket of the distribution 16.
@@ -167,8 +168,9 @@ impl AccumulatorSet {
             (Self::CATEGORIES, u64::from(limits.categories) * (CATEGORY_BYTES + text)),
             (Self::WIDE_TOTALS, WIDE_TOTALS_BYTES),
         ];
-        let others = others.into_iter().filter(|(what, _)| self.has(*what)).map(|(_, bytes)| COLLECTION_BYTES + bytes);
-        rows.chain(others).sum()
+        let other_sizes =
+            others.into_iter().filter(|(kind, _)| self.has(*kind)).map(|(_, bytes)| COLLECTION_BYTES + bytes);
+        list_sizes.chain(other_sizes).sum()
     }
 
     /// The union. Both sets must have the same decay, if they have one.

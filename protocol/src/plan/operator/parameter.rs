@@ -83,13 +83,13 @@ impl Operator {
         }
     }
 
-    /// The additional YAML entries that a definition needs, each followed by a comma: the parameter or `by`, and a
-    /// baseline of one hour.
+    /// The YAML entries that an example definition needs besides the operator, such as `n: 3, ` or `sigmas: 2.5,
+    /// baseline: 1h, `. `by` is the ranking expression for `min_by` and `max_by`.
     #[must_use]
     pub fn example_options(self, by: &str) -> String {
-        let by = self.is_ranked().then(|| ("by", by.to_owned()));
+        let ranking = self.is_ranked().then(|| ("by", by.to_owned()));
         let baseline = self.baseline().map(|_| ("baseline", "1h".to_owned()));
-        let all = self.parameter().into_iter().chain(by).chain(baseline);
+        let all = self.parameter().into_iter().chain(ranking).chain(baseline);
         all.map(|(key, written)| format!("{key}: {written}, ")).collect()
     }
 

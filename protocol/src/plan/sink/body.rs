@@ -1,4 +1,6 @@
 //! The JSON that an HTTP sink sends in place of its record.
+//!
+//! A sink's record is a list of values, and a slot is a position in that list.
 
 use super::SlotIndex;
 use crate::expression::Expression;

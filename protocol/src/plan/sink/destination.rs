@@ -42,9 +42,10 @@ pub struct HttpDestination {
     pub path: String,
     /// Records per request. Above 1, the body is always an array.
     pub batch: usize,
+    /// The maximum number of concurrent requests.
     pub in_flight: usize,
     pub timeout: Span,
-    /// The time between two requests of the cluster, from `limit`.
+    /// The minimum time between two requests, over the whole cluster. Computed from the sink's rate `limit`.
     pub spacing: Option<Span>,
     pub headers: Vec<(String, String)>,
     /// The template of the request body. Without one, the record itself is sent.
@@ -81,6 +82,7 @@ pub struct RedisDestination {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RedisLayout {
+    /// The layout of Feast's Redis online store.
     Feast,
     /// One key per entity and feature.
     Plain,

@@ -1,4 +1,6 @@
 //! The model that a sink asks for a prediction.
+//!
+//! A sink exports records of feature values. A `SlotIndex` is the position of one value in such a record.
 
 use super::SlotIndex;
 use crate::time::Span;
@@ -7,6 +9,7 @@ use crate::time::Span;
 pub struct ModelPlan {
     /// The sink that declares the model. Sinks derived from that sink share its predictions.
     pub sink: String,
+    /// The name of a connection in the node settings.
     pub connection: String,
     pub protocol: ModelProtocol,
     /// The path after the URL of the connection; with gRPC, the name of the model.
@@ -20,8 +23,11 @@ pub struct ModelPlan {
     pub output: Option<String>,
     /// The element to use, if the output has several per record.
     pub index: Option<usize>,
+    /// The slot that receives the prediction.
     pub prediction: SlotIndex,
+    /// The maximum number of records per request.
     pub batch: usize,
+    /// The maximum number of concurrent requests.
     pub in_flight: usize,
     pub timeout: Span,
     /// How long failed requests are retried, measured from the evaluation of the record.
@@ -47,6 +53,7 @@ pub enum TensorType {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelErrorPolicy {
+    /// The record is stored as a dead letter instead of being sent.
     DeadLetter,
     /// The record is sent with a null prediction.
     Emit,

@@ -23,14 +23,14 @@ pub(super) struct CompiledFile {
 
 pub(super) fn compile(document: &SchemaDocument) -> Result<CompiledFile, String> {
     // The compiler can panic on a malformed descriptor, and the registry's data is not trusted.
-    let file = std::panic::catch_unwind(|| {
+    let outcome = std::panic::catch_unwind(|| {
         let mut compiler = Compiler::with_file_resolver(DocumentFiles(document.clone()));
         // Only the debug form has line and column.
         compiler.open_file(MAIN).map_err(|error| format!("{error:?}"))?;
         Ok(compiler.descriptor_pool().get_file_by_name(MAIN))
     });
-    let file = file.unwrap_or_else(|_| Err("it is not a valid descriptor".to_owned()))?;
-    let file = file.filter(|file| file.messages().len() > 0).ok_or("it has no message")?;
+    let compiled = outcome.unwrap_or_else(|_| Err("it is not a valid descriptor".to_owned()))?;
+    let file = compiled.filter(|file| file.messages().len() > 0).ok_or("it has no message")?;
 
     let is_referenced = |name: &str| document.references.iter().any(|(reference, _)| reference == name);
     let is_new = |name: &str| implied_from_level_three(name).is_some() && !is_referenced(name);
@@ -53,10 +53,12 @@ fn check_depth(text: &str) -> Result<(), Error> {
                 depth += 1;
                 after
             }
+            // Skip a comment. An unterminated one extends to the end of the text.
             "/" if after.starts_with('/') => after.split_once('\n').unwrap_or_default().1,
             "/" if after.starts_with('*') => after[1..].split_once("*/").unwrap_or_default().1,
             "/" => after,
             "\"" | "'" => after_quoted(after, mark),
+            // A closing bracket.
             _ => {
                 depth = depth.saturating_sub(1);
                 after
@@ -69,8 +71,12 @@ fn check_depth(text: &str) -> Result<(), Error> {
 /// What follows the end of a quoted text, which is its closing quote or the end of the line.
 fn after_quoted<'t>(mut text: &'t str, quote: &str) -> &'t str {
     while let Some(at) = text.find(|c| c == '\\' || c == '\n' || quote.starts_with(c)) {
-        let Some(escaped) = text[at..].strip_prefix('\\') else { return &text[at + 1..] };
-        text = escaped.strip_prefix(['\\', '"', '\'']).unwrap_or(escaped);
+        let after = &text[at + 1..];
+        if !text[at..].starts_with('\\') {
+            return after;
+        }
+        // An escaped quote or backslash has no special meaning.
+        text = after.strip_prefix(['\\', '"', '\'']).unwrap_or(after);
     }
     ""
 }

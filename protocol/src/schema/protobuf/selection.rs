@@ -40,28 +40,41 @@ impl ProtobufSchema {
     pub fn message_at(&self, indexes: &[usize], declared: Option<usize>) -> Option<MessageChoice> {
         // No positions mean the first message.
         let [outermost, inner @ ..] = indexes else { return self.message(None).map(MessageChoice::One) };
-        let follow = |counts_implied: bool| {
-            // Format level 2, the behaviour of older releases, never counts map entries.
-            let is_counted = |nested: &&usize| match self.is_level_two {
-                true => !self.is_map_entry(**nested),
-                false => counts_implied || !self.messages[**nested].is_implied,
-            };
-            let step =
-                |parent: usize, at: &usize| self.messages[parent].nested.iter().filter(is_counted).nth(*at).copied();
-            inner.iter().try_fold(*self.top_level.get(*outermost)?, step).filter(|found| !self.is_map_entry(*found))
+        let top_level = *self.top_level.get(*outermost)?;
+        let candidates = [false, true].map(|counts_implied| self.nested_at(top_level, inner, counts_implied));
+        MessageChoice::among(candidates.into_iter().flatten(), declared)
+    }
+
+    /// Descends from `message` through the nested messages at `positions`. A map entry is never the result.
+    fn nested_at(&self, mut message: usize, positions: &[usize], counts_implied: bool) -> Option<usize> {
+        let is_counted = |nested: &usize| {
+            if self.is_level_two {
+                // Older releases (format level 2) never count map entries.
+                !self.is_map_entry(*nested)
+            } else {
+                counts_implied || !self.messages[*nested].is_implied
+            }
         };
 
-        MessageChoice::among([follow(false), follow(true)].into_iter().flatten(), declared)
+        for position in positions {
+            message = self.messages[message].nested.iter().copied().filter(is_counted).nth(*position)?;
+        }
+        if self.is_map_entry(message) { None } else { Some(message) }
     }
 
     /// The message with this name, which may lack the package and the enclosing messages.
     #[must_use]
     pub fn message_named(&self, name: &str, declared: Option<usize>) -> Option<MessageChoice> {
+        // Older releases find no message by name.
+        if self.is_level_two {
+            return None;
+        }
+
         let is_named = |message: &usize| {
             let scope = self.messages[*message].full_name.strip_suffix(name);
             scope.is_some_and(|scope| scope.is_empty() || scope.ends_with('.'))
         };
-        // `own` excludes imported messages. Format level 2 finds no message by name.
-        MessageChoice::among(self.own.iter().copied().filter(is_named), declared).filter(|_| !self.is_level_two)
+        // `own` excludes imported messages.
+        MessageChoice::among(self.own.iter().copied().filter(is_named), declared)
     }
 }

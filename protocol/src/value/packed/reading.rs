@@ -39,7 +39,7 @@ impl PackedReading {
 
     #[inline(always)]
     const fn new(kind: PackedKind, word: u64) -> Self {
-        Self { word, tag: (kind as u32) << KIND_SHIFT | ValueStatus::Present as u32 }
+        Self { word, tag: ((kind as u32) << KIND_SHIFT) | ValueStatus::Present as u32 }
     }
 
     #[inline(always)]
@@ -58,7 +58,7 @@ impl PackedReading {
     #[must_use]
     pub fn decimal(unscaled: i64, scale: u8) -> Self {
         let Self { word, tag } = Self::new(PackedKind::Decimal, unscaled as u64);
-        Self { word, tag: tag | u32::from(scale) << SCALE_SHIFT }
+        Self { word, tag: tag | (u32::from(scale) << SCALE_SHIFT) }
     }
 
     #[inline(always)]
@@ -80,8 +80,8 @@ impl PackedReading {
     #[inline(always)]
     #[must_use]
     pub fn with_flags(self, inexact_input: bool, partial_coverage: bool, rounded: bool) -> Self {
-        let flags = u32::from(rounded) | u32::from(inexact_input) << 1 | u32::from(partial_coverage) << 2;
-        Self { word: self.word, tag: self.tag | flags << FLAGS_SHIFT }
+        let flags = u32::from(rounded) | (u32::from(inexact_input) << 1) | (u32::from(partial_coverage) << 2);
+        Self { word: self.word, tag: self.tag | (flags << FLAGS_SHIFT) }
     }
 
     #[inline(always)]
@@ -120,7 +120,8 @@ impl PackedReading {
     #[inline(always)]
     #[must_use]
     pub fn flags(self) -> u8 {
-        let stored_flags = self.tag as u8 >> FLAGS_SHIFT;
+        let status_and_flags = self.tag as u8;
+        let stored_flags = status_and_flags >> FLAGS_SHIFT;
         let no_value_flag = u8::from(self.kind() == PackedKind::Null) << 3;
         stored_flags | no_value_flag
     }
@@ -157,8 +158,9 @@ impl PackedReading {
 
     /// Whether the tag is valid, and any index fits a list of `large` values.
     pub(super) fn is_valid(self, large: usize) -> bool {
-        ((self.tag & STATUS) as usize) < ValueStatus::ALL.len()
-            && (self.tag >> KIND_SHIFT) as u8 <= PackedKind::Large as u8
-            && (self.kind() != PackedKind::Large || self.word < large as u64)
+        let is_status_known = ((self.tag & STATUS) as usize) < ValueStatus::ALL.len();
+        let is_kind_known = (self.tag >> KIND_SHIFT) as u8 <= PackedKind::Large as u8;
+        let is_index_out_of_bounds = self.kind() == PackedKind::Large && self.word >= large as u64;
+        is_status_known && is_kind_known && !is_index_out_of_bounds
     }
 }

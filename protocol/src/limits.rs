@@ -9,7 +9,7 @@
 //! - A range is a part of the key space, and a shard runs several ranges on one node. The manifest of a range names its
 //!   owner and the parts of its snapshot: one base, and deltas.
 //! - A control entry is one change of the definitions.
-//! - A lease is a node's time-limited right to own ranges. A transfer moves a range from a source node to a target node.
+//! - A lease is a node's time-limited right to own ranges. A transfer moves a range from its source to a target.
 //!
 //! A trace, such as T16, is a failure scenario in docs/internals/protocols.md.
 

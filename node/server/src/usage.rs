@@ -33,14 +33,15 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct UsageTracker {
     services: Arc<NodeServices>,
+    /// The number of the current period.
     period: AtomicU64,
     /// The reads that are not in `own` yet. A `ServiceResult` identifies a feature by its position in the compiled
     /// definitions, because names would slow down reads.
     notes: Mutex<BTreeMap<NoteKey, BTreeMap<ServiceResult, Timestamp>>>,
     /// The reads of this process.
     own: Mutex<UsageRecord>,
-    /// The stored record as of the last write. A write truncates the record to a size limit, but this copy includes all
-    /// local reads up to that write, so that the dropped ones do not cause another flush.
+    /// The reads that need no flush: the record that was last written, plus any local reads that the write dropped to
+    /// meet the size limit.
     stored: Mutex<UsageRecord>,
 }
 
@@ -48,6 +49,7 @@ pub(crate) struct UsageTracker {
 struct NoteKey {
     /// The version of the definitions that answered the read.
     index: ControlIndex,
+    /// The caller.
     identity: Arc<str>,
     service: String,
 }
@@ -124,7 +126,8 @@ impl UsageTracker {
 
         let history = self.services.plans.history();
         for (NoteKey { index, identity, service }, results) in &notes {
-            let Some((plan, time)) = history.plan(*index).zip(results.values().max()) else { continue };
+            let Some(plan) = history.plan(*index) else { continue };
+            let Some(time) = results.values().max() else { continue };
             let read = LastRead { time: *time, identity: identity.to_string() };
             own.add_results(plan, results.keys().copied(), &read);
             if !service.is_empty() {
@@ -208,22 +211,28 @@ impl UsageTracker {
         self.own.lock().prune(&plan, clock::wall());
         let own = self.own.lock().clone();
 
-        let with_own = |mut stored: UsageRecord| {
-            stored.merge(&own);
-            stored.prune(&plan, clock::wall());
-            stored
+        let with_own = |mut record: UsageRecord| {
+            record.merge(&own);
+            record.prune(&plan, clock::wall());
+            record
         };
         let known = self.stored.lock().clone();
         if with_own(known.clone()) == known {
             return;
         }
 
-        let written = update(&*self.services.objects, &ObjectKey::Usage, STORE_TIMEOUT, |stored| {
-            let stored =
-                stored.inspect_err(|error| tracing::warn!(%error, "the record of reads is damaged, and begins anew"));
-            let stored: UsageRecord = stored.ok().flatten().unwrap_or_default();
-            let merged = with_own(stored.clone()).truncated();
-            Ok((merged != stored).then_some(merged))
+        let written = update(&*self.services.objects, &ObjectKey::Usage, STORE_TIMEOUT, |decoded| {
+            let current: UsageRecord = match decoded {
+                Ok(Some(record)) => record,
+                Ok(None) => UsageRecord::default(),
+                Err(error) => {
+                    tracing::warn!(%error, "the record of reads is damaged, and begins anew");
+                    UsageRecord::default()
+                }
+            };
+            let merged = with_own(current.clone()).truncated();
+            // `None` skips the write.
+            Ok((merged != current).then_some(merged))
         });
         match tokio::time::timeout(STORE_TIMEOUT, written).await {
             Ok(Ok(stored)) => *self.stored.lock() = with_own(stored.unwrap_or_default()),

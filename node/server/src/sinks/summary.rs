@@ -14,7 +14,8 @@ use crate::cluster::peers::SinkQuery;
 use crate::services::{MemberReply, REPLY_TIMEOUT};
 
 impl NodeSinks {
-    /// Passes the query to every node that is up, and sums their answers.
+    /// Passes the query to every node that is up, and sums their answers. `policy` decides whether error messages may
+    /// quote input data.
     pub async fn summarize(&self, query: &SinkQuery, policy: QuotationPolicy) -> v1::ListSinksResponse {
         let plan = self.context.services.router.plan();
         let own = self.answer(query);
@@ -45,20 +46,19 @@ impl NodeSinks {
         let plan = self.context.services.router.plan();
         for summary in self.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await.sinks {
             let Some(sink) = plan.sink(&summary.name).filter(|sink| sink.follows_log()) else { continue };
-            durable.0.retain(|partition, _| {
-                partition.source() != sink.source || summary.offsets.contains_key(&partition.number())
-            });
-            for (partition, next) in &mut durable.0 {
-                if partition.source() == sink.source
-                    && let Some(delivered) = summary.offsets.get(&partition.number())
-                {
-                    *next = (*next).min(*delivered);
+            durable.0.retain(|partition, next| {
+                if partition.source() != sink.source {
+                    return true;
                 }
-            }
+                let Some(delivered) = summary.offsets.get(&partition.number()) else { return false };
+                *next = (*next).min(*delivered);
+                true
+            });
         }
     }
 }
 
+/// Combines the nodes' statuses of one sink. `ranges` is the number of key ranges in the cluster.
 fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32, policy: QuotationPolicy) -> v1::SinkSummary {
     let nodes = || statuses.iter().filter(|status| status.name == sink.name);
     let sum = |count: fn(SinkCounts) -> u64| nodes().map(|status| count(status.counts)).sum();
@@ -74,8 +74,11 @@ fn summary(sink: &SinkPlan, statuses: &[SinkStatus], ranges: u32, policy: Quotat
 
     // The lowest delivered offset of each partition, which is known only if all ranges have reported.
     let mut offsets = HashMap::new();
-    for (partition, next) in nodes().flat_map(|status| &status.offsets.0).filter(|_| is_complete) {
-        offsets.entry(partition.number()).and_modify(|least| *least = *next.min(least)).or_insert(*next);
+    if is_complete {
+        for (partition, next) in nodes().flat_map(|status| &status.offsets.0) {
+            let lowest = offsets.entry(partition.number()).or_insert(*next);
+            *lowest = (*next).min(*lowest);
+        }
     }
 
     v1::SinkSummary {

@@ -1,6 +1,8 @@
-//! Makes the lookup of a sink wait until a table has the records that its topic had when the event arrived (PROTOCOLS J
-//! R5). For that, the sink requests a *load*, in which the table's loader copies the topic's new records to the *table
-//! log*.
+//! Delays a sink's table lookups until the table is up to date.
+//!
+//! The lookup for an event must see every record that was in the table's topic when the event arrived. So the sink
+//! requests a *load*, in which the table's loader copies the topic's new records to the *table log*, from which nodes
+//! read the table. See `docs/internals/protocols.md`, section J, rule R5.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,8 +51,9 @@ impl TableWaits {
         Self { tables, barriers: Mutex::default() }
     }
 
-    /// Waits for the tables behind the view with the index `read`, and returns the offsets that they must have reached
-    /// for the events before `events`.
+    /// Waits for a load of each table that a view reads, and returns the table log offsets that the lookups must see.
+    ///
+    /// `read` is the view's index in `plan.reads()`. The lookups are for the events before the offsets `events`.
     pub(super) async fn offsets(
         &self,
         progress: &IngestProgress,
@@ -68,18 +71,21 @@ impl TableWaits {
         Ok(offsets)
     }
 
+    /// Returns the end of the table log after a load that began when `events` had arrived. Reuses the last load if
+    /// possible.
     async fn wait(
         &self,
         progress: &IngestProgress,
         table: &ViewPlan,
         events: &OffsetVector,
     ) -> Result<Offset, LookupError> {
-        let known = self.barriers.lock().get(&table.source).cloned().unwrap_or_default();
-        if known.events.covers(events) {
-            return Ok(known.end);
+        let last_load = self.barriers.lock().get(&table.source).cloned().unwrap_or_default();
+        if last_load.events.covers(events) {
+            return Ok(last_load.end);
         }
 
-        // A first load may take hours, and the sink waits for all of it (trace J6).
+        // `first_loads` lists the tables whose first load has ended. A first load may take hours, so the sink retries
+        // the events instead of skipping them.
         if !progress.first_loads.read().contains_key(&table.source) {
             let records = progress.log_end(PartitionId::of_table(table.source));
             return Err(LookupError::Read(ReadError::Loading { table: table.name.clone(), records }));
@@ -90,8 +96,8 @@ impl TableWaits {
         if let Some(sample) = progress.last_log_end_sample() {
             arrived.raise(&sample.ends);
         }
-        let patience = if known.has_failed { RETRY_WAIT_MAX } else { WAIT_MAX };
-        let loaded = self.tables.catch_up(table.source, Instant::now() + patience).await;
+        let timeout = if last_load.has_failed { RETRY_WAIT_MAX } else { WAIT_MAX };
+        let loaded = self.tables.catch_up(table.source, Instant::now() + timeout).await;
 
         let mut barriers = self.barriers.lock();
         let barrier = barriers.entry(table.source).or_default();

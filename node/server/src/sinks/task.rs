@@ -24,8 +24,8 @@ use crate::services::NodeServices;
 
 const TICK: Duration = Duration::from_millis(10);
 const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// The time limit of the flush at shutdown. Undelivered records are sent again from the stored position, except logged
-/// reads.
+/// The time limit of the flush at shutdown. Undelivered records are sent again after the restart. Only the records of
+/// sinks that log reads are lost.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl NodeSinks {
@@ -60,6 +60,7 @@ struct SinkClients {
     sink: Arc<SinkPlan>,
     destination: DestinationClient,
     model: ModelClient,
+    /// Shows in the node's status why the sink makes no progress.
     obstacle: ObstacleReporter,
 }
 
@@ -68,7 +69,9 @@ struct Driver {
     clients: BTreeMap<String, Arc<SinkClients>>,
     /// The number of skipped records of each sink at the last report.
     skipped: BTreeMap<String, u64>,
+    /// Reads earlier records from the log again, for `SinkCommand::Fetch`.
     rereader: Arc<LogRereader>,
+    /// The commands in progress.
     running: JoinSet<SinkReply>,
 }
 
@@ -84,24 +87,27 @@ impl Driver {
             for command in self.tick() {
                 self.perform(command);
             }
+            // Log readers pause at the gate while a sink is behind. The tick may have made room for them.
             context.gate.wake_readers();
 
             self.clients.retain(|name, _| plan.sink(name).is_some());
             if plan.sinks.is_empty() {
                 self.rereader = Arc::default();
+                // Nothing is to be done until the definitions change.
                 context.services.plans.wait_for(ControlIndex(plan.index.0 + 1)).await;
             } else if reported.elapsed() >= REPORT_EVERY {
                 reported = Instant::now();
                 self.report();
             }
 
-            let first = tokio::select! {
-                Some(reply) = self.running.join_next() => Some(reply),
-                () = context.gate.backlog.notified() => None,
-                () = tokio::time::sleep(TICK) => None,
+            let mut finished = tokio::select! {
+            Some(reply) = self.running.join_next() => Some(reply),
+            () = context.gate.backlog.notified() => self.running.try_join_next(),
+            () = tokio::time::sleep(TICK) => self.running.try_join_next(),
             };
-            for reply in first.into_iter().chain(std::iter::from_fn(|| self.running.try_join_next())) {
+            while let Some(reply) = finished {
                 self.sinks.engine.lock().reply(clock::monotonic(), reply?);
+                finished = self.running.try_join_next();
             }
         }
     }
@@ -133,6 +139,7 @@ impl Driver {
         })
     }
 
+    /// Releases idle resources, logs newly skipped records, and updates the obstacle of each sink.
     fn report(&mut self) {
         self.rereader.close_idle();
         self.sinks.receipts.lock().retain(|_, waiting| !waiting.is_closed());
@@ -166,8 +173,8 @@ impl Driver {
         let fits = |known: &SinkPlan| {
             (&known.destination, &known.model, known.columns()) == (&sink.destination, &sink.model, sink.columns())
         };
-        if let Some(known) =
-            self.clients.get(&sink.name).filter(|clients| Arc::ptr_eq(&clients.sink, sink) || fits(&clients.sink))
+        if let Some(known) = self.clients.get(&sink.name)
+            && (Arc::ptr_eq(&known.sink, sink) || fits(&known.sink))
         {
             return Arc::clone(known);
         }
@@ -182,6 +189,7 @@ impl Driver {
         clients
     }
 
+    /// Starts the task of a command. The reply repeats the command's `ticket`, by which the engine matches the two.
     fn perform(&mut self, command: SinkCommand) {
         let context = Arc::clone(&self.sinks.context);
         let began = clock::monotonic();
@@ -232,11 +240,15 @@ impl Driver {
 /// Describes the partitions for the engine, with their end offsets at the last sample.
 fn partitions(NodeServices { progress, log, plans, .. }: &NodeServices) -> BTreeMap<PartitionId, SourcePartition> {
     let sample = progress.last_log_end_sample();
-    let sampled_at = sample.as_ref().map_or(Timestamp::MIN, |sample| clock::wall() - (clock::monotonic() - sample.at));
+    let sampled_at = match &sample {
+        Some(sample) => clock::wall() - (clock::monotonic() - sample.at),
+        None => Timestamp::MIN,
+    };
 
     let plan = plans.latest();
-    // The sampled end of a derived source is that of its parent. But the derived log grows only when the node answers
-    // lookups, after its initial replay, so until then its actual end is used.
+    // A derived source copies the events of a parent source and adds looked-up fields. Samples contain the parent's end
+    // for it. During the initial replay (`rebuild`) the node answers no lookups, so the derived log cannot reach that
+    // end, and its actual end is used instead.
     let cannot_grow =
         |partition: PartitionId| plan.sources.is_derived(partition.source()) && !progress.rebuild.has_ended();
     let describe = |partition| SourcePartition {

@@ -51,8 +51,7 @@ impl PlanRegistry {
         }
     }
 
-    /// The control index at startup. No range of this node is restored under an earlier plan, so none has to switch to
-    /// one.
+    /// The index of the plan that was active at startup. This node never restores a key range under an earlier plan.
     pub(crate) fn index_at_start(&self) -> ControlIndex {
         self.index_at_start
     }
@@ -69,7 +68,8 @@ impl PlanRegistry {
         Arc::clone(&self.history.borrow().latest().plan)
     }
 
-    /// The format level in force. It can rise while the node runs.
+    /// The format level in force, which determines the data formats that nodes may use. The level can rise while the
+    /// node runs.
     #[must_use]
     pub fn format_level(&self) -> FormatLevel {
         *self.level.lock()
@@ -96,6 +96,7 @@ impl PlanRegistry {
         self.entries.lock().get(&index).cloned()
     }
 
+    /// Whether the key ranges of the cluster have ever been split.
     pub fn has_split(&self) -> bool {
         self.entries.lock().values().any(|active| matches!(active.entry.change, ControlChange::Split { .. }))
     }

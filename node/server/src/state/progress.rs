@@ -41,6 +41,7 @@ pub struct IngestProgress {
     halted: AtomicBool,
     /// Reading threads that have paused consumption.
     paused: AtomicUsize,
+    /// The total number of pauses so far.
     pauses: AtomicU64,
     /// Whether some reader's loop has iterated since the last check.
     iterated: AtomicBool,
@@ -65,9 +66,11 @@ struct PartitionProgress {
     uncommitted_end: AtomicU64,
     /// Whether another node reads the partition and sends its rows to this one.
     is_fed_remotely: AtomicBool,
+    /// Whether this node reads the partition and sends its rows to other nodes.
     feeds_others: AtomicBool,
     /// The size of the rows in the partition's ring buffer.
     frame_bytes: AtomicUsize,
+    /// The reason, if the partition has halted.
     halted: Mutex<Option<String>>,
 }
 
@@ -88,7 +91,7 @@ impl IngestProgress {
         Self { first_loads, outage, ..Self::default() }
     }
 
-    /// The outage during which the node has started, until it has caught up with the log.
+    /// The broker outage during which the node started, if any. `None` after the initial replay has ended.
     #[must_use]
     pub fn outage(&self) -> Option<&LogOutage> {
         self.outage.as_ref().filter(|_| !self.rebuild.has_ended())
@@ -182,8 +185,9 @@ impl IngestProgress {
         self.sampled.notify_waiters();
     }
 
-    /// Like [`Self::record_log_ends`], but gives each derived source the ends of its parent, against which its
-    /// staleness is measured (PROTOCOLS L R9).
+    /// Like [`Self::record_log_ends`], but also handles derived sources, which copy the events of a parent source. A
+    /// derived source gets the ends of its parent, against which its staleness is measured
+    /// (`docs/internals/protocols.md`, section L, rule R9).
     pub fn record_ends_under(&self, plan: &Plan, LogEndSample { at, mut ends }: LogEndSample) {
         // Mark halted partitions first, so that derived sources inherit the unreachable end of a halted parent.
         ends.0.extend(self.unreachable_ends());
@@ -200,7 +204,8 @@ impl IngestProgress {
     pub fn arrival(&self, partition: PartitionId, offset: Offset) -> Option<MonotonicTime> {
         let ends = self.ends.read();
         let samples = ends.samples();
-        samples.get(samples.partition_point(|sample| sample.ends.get(partition) <= offset)).map(|sample| sample.at)
+        let first_with_record = samples.partition_point(|sample| sample.ends.get(partition) <= offset);
+        samples.get(first_with_record).map(|sample| sample.at)
     }
 
     /// The samples of log ends, oldest first.
@@ -215,13 +220,13 @@ impl IngestProgress {
         self.ends.read().samples().last().cloned()
     }
 
-    /// An upper bound on how long the source's log has held records that a state at `v` lacks; `None` if unknown.
+    /// An upper bound on how long the source's log has held records beyond the `applied` offsets; `None` if unknown.
     #[must_use]
-    pub fn staleness(&self, source: SourceId, v: &OffsetVector) -> Option<Span> {
+    pub fn staleness(&self, source: SourceId, applied: &OffsetVector) -> Option<Span> {
         self.demand.raise();
         let known = self.known.read();
         let partitions = known.partitions.keys().copied().filter(|partition| partition.source() == source);
-        self.ends.read().staleness(clock::monotonic(), partitions, v)
+        self.ends.read().staleness(clock::monotonic(), partitions, applied)
     }
 
     /// Raises the known end offset of a partition.
@@ -296,7 +301,8 @@ impl IngestProgress {
         self.known.read().partitions.keys().copied().filter(|partition| partition.source() == source).collect()
     }
 
-    /// `target` without partitions that are halted or unknown, or that need no frame to reach it.
+    /// Reduces `target` to the offsets that are worth waiting for. Removes unknown and halted partitions, and those
+    /// that start at or after their target.
     #[must_use]
     pub fn reachable(&self, mut target: OffsetVector) -> OffsetVector {
         target.0.retain(|partition, next| {

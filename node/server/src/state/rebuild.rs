@@ -15,6 +15,7 @@ pub struct RebuildProgress {
     /// The node's start time and the log ends at that time.
     begun: SetOnce<(MonotonicTime, OffsetVector)>,
     records: AtomicU64,
+    /// The duration of the replay, set when it ends.
     took: OnceLock<Span>,
     /// See [`Self::stop_at`].
     stops: Mutex<OffsetVector>,
@@ -69,8 +70,8 @@ impl RebuildProgress {
 
     /// Whether the log held any record at or after the start offsets.
     #[must_use]
-    pub fn had_records(&self, begin: impl Fn(PartitionId) -> Offset) -> bool {
-        self.begun.get().is_some_and(|(_, ends)| ends.0.iter().any(|(partition, end)| *end > begin(*partition)))
+    pub fn had_records(&self, start_offset: impl Fn(PartitionId) -> Offset) -> bool {
+        self.begun.get().is_some_and(|(_, ends)| ends.0.iter().any(|(partition, end)| *end > start_offset(*partition)))
     }
 
     /// Counts replayed records. Later replays, after a shard failure, are not counted.

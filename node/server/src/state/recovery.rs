@@ -10,6 +10,7 @@ use tokio::sync::SetOnce;
 
 #[derive(Debug, Default)]
 pub struct RecoveryTracker {
+    /// The ranges for which a read is waiting.
     requested: Mutex<BTreeSet<RangeId>>,
     /// Why a range of a starting node or a restarted shard cannot be restored.
     pub failure: SetOnce<String>,
@@ -36,7 +37,8 @@ impl RecoveryTracker {
         Some(range)
     }
 
-    /// Counts a range that was restored from `bytes` bytes of parts.
+    /// Counts a range that was restored from `bytes` bytes of snapshot files (*parts*). A range without parts is not
+    /// counted.
     pub(crate) fn count(&self, bytes: u64) {
         self.ranges.fetch_add(u64::from(bytes > 0), Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);

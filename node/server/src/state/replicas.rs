@@ -16,7 +16,8 @@ impl PublishedReplicas {
         Arc::clone(&self.0.borrow())
     }
 
-    /// Whether the lease is valid at this moment, even if the process has just been resumed.
+    /// Whether the node's lease, its time-limited right to own ranges, is valid. Reads the clock, because the view may
+    /// be old if the process was suspended.
     #[must_use]
     pub fn is_leased(&self) -> bool {
         self.0.borrow().rights.is_leased(clock::monotonic())

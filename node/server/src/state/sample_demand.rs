@@ -24,7 +24,10 @@ impl SampleDemand {
         }
     }
 
-    /// Whether a sample was used since the last call. If not, and the thread `may_rest`, the next use unparks it.
+    /// Returns whether a sample was used since the last call. Called by the sampling thread.
+    ///
+    /// `may_rest` means that the thread will park if there was no use. The thread is then registered, so that the next
+    /// `raise` unparks it.
     pub fn take(&self, may_rest: bool) -> bool {
         let mut resting = self.resting.lock();
         let is_wanted = self.is_wanted.swap(false, Ordering::Relaxed);

@@ -1,11 +1,11 @@
-//! Makes a copy of the store of a running cluster (PROTOCOLS B10).
+//! Makes a copy of the store of a running cluster (`docs/internals/protocols.md`, section B, rule R10).
 //!
 //! The *control log* has an entry and a decision for each change of the cluster. A *manifest* lists the *parts* of one
 //! key range's snapshot. *Bookmarks* and the *coverage* record how far the event history is written. *Segments* hold
 //! the logs of tables and derived sources. An object is either *write-once*, or *replaced* under its key.
 //!
-//! Invariant: the objects of a complete copy are from a time without a new control entry or decision, and each is at
-//! least as new as those that refer to it. A round therefore takes them in this order:
+//! A complete copy meets two conditions: the control log did not grow while the objects were chosen, and each object is
+//! at least as new as those that refer to it. Each attempt, called a *round*, therefore works in this order:
 //!
 //! ```text
 //! list -> each manifest with its parts -> other replaced objects -> ends of the history -> list -> same control log?
@@ -56,7 +56,8 @@ use self::transfer::{OBJECTS_MAX, ObjectTransfer};
 use super::{require_restorable, verify_store};
 use crate::cluster::snapshots::inventory::{self, InventoryError};
 
-/// The maximum number of rounds. All but the first copy little, and an import or a split invalidates two or three.
+/// The maximum number of rounds. Repeated rounds copy little. An import or a split of ranges causes two or three
+/// repeats.
 const ROUNDS_MAX: usize = 30;
 /// Lets a running cluster finish the writes that the last round has caught halfway.
 const ROUND_DELAY: Duration = Duration::from_millis(500);
@@ -77,7 +78,7 @@ pub struct CopyReport {
     pub damage: Vec<String>,
 }
 
-/// The result of a round that no change has overtaken.
+/// The result of a round that need not be repeated.
 struct CopiedRound {
     /// The undated objects that belong to the copy.
     objects: BTreeSet<ObjectKey>,
@@ -119,35 +120,39 @@ pub async fn copy_store(
 
     let mut verifications = 0;
     for _ in 0..ROUNDS_MAX {
-        if let Some(CopiedRound { objects, dated, coverage }) =
-            copy_round(&transfer, &mut target, &mut plan, &mut verified).await?
-        {
-            let mut unused = dated.unused;
-            unused.extend(&transfer.present() - &objects);
-            // Verify the copy as it will be after the cleanup, before deleting anything.
-            let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
+        let Some(round) = copy_round(&transfer, &mut target, &mut plan, &mut verified).await? else {
+            tokio::time::sleep(ROUND_DELAY).await;
+            continue;
+        };
+        let CopiedRound { objects, dated, coverage } = round;
+        let mut unused = dated.unused;
+        unused.extend(&transfer.present() - &objects);
+        // Verify the copy as it will be after the cleanup, before deleting anything.
+        let hidden = unused.iter().cloned().chain([ObjectKey::CopyRecord]).collect();
 
-            // Objects that were not copied because they failed their checks.
-            let mut damage = transfer.unrefreshed();
-            progress.set_verifying(true);
-            let cleaned = FinishedCopy::preview(Arc::clone(&target.store), hidden, coverage.clone());
-            verify_store(&cleaned, &verified, &mut |line| damage.push(line)).await?;
-            progress.set_verifying(false);
-            verifications += 1;
+        // Objects that were not copied because they failed their checks.
+        let mut damage = transfer.unrefreshed();
+        progress.set_verifying(true);
+        let cleaned = FinishedCopy::preview(Arc::clone(&target.store), hidden, coverage.clone());
+        verify_store(&cleaned, &verified, &mut |line| damage.push(line)).await?;
+        progress.set_verifying(false);
+        verifications += 1;
 
-            if damage.is_empty() || verifications == VERIFICATIONS_MAX {
-                if !damage.is_empty() {
-                    unused.clear();
-                } else if let Some(coverage) = coverage {
-                    transfer.write(&ObjectKey::HistoryCoverage, coverage).await?;
-                }
-                delete_all(&*target.store, &unused).await?;
-                target.mark_complete().await?;
-                let objects = objects.len() as u64 + dated.count;
-                return Ok(CopyReport { objects, deleted: unused.len() as u64, damage });
+        if damage.is_empty() {
+            if let Some(coverage) = coverage {
+                transfer.write(&ObjectKey::HistoryCoverage, coverage).await?;
             }
+        } else if verifications < VERIFICATIONS_MAX {
+            tokio::time::sleep(ROUND_DELAY).await;
+            continue;
+        } else {
+            // The damage is real. Report it, and delete nothing.
+            unused.clear();
         }
-        tokio::time::sleep(ROUND_DELAY).await;
+
+        delete_all(&*target.store, &unused).await?;
+        target.mark_complete().await?;
+        return Ok(CopyReport { objects: objects.len() as u64 + dated.count, deleted: unused.len() as u64, damage });
     }
     bail!(
         "{} has changed its definitions or ranges during each of {ROUNDS_MAX} attempts; try again later",
@@ -177,6 +182,7 @@ async fn copy_round(
 
     let ranges = inventory::current_ranges(&before).into_iter().map(|(range, _)| copy_parts(transfer, range));
     let manifests: Vec<Manifest> = stream::iter(ranges).buffer_unordered(OBJECTS_MAX).try_collect().await?;
+    // `objects` collects the keys that belong to the copy, and `replaced` the bodies to write at the end of the round.
     let mut objects = BTreeSet::new();
     let mut replaced = ObjectBodies::new();
     for manifest in &manifests {
@@ -192,26 +198,16 @@ async fn copy_round(
 
     let after = list_with_referents(source).await?;
     let control = list(source, ObjectPrefix::Control).await?;
-    if outline(before.iter()) != outline(after.iter().chain(&control)) {
+    if stable_keys(before.iter()) != stable_keys(after.iter().chain(&control)) {
         return Ok(None);
     }
 
-    let leases = after.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
-    let leases = get_all(source, leases.collect()).await?;
+    let lease_keys = after.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
+    let leases = get_all(source, lease_keys.collect()).await?;
     target.mark_incomplete(leases.keys()).await?;
     replaced.extend(leases.into_iter().map(|(key, lease)| (key, released(lease))));
 
-    // The parts are already copied. Data objects are the possibly large ones, which are not in `replaced`.
-    let is_pending = |listed: &ListedObject| match listed.key {
-        ObjectKey::Part(..) => false,
-        ref key => key.is_write_once() || key.is_data(),
-    };
-    let mut pending: Vec<ListedObject> = after.into_iter().filter(is_pending).collect();
-    // Segments are copied first: they are deleted an hour after they were consumed, and all other objects much later.
-    pending.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
-    let copies = pending.iter().map(|listed| transfer.update(listed, transfer.copied_bytes(&listed.key), &rewrites));
-    let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
-    objects.extend(pending.into_iter().zip(found).filter(|(_, was_found)| *was_found).map(|(listed, _)| listed.key));
+    copy_remaining(transfer, after, &rewrites, &mut objects).await?;
 
     // An erasure may have removed records from the segments that the copied snapshots still need.
     if erasures::have_overtaken(source, &manifests, &objects).await? {
@@ -229,9 +225,14 @@ async fn copy_round(
     verified.objects.retain(|key| objects.contains(key));
 
     // The erasure progress advances only if all rewritten objects were copied. Otherwise the earlier record stays.
-    let erasure_progress = rewrites.new_progress.filter(|_| transfer.unrefreshed().is_empty());
-    replaced.extend(erasure_progress.map(|body| (ObjectKey::ErasureProgress, body)));
-    objects.extend(before.into_iter().map(|listed| listed.key).filter(|key| *key == ObjectKey::ErasureProgress));
+    if let Some(body) = rewrites.new_progress
+        && transfer.unrefreshed().is_empty()
+    {
+        replaced.insert(ObjectKey::ErasureProgress, body);
+    }
+    if before.iter().any(|listed| listed.key == ObjectKey::ErasureProgress) {
+        objects.insert(ObjectKey::ErasureProgress);
+    }
     objects.extend(replaced.keys().cloned());
 
     let coverage = replaced.remove(&ObjectKey::HistoryCoverage);
@@ -240,19 +241,46 @@ async fn copy_round(
     Ok(Some(CopiedRound { objects, dated, coverage }))
 }
 
+/// Transfers the write-once objects and the possibly large (*data*) objects of `listing`. Adds their keys to `objects`,
+/// unless the source has deleted them meanwhile.
+async fn copy_remaining(
+    transfer: &ObjectTransfer<'_>,
+    listing: Vec<ListedObject>,
+    rewrites: &RewriteWindow,
+    objects: &mut BTreeSet<ObjectKey>,
+) -> anyhow::Result<()> {
+    let is_pending = |listed: &ListedObject| match listed.key {
+        // Already copied with their manifests.
+        ObjectKey::Part(..) => false,
+        ref key => key.is_write_once() || key.is_data(),
+    };
+    let mut pending: Vec<ListedObject> = listing.into_iter().filter(is_pending).collect();
+    // Segments are copied first: they are deleted an hour after they were consumed, and all other objects much later.
+    pending.sort_by_key(|listed| !matches!(listed.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..)));
+
+    let copies = pending.iter().map(|listed| transfer.update(listed, transfer.copied_bytes(&listed.key), rewrites));
+    let found: Vec<bool> = stream::iter(copies).buffered(OBJECTS_MAX).try_collect().await?;
+    for (listed, was_found) in pending.into_iter().zip(found) {
+        if was_found {
+            objects.insert(listed.key);
+        }
+    }
+    Ok(())
+}
+
 /// Lists the undated objects, including all that they refer to.
 ///
 /// An object must be listed after those that refer to it, or it may be missed if both are written meanwhile. The usual
 /// order violates that for a *fill* (stored lookups of past events), whose blocks come before its index. So the blocks
 /// are listed a second time. Table logs already come after the derived segments that refer to them.
 async fn list_with_referents(source: &dyn ObjectStore) -> anyhow::Result<Vec<ListedObject>> {
-    let mut listed = list_undated(source).await?;
-    if listed.iter().any(|listed| matches!(listed.key, ObjectKey::FillIndex(..))) {
+    let mut listing = list_undated(source).await?;
+    if listing.iter().any(|listed| matches!(listed.key, ObjectKey::FillIndex(..))) {
         let is_block = |listed: &ListedObject| matches!(listed.key, ObjectKey::LookupBlock(..));
-        listed.retain(|listed| !is_block(listed));
-        listed.extend(list(source, ObjectPrefix::Lookups).await?.into_iter().filter(is_block));
+        listing.retain(|listed| !is_block(listed));
+        listing.extend(list(source, ObjectPrefix::Lookups).await?.into_iter().filter(is_block));
     }
-    Ok(listed)
+    Ok(listing)
 }
 
 /// Transfers the snapshot parts of a range, and returns their manifest. If a part stays missing, the verification
@@ -297,7 +325,7 @@ fn is_small_and_replaced(key: &ObjectKey) -> bool {
 }
 
 /// The keys that must stay the same during a round; otherwise the round is repeated.
-fn outline<'l>(listed: impl Iterator<Item = &'l ListedObject>) -> BTreeSet<&'l ObjectKey> {
+fn stable_keys<'l>(listed: impl Iterator<Item = &'l ListedObject>) -> BTreeSet<&'l ObjectKey> {
     let is_counted = |key: &&ObjectKey| {
         matches!(key, ObjectKey::Control(_) | ObjectKey::Decision(_) | ObjectKey::Manifest(_) | ObjectKey::Bookmark(_))
     };

@@ -48,8 +48,10 @@ pub async fn require_restorable(store: &Arc<dyn ObjectStore>) -> Result<Option<S
     Ok(Some(cluster))
 }
 
-/// Reads the cluster, and those of its lost snapshots that `is_relevant` selects. A backfill that ends between the
-/// reads of the manifests and of the log looks like a loss, so two reads must agree.
+/// Reads the cluster, and those of its lost snapshots that `is_relevant` selects.
+///
+/// The manifests and the control log are not read atomically, and a backfill that ends in between looks like a loss. So
+/// the cluster is read again until two attempts find the same losses.
 pub(super) async fn read_with_losses(
     store: &dyn ObjectStore,
     is_relevant: fn(&SnapshotLoss) -> bool,

@@ -1,4 +1,5 @@
-//! Checks that table logs and derived logs have the segments that snapshots and histories rely on (PROTOCOLS T R5).
+//! Checks that table logs and derived logs have the segments that snapshots and histories rely on
+//! (`docs/internals/protocols.md`, section T, rule R5).
 //!
 //! Such a log is a series of objects, its *segments*, each named by its first offset and starting where the previous
 //! one ends.
@@ -40,8 +41,9 @@ impl NeededRecords {
         let plan = cluster.log.served();
         // A derived source has a log for each partition of its parent (its root). The snapshots tell which partitions
         // exist.
-        let read = cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
-        let roots: BTreeSet<_> = read
+        let snapshot_partitions =
+            cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys());
+        let roots: BTreeSet<_> = snapshot_partitions
             .filter(|partition| !partition.is_import())
             .map(|partition| plan.sources.root_partition(*partition))
             .collect();
@@ -68,15 +70,17 @@ impl NeededRecords {
         log: SegmentLog,
         log_name: String,
     ) -> Result<Self, StoreTimeoutError> {
-        // The bookmark records where the history ends. Without one, the history needs the log from offset 0. A damaged
-        // one is ignored.
-        let bookmark = get(store, &ObjectKey::Bookmark(log.partition), None).await?;
-        let end_of = |bytes: &[u8]| codec::decode::<HistoryBookmark>(bytes).ok().map(|stored| stored.link.next);
-        let history = bookmark.map_or(Some(0), |object| end_of(&object.bytes));
+        // The bookmark records where the history ends.
+        let history_offset = match get(store, &ObjectKey::Bookmark(log.partition), None).await? {
+            // A damaged bookmark is ignored.
+            Some(object) => codec::decode::<HistoryBookmark>(&object.bytes).ok().map(|bookmark| bookmark.link.next),
+            // The history still needs the whole log.
+            None => Some(0),
+        };
 
-        let snapshots = cluster.log.current(&cluster.manifests);
-        let snapshots = snapshots.map(|manifest| manifest.positions.get(&log.partition).map_or(0, |at| at.next));
-        let offsets: Vec<Offset> = snapshots.chain(history).collect();
+        let manifests = cluster.log.current(&cluster.manifests);
+        let snapshot_offsets = manifests.map(|manifest| manifest.positions.get(&log.partition).map_or(0, |at| at.next));
+        let offsets: Vec<Offset> = snapshot_offsets.chain(history_offset).collect();
         Ok(Self {
             log,
             log_name,
@@ -108,18 +112,22 @@ pub(super) async fn verify_segments(
     while let Some((listed, found)) = stored.fetch_next().await {
         let (ObjectKey::Segment(_, first) | ObjectKey::DerivedSegment(_, first)) = listed.key else { continue };
         // A listing may lack a segment that was written during it, so confirm a gap by fetching one byte.
-        if let Some(gap) = next.filter(|next| *next < first)
-            && get(&**store, &log.key(gap), Some(0..1)).await?.is_none()
+        if let Some(expected) = next
+            && expected < first
+            && get(&**store, &log.key(expected), Some(0..1)).await?.is_none()
         {
-            on_damage(log.lost_segment(&needed.log_name, gap, first).to_string());
+            on_damage(log.lost_segment(&needed.log_name, expected, first).to_string());
         }
 
         let Some(object) = found? else { continue };
         segments += 1;
-        let decoded = TableSegment::decode(&object.bytes);
-        next = decoded.as_ref().ok().map(|segment| segment.head.end.max(needed.from));
-        if let Err(error) = decoded {
-            on_damage(log.damaged(&listed.key, &error).to_string());
+        match TableSegment::decode(&object.bytes) {
+            // A gap before `needed.from` is harmless.
+            Ok(segment) => next = Some(segment.head.end.max(needed.from)),
+            Err(error) => {
+                next = None;
+                on_damage(log.damaged(&listed.key, &error).to_string());
+            }
         }
     }
 

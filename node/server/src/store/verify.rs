@@ -34,8 +34,10 @@ pub struct StoreVerification {
     pub damaged: u64,
 }
 
-/// Verifies the store, and passes a line for each problem to `on_damage`. If the control log is damaged, the table
-/// logs, the history and the imports cannot be checked, because they need its plans.
+/// Verifies the store except for the `skipped` files, and passes a line for each problem to `on_damage`.
+///
+/// The control log records the definitions. If it is damaged, the table logs, the history and the imports cannot be
+/// checked.
 ///
 /// # Errors
 /// The store does not answer, or has no cluster.
@@ -89,7 +91,9 @@ async fn verify_records(store: &dyn ObjectStore, report: &mut dyn FnMut(String))
     let keys: Vec<ObjectKey> = list_undated(store).await?.into_iter().map(|listed| listed.key).collect();
     let records = keys.iter().filter(|key| decoder(key).is_some()).cloned().collect();
     for (key, bytes) in get_all(store, records).await? {
-        if let Some(Err(error)) = decoder(&key).map(|decode| decode(&bytes)) {
+        if let Some(decode) = decoder(&key)
+            && let Err(error) = decode(&bytes)
+        {
             report(format!("{}/{key}: {error}; {RESTORE}", store.location()));
         }
     }
@@ -110,6 +114,7 @@ async fn verify_records(store: &dyn ObjectStore, report: &mut dyn FnMut(String))
 
 type RecordCheck = fn(&[u8]) -> Result<(), CodecError>;
 
+/// The function that test-decodes an object, or `None` if `verify_records` does not check such objects.
 fn decoder(key: &ObjectKey) -> Option<RecordCheck> {
     fn check<T: StoredRecord>(bytes: &[u8]) -> Result<(), CodecError> {
         codec::decode::<T>(bytes).map(drop)

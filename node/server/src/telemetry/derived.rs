@@ -1,4 +1,5 @@
-//! The metrics of the derived sources. Their counts come from the derived logs, so every node has them.
+//! The metrics of derived sources, which copy the events of a parent source and add looked-up fields. The counts come
+//! from the sources' shared logs, so every node has them.
 
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1::TableSummary;
@@ -11,6 +12,7 @@ use super::names;
 #[derive(Debug)]
 pub struct DerivedMeters {
     records: Family<MetricLabels, IntGauge, fn() -> IntGauge>,
+    /// The lookups with an approximate result. The *mark* is the kind of approximation.
     marked_lookups: Family<MetricLabels, IntGauge, fn() -> IntGauge>,
     needs_repair: Family<MetricLabels, IntGauge, fn() -> IntGauge>,
     lag: Family<MetricLabels, SecondsGauge, fn() -> SecondsGauge>,

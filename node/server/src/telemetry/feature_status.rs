@@ -18,7 +18,7 @@ pub type FeatureStatusCounters = Arc<[[IntCounter; ValueStatus::ALL.len()]]>;
 #[derive(Debug)]
 pub(super) struct FeatureStatusMeter {
     series: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
-    /// The cached counters for the newest definitions.
+    /// The version of the newest definitions seen, and the cached counters of their views.
     of_views: RwLock<(ControlIndex, FeatureStatusCounters)>,
 }
 
@@ -31,15 +31,14 @@ impl FeatureStatusMeter {
 
     /// The counters for the views of `plan`.
     pub(super) fn of(&self, plan: &Plan) -> FeatureStatusCounters {
-        let (index, known) = self.of_views.read().clone();
-        if index == plan.index {
+        let (cached_index, known) = self.of_views.read().clone();
+        if cached_index == plan.index {
             return known;
         }
 
         let counters = counters(&self.series, plan);
-        if index < plan.index {
-            let mut known = self.of_views.write();
-            *known = (plan.index, Arc::clone(&counters));
+        if cached_index < plan.index {
+            *self.of_views.write() = (plan.index, Arc::clone(&counters));
         }
         counters
     }
@@ -53,7 +52,10 @@ fn counters(series: &Family<MetricLabels, IntCounter, fn() -> IntCounter>, plan:
 
 /// Adds values of a view, by status.
 pub fn add(counters: &FeatureStatusCounters, view: usize, counts: [u64; ValueStatus::ALL.len()]) {
-    for (counter, count) in counters.get(view).into_iter().flatten().zip(counts).filter(|(_, count)| *count > 0) {
-        counter.inc_by(count);
+    let Some(view_counters) = counters.get(view) else { return };
+    for (counter, count) in view_counters.iter().zip(counts) {
+        if count > 0 {
+            counter.inc_by(count);
+        }
     }
 }

@@ -1,8 +1,10 @@
 //! Measures the age of events when they become visible in every shard of the node.
 //!
-//! Buckets are a quarter of a power of two wide, so percentiles are off by at most 25 %. Only events of the last minute
-//! count, which excludes a replayed backlog. The metrics histogram instead records every event after the initial
-//! replay, so that it shows a lagging consumer.
+//! Ages are recorded in two places:
+//!
+//! - The tracker's own buckets provide percentiles. Events older than a minute are left out, which excludes a replayed
+//!   backlog. Each power of two is divided into four buckets, so a percentile is off by at most 25 %.
+//! - The Prometheus histogram records every event after the initial replay, so that it shows a lagging consumer.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -84,6 +86,8 @@ impl FreshnessTracker {
 
 /// The bucket of an age: four times the position of its highest set bit, plus the next two bits. Ages below 4 µs lack
 /// those bits, and count as 4 µs.
+///
+/// For example, 13 µs is `0b1101`: the power is 3 and the quarter is `0b10`, which gives bucket 14.
 fn bucket(age: Span) -> usize {
     let micros = age.0.max(4).unsigned_abs();
     let power = micros.ilog2();

@@ -9,8 +9,11 @@ use super::names;
 
 #[derive(Debug)]
 pub struct HealthMeters {
+    /// The population stability index (`psi`) of each feature. `SecondsGauge` serves as a plain `f64` gauge.
     drift: Family<MetricLabels, SecondsGauge, fn() -> SecondsGauge>,
+    /// The share of served values that are null or a default.
     missing: Family<MetricLabels, SecondsGauge, fn() -> SecondsGauge>,
+    /// The sampled rows that were dropped because the queue was full.
     dropped: IntCounter,
 }
 
@@ -32,13 +35,11 @@ impl HealthMeters {
         self.missing.clear();
 
         for FeatureHealth { view, feature, psi, served, .. } in features {
-            let missing = served.as_ref().and_then(|served| served.missing_ratio);
-            for (gauges, name, value) in
-                [(&self.drift, &names::FEATURE_DRIFT, *psi), (&self.missing, &names::FEATURE_MISSING, missing)]
-            {
-                if let Some(value) = value {
-                    of(gauges, name, &[view, feature]).set(value);
-                }
+            if let Some(psi) = psi {
+                of(&self.drift, &names::FEATURE_DRIFT, &[view, feature]).set(*psi);
+            }
+            if let Some(ratio) = served.as_ref().and_then(|served| served.missing_ratio) {
+                of(&self.missing, &names::FEATURE_MISSING, &[view, feature]).set(ratio);
             }
         }
     }

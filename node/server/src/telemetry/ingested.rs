@@ -23,7 +23,9 @@ const OUTCOMES: [&str; 5] = ["routed", "unmatched", "tombstone", "late", "dead_l
 pub(super) struct SourceMeter {
     name: String,
     outcomes: [IntCounter; OUTCOMES.len()],
+    /// Dead letters (rejected records), by reason.
     dead: [IntCounter; DeadReason::ALL.len()],
+    /// Late records, by the policy that was applied to them.
     late: [IntCounter; LatePolicy::ALL.len()],
 }
 
@@ -35,6 +37,7 @@ pub(super) struct SourceMeters {
     outcomes: CounterFamily,
     dead: CounterFamily,
     late: CounterFamily,
+    /// The dead letters that were written to their topic or file.
     written: CounterFamily,
     meters: Mutex<Vec<Arc<SourceMeter>>>,
 }
@@ -96,7 +99,9 @@ pub struct PartitionMeter {
 
 #[derive(Debug)]
 struct HighWaterMark {
+    /// The first offset that is not counted yet.
     next: Offset,
+    /// The partition's totals at `next`.
     counters: PartitionCounters,
 }
 

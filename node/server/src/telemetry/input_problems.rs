@@ -45,14 +45,17 @@ struct ProblemState {
 struct SourceProblems {
     /// The version of the definitions under which the problems were found.
     index: ControlIndex,
+    /// The cached series of `InputProblems::bad` for each field.
     counters: BTreeMap<FieldSlot, IntCounter>,
     /// The latest example for each reason and field: the second in which it was recorded, and its text.
     examples: BTreeMap<(&'static str, Option<FieldSlot>), (i64, InputQuotation)>,
     /// The fields that no event has contained, each with an explanation. `None` before the first event.
     unseen: Option<Vec<(FieldSlot, InputQuotation)>>,
     schemas: SchemaComparison,
+    /// Whether a tombstone (a record without a value) was seen. Only the first one causes a warning.
     has_tombstone: bool,
     rounding: RoundingTally,
+    /// The status lines that describe `rounding`.
     rounding_lines: Vec<String>,
 }
 
@@ -120,10 +123,8 @@ impl InputProblems {
         let is_current = current.is_some();
         let problems = current.unwrap_or(&mut outdated);
 
-        for fault in decoder.faults().iter().filter(|_| is_new) {
-            let field = || source.slots().nth(fault.slot).map_or("", |field| field.name.as_str());
-            let register = || of(&self.bad, &names::FIELDS_BAD, &[source.name.as_str(), field()]);
-            problems.counters.entry(fault.slot).or_insert_with(register).inc();
+        if is_new {
+            self.count_faults(decoder, problems);
         }
 
         // `Timestamp::MIN` means that no event time was decoded.
@@ -140,16 +141,17 @@ impl InputProblems {
             }
         }
 
-        let slot = decoder.faults().last().map(|fault| fault.slot);
+        let faulty_slot = decoder.faults().last().map(|fault| fault.slot);
         let reason = match outcome.refusal() {
             Some(reason) => reason,
-            None if slot.is_some() => "partly used",
+            None if faulty_slot.is_some() => "partly used",
             None if decoder.explainer().finds_no_rows(outcome) => "no rows",
-            // The last possible problem is an implausible event time. Without it, there is nothing to report.
-            None => epoch::implausibility(decoder.last_event_time()).filter(|_| has_event)?,
+            // The last possible problem is an implausible event time.
+            None if has_event => epoch::implausibility(decoder.last_event_time())?,
+            None => return None,
         };
 
-        let is_recent = problems.examples.get(&(reason, slot)).is_some_and(|(written, _)| *written == now);
+        let is_recent = problems.examples.get(&(reason, faulty_slot)).is_some_and(|(written, _)| *written == now);
         // A refused record needs an explanation for its dead letter. Otherwise, one example per second is enough.
         let is_redundant = is_recent && outcome.refusal().is_none();
         if *explained >= EXPLANATIONS_PER_SECOND || is_redundant {
@@ -164,8 +166,20 @@ impl InputProblems {
         let partition = decoder.partition().number();
         let example =
             text.after(&format!("{} partition {partition} offset {} ({reason}): ", source.name, record.offset));
-        problems.examples.insert((reason, slot), (now, example));
+        problems.examples.insert((reason, faulty_slot), (now, example));
         Some(text)
+    }
+
+    /// Counts the unusable field values of the record that `decoder` processed last.
+    fn count_faults(&self, decoder: &RecordDecoder, problems: &mut SourceProblems) {
+        let source = decoder.source_plan();
+        for fault in decoder.faults() {
+            let counter = problems.counters.entry(fault.slot).or_insert_with(|| {
+                let field_name = source.slots().nth(fault.slot).map_or("", |field| field.name.as_str());
+                of(&self.bad, &names::FIELDS_BAD, &[source.name.as_str(), field_name])
+            });
+            counter.inc();
+        }
     }
 
     /// Adds the rounding statistics of the numbers that `decoder` has read since the last call.
@@ -182,13 +196,14 @@ impl InputProblems {
         }
     }
 
-    /// One line for each problem that was found under control entry `index`, in the sources that are wanted.
+    /// One line for each problem of the wanted sources. Omits problems from definitions older than version `index`.
     #[must_use]
     pub fn lines(&self, index: ControlIndex, is_wanted: impl Fn(SourceId) -> bool) -> Vec<InputQuotation> {
         let mut lines = Vec::new();
-        for (_, problems) in
-            self.state.lock().sources.iter().filter(|(id, source)| source.index >= index && is_wanted(**id))
-        {
+        for (source, problems) in &self.state.lock().sources {
+            if problems.index < index || !is_wanted(*source) {
+                continue;
+            }
             lines.extend(problems.examples.values().map(|(_, text)| text.clone()));
             lines.extend(problems.unseen.iter().flatten().map(|(_, text)| text.clone()));
             lines.extend(problems.schemas.lines().chain(&problems.rounding_lines).cloned().map(InputQuotation::from));

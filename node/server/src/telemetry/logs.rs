@@ -49,9 +49,11 @@ pub enum LogFormat {
 pub fn start(format: LogFormat, quiet: bool) {
     let default_filter = if quiet { "warn" } else { FILTER };
     let configured = std::env::var("FEATUREGRID_LOG").ok();
-    let filter = configured.and_then(|filter| EnvFilter::try_new(with_moved_targets(&filter)).ok());
-    let filter = filter.unwrap_or_else(|| EnvFilter::new(default_filter));
-    let filter = AUDIT.parse().into_iter().fold(filter, EnvFilter::add_directive);
+    let parsed = configured.and_then(|text| EnvFilter::try_new(with_moved_targets(&text)).ok());
+    let mut filter = parsed.unwrap_or_else(|| EnvFilter::new(default_filter));
+    if let Ok(audit) = AUDIT.parse() {
+        filter = filter.add_directive(audit);
+    }
 
     let on_terminal = std::io::stderr().is_terminal();
     let subscriber = tracing_subscriber::fmt()
@@ -81,6 +83,8 @@ pub fn start(format: LogFormat, quiet: bool) {
 }
 
 /// Extends the filter: each directive that selects a moved module is repeated for the module's new path.
+///
+/// For example, `featuregrid_server::ingest::kafka=debug` adds `featuregrid_kafka=debug`.
 fn with_moved_targets(filter: &str) -> String {
     // Split each directive into its target and the rest, such as `=debug`.
     let directives = filter.split(',').map(|text| text.split_at(text.find(['[', '=']).unwrap_or(text.len())));
@@ -92,10 +96,14 @@ fn with_moved_targets(filter: &str) -> String {
     for (target, rest) in directives {
         // A directive that already matches the new path needs no copy.
         for (old, new) in MOVED_TARGETS.into_iter().filter(|(_, new)| !new.starts_with(target)) {
-            // The target is either the moved module or one of its submodules, or else one of its ancestors.
-            if let Some(submodule) = target.strip_prefix(old).or(old.starts_with(target).then_some("")) {
-                copies += &format!("{new}{submodule}{rest},");
-            }
+            let submodule = match target.strip_prefix(old) {
+                // The target is the moved module or one of its submodules.
+                Some(submodule) => submodule,
+                // The target is an ancestor of the moved module.
+                None if old.starts_with(target) => "",
+                None => continue,
+            };
+            copies += &format!("{new}{submodule}{rest},");
         }
     }
     copies + filter

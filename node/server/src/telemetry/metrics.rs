@@ -128,13 +128,14 @@ pub struct NodeMetrics {
     pub event_to_feature: AtomicHistogram,
     stages: [AtomicHistogram; STAGES.len()],
     reads: Family<MetricLabels, AtomicHistogram, fn() -> AtomicHistogram>,
-    /// The series of `reads` that have been used.
+    /// The series of `reads` by API and outcome, each created on first use.
     read_series: [[OnceLock<AtomicHistogram>; REQUEST_OUTCOMES.len()]; READ_APIS.len()],
     pushes: [AtomicHistogram; REQUEST_OUTCOMES.len()],
     requests: [IntCounter; ClientLibrary::LABELS.len()],
     backpressure: [SecondsCounter; CAUSES.len()],
     /// Counts the events of the replication feed, by which nodes send decoded rows to each other.
     feed: BTreeMap<&'static str, IntCounter>,
+    /// How often reading a partition began without a comparison of the last applied record with the log.
     pub(crate) unverified_starts: IntCounter,
     pub(crate) local_log_deleted: IntCounter,
     pub(crate) dead_letter_entries: IntCounter,
@@ -168,9 +169,11 @@ pub(crate) struct SampledMetrics {
     pub(crate) ranges: [IntGauge; 3],
     pub(crate) moves: [IntCounter; 2],
     pub(crate) move_pause: SecondsGauge,
+    /// Snapshot writes that were not sent because the node's lease had ended.
     pub(crate) refused_effects: IntCounter,
     pub(crate) epoch: IntGauge,
     pub(crate) lease: IntGauge,
+    /// How often other nodes have asked whether this one still runs.
     pub(crate) lease_questions: IntCounter,
     pub(crate) merged_tiles: IntCounter,
     pub(crate) unmatched_retractions: IntCounter,
@@ -185,6 +188,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) snapshot_age: SecondsGauge,
     pub(crate) snapshots: [IntCounter; 4],
     pub(crate) snapshot_bytes: IntCounter,
+    /// The bytes of snapshots that wait for their upload.
     pub(crate) snapshot_debt: IntGauge,
     pub(crate) history_events: IntCounter,
     pub(crate) history_bytes: IntCounter,
@@ -195,6 +199,7 @@ pub(crate) struct SampledMetrics {
     pub(crate) recovery_records: IntGauge,
     pub(crate) recovery_time: SecondsGauge,
     pub(crate) clock_offset: SecondsGauge,
+    /// 1 while every record is accounted for.
     pub(crate) accounting: IntGauge,
     pub(crate) backfill_running: IntGauge,
     pub(crate) backfill_records: [IntGauge; 2],
@@ -219,55 +224,35 @@ impl NodeMetrics {
         let requests = series(to, &names::REQUESTS, ClientLibrary::LABELS);
         let feature_status = FeatureStatusMeter::new(to, plan);
 
-        let freshness = Family::default();
-        register(to, &names::FEATURE_FRESHNESS, freshness.clone());
-        let lag = Family::default();
-        register(to, &names::CONSUMER_LAG, lag.clone());
+        let freshness = registered(to, &names::FEATURE_FRESHNESS);
+        let lag = registered(to, &names::CONSUMER_LAG);
         let halted = gauge(to, &names::PARTITIONS_HALTED, &[]);
         let backpressure = family(to, &names::BACKPRESSURE, SecondsCounter::default as fn() -> SecondsCounter);
 
-        let snapshot_age = SecondsGauge::default();
-        let snapshot_bytes = IntCounter::default();
-        register(to, &names::SNAPSHOT_AGE, snapshot_age.clone());
-        register(to, &names::SNAPSHOT_BYTES, snapshot_bytes.clone());
+        let snapshot_age = registered(to, &names::SNAPSHOT_AGE);
+        let snapshot_bytes = registered(to, &names::SNAPSHOT_BYTES);
 
-        let [history_events, history_bytes, history_missing] =
-            [IntCounter::default(), IntCounter::default(), IntCounter::default()];
-        register(to, &names::HISTORY_EVENTS, history_events.clone());
-        register(to, &names::HISTORY_BYTES, history_bytes.clone());
-        register(to, &names::HISTORY_MISSING, history_missing.clone());
-        let history_lag = Family::default();
-        register(to, &names::HISTORY_LAG, history_lag.clone());
+        let history_events = registered(to, &names::HISTORY_EVENTS);
+        let history_bytes = registered(to, &names::HISTORY_BYTES);
+        let history_missing = registered(to, &names::HISTORY_MISSING);
+        let history_lag = registered(to, &names::HISTORY_LAG);
 
-        let staleness = Family::default();
-        let recovery_time = SecondsGauge::default();
-        let refused_effects = IntCounter::default();
-        register(to, &names::EFFECTS_REFUSED, refused_effects.clone());
-        let reloaded = IntCounter::default();
-        register(to, &names::RELOADED, reloaded.clone());
-        let scanned_evicted = IntCounter::default();
-        register(to, &names::SCANNED_EVICTED, scanned_evicted.clone());
-        let dead_letter_entries = IntCounter::default();
-        register(to, &names::DEAD_LETTER_ENTRIES, dead_letter_entries.clone());
-        let merged_tiles = IntCounter::default();
-        register(to, &names::MERGED_TILES, merged_tiles.clone());
-        let unmatched_retractions = IntCounter::default();
-        register(to, &names::UNMATCHED_RETRACTIONS, unmatched_retractions.clone());
-        let lease_questions = IntCounter::default();
-        register(to, &names::LEASE_ASKED, lease_questions.clone());
-        let unverified_starts = IntCounter::default();
-        register(to, &names::LOG_UNVERIFIED, unverified_starts.clone());
-        let local_log_deleted = IntCounter::default();
-        register(to, &names::LOCAL_LOG_DELETED, local_log_deleted.clone());
+        let refused_effects = registered(to, &names::EFFECTS_REFUSED);
+        let reloaded = registered(to, &names::RELOADED);
+        let scanned_evicted = registered(to, &names::SCANNED_EVICTED);
+        let dead_letter_entries = registered(to, &names::DEAD_LETTER_ENTRIES);
+        let merged_tiles = registered(to, &names::MERGED_TILES);
+        let unmatched_retractions = registered(to, &names::UNMATCHED_RETRACTIONS);
+        let lease_questions = registered(to, &names::LEASE_ASKED);
+        let unverified_starts = registered(to, &names::LOG_UNVERIFIED);
+        let local_log_deleted = registered(to, &names::LOCAL_LOG_DELETED);
 
         let feed_events = FeedStatistics::default().by_name().map(|(name, _)| name);
         let feed = feed_events.into_iter().zip(series(to, &names::FEED_EVENTS, feed_events)).collect();
-        let move_pause = SecondsGauge::default();
-        register(to, &names::MOVE_PAUSE, move_pause.clone());
-        register(to, &names::STALENESS, staleness.clone());
-        register(to, &names::RECOVERY_TIME, recovery_time.clone());
-        let clock_offset = SecondsGauge::default();
-        register(to, &names::CLOCK_OFFSET, clock_offset.clone());
+        let move_pause = registered(to, &names::MOVE_PAUSE);
+        let staleness = registered(to, &names::STALENESS);
+        let recovery_time = registered(to, &names::RECOVERY_TIME);
+        let clock_offset = registered(to, &names::CLOCK_OFFSET);
         gauge(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(pending_upload_bytes_max() as u64);
 
         let sampled = SampledMetrics {
@@ -486,6 +471,13 @@ pub(super) fn register(registry: &mut Registry, name: &MetricDescriptor, metric:
     }
 }
 
+/// Creates and registers a metric, and returns the handle that updates it.
+fn registered<M: Metric + Clone + Default>(registry: &mut Registry, name: &MetricDescriptor) -> M {
+    let metric = M::default();
+    register(registry, name, metric.clone());
+    metric
+}
+
 /// Registers a metric with labels.
 pub(super) fn family<M>(
     registry: &mut Registry,
@@ -514,11 +506,10 @@ where
     values.map(|value| of(&family, name, &[value]))
 }
 
+/// Registers a gauge. `values` are its label values, if it has labels.
 fn gauge(registry: &mut Registry, name: &MetricDescriptor, values: &[&str]) -> IntGauge {
     if values.is_empty() {
-        let gauge = IntGauge::default();
-        register(registry, name, gauge.clone());
-        return gauge;
+        return registered(registry, name);
     }
     of(&family(registry, name, IntGauge::default as fn() -> IntGauge), name, values)
 }

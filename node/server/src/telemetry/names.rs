@@ -1,4 +1,4 @@
-//! Names, types, labels and help texts of all metrics. The manual has them as a table.
+//! Names, types, labels and help texts of all metrics. `docs/concepts/glossary.md` defines the terms in the help texts.
 //!
 //! Label values are names from the definitions (sources, views) or the access file, topics, partitions, or the words
 //! listed in the help text; never an entity's key.
@@ -52,8 +52,8 @@ impl MetricDescriptor {
             MetricKind::Gauge | MetricKind::Histogram => "",
         };
         let stem = self.name.strip_suffix(suffix).unwrap_or(self.name);
-        let unit = self.unit.and_then(|unit| stem.strip_suffix(unit)?.strip_suffix('_'));
-        unit.unwrap_or(stem)
+        let without_unit = self.unit.and_then(|unit| stem.strip_suffix(unit)?.strip_suffix('_'));
+        without_unit.unwrap_or(stem)
     }
 }
 

@@ -25,7 +25,8 @@ const PENDING_MAX: usize = 1024;
 
 /// Starts a span in the caller's trace, if that is sampled. The span ends when dropped.
 pub(crate) fn span(name: &'static str, traceparent: Option<&[u8]>) -> Option<BoxedSpan> {
-    Some(begin(SpanBuilder::from_name(name).with_kind(SpanKind::Server), sampled(traceparent?)?))
+    let caller = sampled(traceparent?)?;
+    Some(begin(SpanBuilder::from_name(name).with_kind(SpanKind::Server), caller))
 }
 
 fn begin(span: SpanBuilder, caller: SpanContext) -> BoxedSpan {
@@ -40,6 +41,7 @@ pub struct TracedRecords(Mutex<BTreeMap<(PartitionId, Offset), PendingRecord>>);
 #[derive(Debug)]
 struct PendingRecord {
     caller: SpanContext,
+    /// When the record was appended to the log.
     appended: Timestamp,
 }
 

@@ -10,10 +10,11 @@ use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-/// An alert that arrives before the request is queued shows only as a closed connection, so the probe is repeated. On a
-/// busy machine, attempts without a pause can all lose this race.
+/// The maximum number of health checks in a probe. If the server's TLS alert arrives before the request is queued, the
+/// client sees only a closed connection, and must try again to learn the cause.
 const PROBE_ATTEMPTS: usize = 20;
-/// The pause before repeating a probe that failed without a cause. There is no backoff, because a user is waiting.
+/// The pause between attempts; without it, all may fail alike on a busy machine. There is no backoff, because a user is
+/// waiting.
 const PROBE_PAUSE: Duration = Duration::from_millis(5);
 /// No further attempt begins after this time.
 const PROBE_TIME: Duration = Duration::from_secs(5);
@@ -27,15 +28,17 @@ const REMOTE_ALERTS: &[(&str, &str)] = &[
     ("alert: UnknownCA", "it does not trust the authority of our certificate"),
     ("alert: CertificateExpired", "our certificate has expired"),
 ];
-/// A TLS alert misread as an HTTP/2 frame of a million bytes.
+/// The error of a client without TLS that receives a TLS alert, and misreads it as a huge HTTP/2 frame.
 const INVALID_FRAME: &str = "frame with invalid size";
 
 /// Why a health check failed.
 #[derive(Debug)]
 pub enum ProbeFailure {
+    /// TLS has failed, with this explanation.
     Tls(String),
     /// The reply is a TLS alert or HTTP/1, which cannot be told apart. The message assumes a TLS alert.
     NotHttp2(String),
+    /// The server answers, but lacks the gRPC health service.
     NoHealthService,
 }
 
@@ -58,7 +61,7 @@ pub async fn probe_endpoint(node: &Channel) -> Option<ProbeFailure> {
     let mut node = HealthClient::new(node.clone());
     let begin = Instant::now();
     for _ in 0..PROBE_ATTEMPTS {
-        let status = node.check(HealthCheckRequest::default()).await.err()?;
+        let Err(status) = node.check(HealthCheckRequest::default()).await else { return None };
         if let Some(failure) = diagnose(&status) {
             return Some(failure);
         }
@@ -73,7 +76,8 @@ pub async fn probe_endpoint(node: &Channel) -> Option<ProbeFailure> {
     None
 }
 
-/// Whether a call reached a server without its service. The body of an HTTP error is misread as a gRPC message.
+/// Whether a call reached a server without its service. A plain HTTP server sends an error page, which the client
+/// misreads as a gRPC message with an invalid compression flag.
 #[must_use]
 pub fn is_unknown_service(status: &Status) -> bool {
     status.code() == Code::Unimplemented || status.message().contains("invalid compression flag")
@@ -96,9 +100,10 @@ fn diagnose(error: &(dyn Error + 'static)) -> Option<ProbeFailure> {
             return Some(ProbeFailure::NotHttp2(REQUIRES_TLS.to_owned()));
         }
 
-        let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-        let inner = inner.and_then(|inner| inner.downcast_ref::<RustlsError>());
-        if let Some(refused) = error.downcast_ref::<RustlsError>().or(inner) {
+        // `io::Error::source` skips the wrapped error, so look inside explicitly.
+        let wrapped = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+        let wrapped_tls_error = wrapped.and_then(|inner| inner.downcast_ref::<RustlsError>());
+        if let Some(refused) = error.downcast_ref::<RustlsError>().or(wrapped_tls_error) {
             return Some(ProbeFailure::Tls(explanation(refused)));
         }
         next = error.source();

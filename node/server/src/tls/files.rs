@@ -84,10 +84,8 @@ pub(super) struct TlsConfigs {
 impl PemFiles {
     pub(super) fn read(settings: &TlsSettings) -> Result<Self, TlsError> {
         let read = |path: &PathBuf| std::fs::read(path).map_err(|error| TlsError::Read { path: path.clone(), error });
-        let identity = settings
-            .identity
-            .as_ref()
-            .map(|identity| Ok::<_, TlsError>((read(&identity.certificate)?, read(&identity.key)?)));
+        let read_identity = |paths: &TlsIdentity| Ok::<_, TlsError>((read(&paths.certificate)?, read(&paths.key)?));
+        let identity = settings.identity.as_ref().map(read_identity);
         Ok(Self { ca: read(&settings.ca)?, identity: identity.transpose()? })
     }
 
@@ -99,37 +97,43 @@ impl PemFiles {
         }
         let trusted = Arc::new(trusted);
 
-        let client = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(VERSIONS)?;
-        let client = client.with_root_certificates(Arc::clone(&trusted));
-        let (mut client, server) = match (&self.identity, &settings.identity) {
-            (Some((certificate, key)), Some(identity)) => {
-                let chain = certificates(certificate, &identity.certificate)?;
-                let missing = |_| TlsError::MissingPemItem { path: identity.key.clone(), what: "private key" };
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(missing)?;
-                let refused = |error| match error {
-                    rustls::Error::InconsistentKeys(_) => TlsError::KeyMismatch(identity.clone()),
-                    error => TlsError::Refused(error),
-                };
-
-                let server = |verifier: ClientCertVerifierBuilder| {
-                    let verifier = verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
-                    let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
-                    let server = server.with_protocol_versions(VERSIONS)?.with_client_cert_verifier(verifier);
-                    let mut server = server.with_single_cert(chain.clone(), key.clone_key()).map_err(refused)?;
-                    server.alpn_protocols = vec![ALPN_H2.to_vec(), ALPN_HTTP1.to_vec()];
-                    Ok::<_, TlsError>(Arc::new(server))
-                };
-
-                let verifier = WebPkiClientVerifier::builder_with_provider(trusted, Arc::clone(&provider));
-                let servers = [server(verifier.clone())?, server(verifier.allow_unauthenticated())?];
-                (client.with_client_auth_cert(chain, key).map_err(refused)?, Some(servers))
-            }
-            _ => (client.with_no_client_auth(), None),
+        let client_builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(VERSIONS)?
+            .with_root_certificates(Arc::clone(&trusted));
+        let (Some((certificate_pem, key_pem)), Some(paths)) = (&self.identity, &settings.identity) else {
+            return Ok(TlsConfigs { client: with_http2(client_builder.with_no_client_auth()), server: None });
         };
 
-        client.alpn_protocols = vec![ALPN_H2.to_vec()];
-        Ok(TlsConfigs { client: Arc::new(client), server })
+        let chain = certificates(certificate_pem, &paths.certificate)?;
+        let missing = |_| TlsError::MissingPemItem { path: paths.key.clone(), what: "private key" };
+        let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(missing)?;
+        let refused = |error| match error {
+            rustls::Error::InconsistentKeys(_) => TlsError::KeyMismatch(paths.clone()),
+            error => TlsError::Refused(error),
+        };
+
+        let server_config = |verifier_builder: ClientCertVerifierBuilder| {
+            let verifier = verifier_builder.build().map_err(|error| rustls::Error::General(error.to_string()))?;
+            let mut config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+                .with_protocol_versions(VERSIONS)?
+                .with_client_cert_verifier(verifier)
+                .with_single_cert(chain.clone(), key.clone_key())
+                .map_err(refused)?;
+            config.alpn_protocols = vec![ALPN_H2.to_vec(), ALPN_HTTP1.to_vec()];
+            Ok::<_, TlsError>(Arc::new(config))
+        };
+        let verifier_builder = WebPkiClientVerifier::builder_with_provider(trusted, Arc::clone(&provider));
+        let required = server_config(verifier_builder.clone())?;
+        let optional = server_config(verifier_builder.allow_unauthenticated())?;
+
+        let client = client_builder.with_client_auth_cert(chain, key).map_err(refused)?;
+        Ok(TlsConfigs { client: with_http2(client), server: Some([required, optional]) })
     }
+}
+
+fn with_http2(mut client: ClientConfig) -> Arc<ClientConfig> {
+    client.alpn_protocols = vec![ALPN_H2.to_vec()];
+    Arc::new(client)
 }
 
 fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {

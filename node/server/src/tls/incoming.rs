@@ -41,14 +41,14 @@ async fn listen(tls: Arc<TlsContext>, certificates: ClientCertificates, port: Tc
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
-        let connected = async {
+        let next_connection = async {
             let permit = Arc::clone(&handshakes).acquire_owned().await;
             (permit, port.accept().await)
         };
         let (permit, connected) = tokio::select! {
-            connected = connected => connected,
-            () = accepted.closed() => return,
-        };
+        next = next_connection => next,
+                    () = accepted.closed() => return,
+                };
         let Ok((stream, from)) = connected else {
             // For example, there is no free file descriptor.
             backoff.pause().await;

@@ -16,8 +16,7 @@ use super::transfer::{OBJECTS_MAX, ObjectTransfer};
 
 /// The dated files of one *round*, which is one attempt to copy the store.
 pub(super) struct DatedFiles {
-    /// The history catalog of each source, which ends where the history ended when the round had read its other
-    /// objects.
+    /// The history catalog of each event source, as of `open`.
     histories: BTreeMap<String, SourceHistory>,
     /// The oldest history file in the original store, by source and partition.
     oldest: BTreeMap<(String, u32), HistoryFileStart>,
@@ -54,15 +53,16 @@ impl DatedFiles {
             }
         }
 
-        for folders in Vec::from_iter(folders).chunks(LISTINGS_MAX) {
+        for batch in Vec::from_iter(folders).chunks(LISTINGS_MAX) {
             let (mut originals, copies) =
-                try_join(list_folders(&*transfer.source, folders), list_folders(&*transfer.target, folders)).await?;
+                try_join(list_folders(&*transfer.source, batch), list_folders(&*transfer.target, batch)).await?;
             originals.retain(|listed| self.includes(&listed.key));
-            let mut copies: BTreeMap<ObjectKey, u64> =
+            let mut copied_sizes: BTreeMap<ObjectKey, u64> =
                 copies.into_iter().map(|listed| (listed.key, listed.bytes)).collect();
 
-            let update = async |listed: &ListedObject| match (&listed.key, copies.get(&listed.key)) {
-                // The copy lacks a file in the part that the verification skips. `refresh` checks it while copying.
+            let update = async |listed: &ListedObject| match (&listed.key, copied_sizes.get(&listed.key)) {
+                // The file is missing from the copy, but counts as verified, so the final verification will skip it.
+                // `refresh` checks the file while copying it.
                 (ObjectKey::History(name), None) if is_verified(name, verified) => {
                     transfer.refresh(&listed.key, listed.bytes).await
                 }
@@ -72,18 +72,19 @@ impl DatedFiles {
             let found: Vec<bool> = updates.buffered(OBJECTS_MAX).try_collect().await?;
 
             for (listed, was_found) in originals.into_iter().zip(found) {
-                match &listed.key {
-                    ObjectKey::History(_) if !was_found => return Ok(false),
-                    _ if !was_found => continue,
-                    ObjectKey::History(name) => {
-                        self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start());
+                if let ObjectKey::History(name) = &listed.key {
+                    if !was_found {
+                        return Ok(false);
                     }
-                    _ => {}
+                    self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start());
                 }
-                copies.remove(&listed.key);
-                self.count += 1;
+                if was_found {
+                    copied_sizes.remove(&listed.key);
+                    self.count += 1;
+                }
             }
-            self.unused.extend(copies.into_keys());
+            // The remaining files have no original.
+            self.unused.extend(copied_sizes.into_keys());
         }
         Ok(true)
     }
@@ -94,8 +95,9 @@ impl DatedFiles {
         self.histories.get(&name.source).is_some_and(|history| history.partition(name.partition).includes(name.start()))
     }
 
-    /// Marks a partition as unverified if the original store lacks one of its files for a reason other than
-    /// `history.keep`. The verification then reports the loss, and the file stays in the copy.
+    /// Examines the history files that only the copy has. A file from before the start of its history has simply
+    /// expired. Any other file was lost by the original store, so its partition is removed from `verified`. The
+    /// verification then reports the loss, and the file stays in the copy.
     pub(super) fn distrust_losses(&self, plan: &Plan, starts: &HistoryStarts, verified: &mut HistoryCoverage) {
         for key in &self.unused {
             let ObjectKey::History(name) = key else { continue };

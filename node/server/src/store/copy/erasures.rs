@@ -1,4 +1,5 @@
-//! Keeps a copy of the store consistent although erasures rewrite objects in place (PROTOCOLS X R5).
+//! Keeps a copy of the store consistent although erasures rewrite objects in place (`docs/internals/protocols.md`,
+//! section X, rule R5).
 //!
 //! An *erasure* removes the records of some keys from all stored objects. *Segments* hold the logs of tables and
 //! derived sources, and a *manifest* describes the snapshot of one key range.
@@ -23,7 +24,8 @@ use featuregrid_protocol::time::Span;
 
 use super::transfer::ObjectTransfer;
 
-/// Covers the precision of a store's times, and the order of writes in a source that is itself a copy.
+/// The tolerance when ages are compared. A store's times are imprecise, and a source that is itself a copy was written
+/// in another order.
 const AGE_MARGIN: Span = Span::seconds(300);
 
 /// Tells from a listing of the source which objects an erasure may have rewritten since the target got them.
@@ -31,7 +33,9 @@ pub(super) struct RewriteWindow {
     /// The source's record of erasure progress, unless the target has the same.
     pub(super) new_progress: Option<Arc<[u8]>>,
     /// The age of the first erasure that the target may lack, by the source's clock. A rewritten object is younger.
+    /// `None` if there are no rewrites to copy.
     erasure_age: Option<Span>,
+    /// When `erasure_age` was measured, at the earliest.
     listing_began: Instant,
 }
 
@@ -49,12 +53,14 @@ impl RewriteWindow {
         let original = get(&*transfer.source, &key, None).await?.map(|object| object.bytes);
         let new_progress = original.filter(|original| Some(original) != copied.as_ref());
 
-        let copied: ErasureProgress = copied.and_then(|bytes| codec::decode(&bytes).ok()).unwrap_or_default();
-        // `rewritten` is the last erasure whose rewrites the target has. If the source has made no progress since,
-        // there is nothing new to copy.
-        let lacking = plan.erasures.all().iter().find(|erasure| erasure.index > copied.rewritten);
-        let erasure_age =
-            lacking.filter(|_| new_progress.is_some()).and_then(|erasure| age_of(ObjectKey::Control(erasure.index)));
+        let target_progress: ErasureProgress = copied.and_then(|bytes| codec::decode(&bytes).ok()).unwrap_or_default();
+        // `rewritten` is the last erasure whose rewrites the target has.
+        let first_lacking = plan.erasures.all().iter().find(|erasure| erasure.index > target_progress.rewritten);
+        let erasure_age = match first_lacking {
+            Some(erasure) if new_progress.is_some() => age_of(ObjectKey::Control(erasure.index)),
+            // The target has all erasures, or the source has made no progress since the last copy.
+            _ => None,
+        };
         Ok(Self { new_progress, erasure_age, listing_began })
     }
 
@@ -81,18 +87,22 @@ pub(super) async fn have_overtaken(
         return Ok(false);
     }
 
-    let Some(now) = read_control_log(source).await? else { return Ok(false) };
+    let Some(cluster) = read_control_log(source).await? else { return Ok(false) };
     // Only partitions in which some snapshot has a position are compared. An empty partition has none, and would never
     // seem to pass.
     let partitions =
-        BTreeSet::from_iter(now.log.current(&now.manifests).flat_map(|manifest| manifest.positions.keys()));
+        BTreeSet::from_iter(cluster.log.current(&cluster.manifests).flat_map(|manifest| manifest.positions.keys()));
     // The index of the last erasure that a snapshot has passed in all partitions.
-    let passed = |manifest: &Manifest| {
+    let last_passed = |manifest: &Manifest| {
         let reached = offsets(&manifest.positions);
-        let mut erasures = now.log.served().erasures.all().iter();
+        let mut erasures = cluster.log.served().erasures.all().iter();
         erasures.rposition(|erasure| {
             partitions.iter().all(|partition| reached.get(**partition) >= erasure.at.get(**partition))
         })
     };
-    Ok(now.log.current(&now.manifests).map(passed).min() > copied.iter().map(passed).min())
+
+    // The minimum is the last erasure that all snapshots have passed. `None` (no erasure) is less than any index.
+    let passed_by_current = cluster.log.current(&cluster.manifests).map(last_passed).min();
+    let passed_by_copied = copied.iter().map(last_passed).min();
+    Ok(passed_by_current > passed_by_copied)
 }

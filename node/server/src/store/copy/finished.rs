@@ -1,4 +1,4 @@
-//! A view of a copy as it will be if it passes its verification: without the unused objects, and with `ends/history`.
+//! Wraps a copy of the object store, so that the verification sees the copy as it will be after the final cleanup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,9 @@ use featuregrid_object_store::object::{BoxFuture, ObjectStore};
 #[derive(Debug)]
 pub(super) struct FinishedCopy {
     store: Arc<dyn ObjectStore>,
+    /// The objects that appear to be deleted.
     hidden: BTreeSet<ObjectKey>,
+    /// The future content of `ends/history`, the object that records how far the event history is written.
     coverage: Option<Arc<[u8]>>,
 }
 

@@ -37,6 +37,7 @@ impl CopyTarget {
         present.retain(|listed| listed.key != ObjectKey::CopyRecord);
 
         let Some(record) = get_stored::<CopyRecord>(&*store, &ObjectKey::CopyRecord).await? else {
+            // The store is not an earlier copy, so it must be empty.
             for dated in &DATED {
                 present.extend(list_page(&*store, dated, None).await?.objects);
             }

@@ -62,6 +62,7 @@ pub(super) struct ObjectTransfer<'p> {
     present: Mutex<BTreeMap<ObjectKey, u64>>,
     /// The objects that differ from their copy, but were not written because they failed their checks.
     unrefreshed: Mutex<BTreeSet<ObjectKey>>,
+    /// One permit for each byte that may be in flight.
     memory: Semaphore,
     progress: &'p CopyProgress,
 }
@@ -99,8 +100,8 @@ impl<'p> ObjectTransfer<'p> {
         self.write(key, object.bytes).await.map(|()| true)
     }
 
-    /// Like [`Self::copy`], unless the listings show that the target already has the object. A write-once object is
-    /// replaced only by a valid one, so that damage in the source never spreads to it.
+    /// Like [`Self::copy`], but skips a write-once object that the target already has. `copied_bytes` is the object's
+    /// size in the target, or `None` if it is absent there.
     pub(super) async fn update(
         &self,
         listed: &ListedObject,
@@ -108,27 +109,31 @@ impl<'p> ObjectTransfer<'p> {
         rewrites: &RewriteWindow,
     ) -> anyhow::Result<bool> {
         let ListedObject { key, bytes, .. } = listed;
-        match copied_bytes.filter(|_| key.is_write_once()) {
-            None => self.copy(key, *bytes).await,
-            // An erasure may rewrite even a write-once object. `rewrites` tells whether that may have happened.
-            Some(copied) if key.is_erasable() && (copied != *bytes || rewrites.includes(listed)) => {
-                self.refresh(key, *bytes).await
-            }
-            Some(_) => Ok(true),
+        let Some(copied_bytes) = copied_bytes else { return self.copy(key, *bytes).await };
+        if !key.is_write_once() {
+            return self.copy(key, *bytes).await;
         }
+
+        // An erasure, which removes the records of some keys, may rewrite even a write-once object.
+        let may_be_rewritten = key.is_erasable() && (copied_bytes != *bytes || rewrites.includes(listed));
+        if may_be_rewritten { self.refresh(key, *bytes).await } else { Ok(true) }
     }
 
-    /// Like [`Self::copy`], but writes the object only if it differs from that of the target and passes its own checks.
+    /// Like [`Self::copy`], but writes the object only if it has changed and is valid, so that damage in the source
+    /// does not spread to the target.
     pub(super) async fn refresh(&self, key: &ObjectKey, bytes: u64) -> anyhow::Result<bool> {
         // Both the original and its copy are held in memory.
         let _reserved = self.memory.acquire_many((2 * bytes).min(bytes_in_flight() as u64) as u32).await?;
         let Some(object) = get(&*self.source, key, None).await? else { return Ok(false) };
-        if get(&*self.target, key, None).await?.is_none_or(|copied| copied.bytes != object.bytes) {
-            if is_valid_replacement(key, &object.bytes) {
-                self.write(key, object.bytes).await?;
-            } else {
-                self.unrefreshed.lock().insert(key.clone());
-            }
+        let is_unchanged = get(&*self.target, key, None).await?.is_some_and(|copied| copied.bytes == object.bytes);
+        if is_unchanged {
+            return Ok(true);
+        }
+
+        if is_valid_replacement(key, &object.bytes) {
+            self.write(key, object.bytes).await?;
+        } else {
+            self.unrefreshed.lock().insert(key.clone());
         }
         Ok(true)
     }

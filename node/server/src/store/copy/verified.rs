@@ -1,8 +1,10 @@
 //! Finds the files of an earlier copy that need no second verification.
 //!
-//! A copy gets the source's `ends/history` only after it has passed its verification. So that record tells how far the
-//! history of the copy is verified, and its age tells which other files the verification has seen. An interrupted or
-//! damaged copy keeps its previous record, and the next run checks the same files again.
+//! The *coverage record* (`ends/history`) tells how far the event history is written. A copy of the store receives this
+//! record only after passing its verification. So the history files that the record covers are verified, and so are the
+//! imports and lookup blocks that are older than the record.
+//!
+//! An interrupted or damaged copy keeps its previous record, and the next run checks the same files again.
 
 use std::time::Duration;
 
@@ -23,11 +25,11 @@ pub(super) async fn read(
 ) -> Result<VerifiedFiles, StoreTimeoutError> {
     let record = listed.iter().find(|listed| listed.key == ObjectKey::HistoryCoverage);
     let stored = get(target, &ObjectKey::HistoryCoverage, None).await?;
-    let Some((record, history)) = record.zip(stored.and_then(|object| codec::decode(&object.bytes).ok())) else {
-        return Ok(VerifiedFiles::default());
-    };
+    let (Some(record), Some(stored)) = (record, stored) else { return Ok(VerifiedFiles::default()) };
+    let Ok(history) = codec::decode(&stored.bytes) else { return Ok(VerifiedFiles::default()) };
 
-    // S3 reports times in whole seconds.
+    // An object above this age is certainly older than the record. The extra second is for S3, which reports times in
+    // whole seconds.
     let verified_age = record.age + Span::from(listing_time) + Span::seconds(1);
     let is_verified = |listed: &&ListedObject| {
         matches!(listed.key, ObjectKey::Import(..) | ObjectKey::LookupBlock(..)) && listed.age > verified_age

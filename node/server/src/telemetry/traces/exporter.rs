@@ -25,6 +25,7 @@ pub(super) fn setting(name: &str) -> Option<String> {
 
 /// Sends the spans of this process to a collector.
 pub struct TraceExporter {
+    /// `None` if the exporter could not be configured. The probe then reports the error.
     provider: Option<SdkTracerProvider>,
     probe: TaskHandle,
 }
@@ -46,10 +47,10 @@ impl TraceExporter {
             Err(error) => (None, Err(error)),
         };
 
-        let probe = tasks::spawn(TaskKind::TraceProbe, Arc::new(probe_exporter), move |exporter| {
+        let probe_task = tasks::spawn(TaskKind::TraceProbe, Arc::new(probe_exporter), move |exporter| {
             probe(endpoint.clone(), exporter)
         });
-        Some(Self { provider, probe })
+        Some(Self { provider, probe: probe_task })
     }
 
     /// Flushes pending spans.
@@ -85,7 +86,7 @@ fn connect(endpoint: &str) -> anyhow::Result<SpanExporter> {
         Some(pem) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem)),
         None => ClientTlsConfig::new().with_native_roots(),
     };
-    if let Some((certificate, key)) = file("CLIENT_CERTIFICATE")?.zip(file("CLIENT_KEY")?) {
+    if let (Some(certificate), Some(key)) = (file("CLIENT_CERTIFICATE")?, file("CLIENT_KEY")?) {
         tls = tls.identity(Identity::from_pem(certificate, key));
     }
     Ok(builder.with_tls_config(tls).build()?)

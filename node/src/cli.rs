@@ -358,7 +358,8 @@ fn run(command: CliCommand) -> anyhow::Result<ExitCode> {
         CliCommand::State(command) => block_on(state::run(command)),
         CliCommand::Push(arguments) => block_on(push::run(arguments)),
         CliCommand::Load(arguments) => {
-            // Huge pages can stall the load generator, which would be measured as latency of the nodes.
+            // `defer` turns transparent huge pages off. Huge pages can stall the load generator, which would be
+            // measured as latency of the nodes.
             HugePages::defer();
             block_on(load::run(arguments))
         }
@@ -407,7 +408,7 @@ fn exit_code(has_passed: bool) -> ExitCode {
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Completes at Ctrl-C or SIGTERM.
+/// Completes at Ctrl-C or SIGTERM. Never completes if a signal handler cannot be installed.
 async fn shutdown_signal() {
     let Ok(mut terminate) = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()) else {
         return std::future::pending().await;

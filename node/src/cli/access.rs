@@ -78,12 +78,12 @@ pub(super) async fn run(command: AccessCommand) -> anyhow::Result<ExitCode> {
             }
             let with_scope =
                 |role: &String| only.get(role).map_or_else(|| role.clone(), |scope| format!("{role} (only {scope})"));
-            let roles: Vec<String> = roles.iter().map(with_scope).collect();
+            let scoped_roles: Vec<String> = roles.iter().map(with_scope).collect();
 
             match output {
                 OutputFormat::Json => say!("{report}"),
-                OutputFormat::Table if roles.is_empty() => say!("{} has no role", escaped(&identity)),
-                OutputFormat::Table => say!("{} may {}", escaped(&identity), roles.join(", ")),
+                OutputFormat::Table if scoped_roles.is_empty() => say!("{} has no role", escaped(&identity)),
+                OutputFormat::Table => say!("{} may {}", escaped(&identity), scoped_roles.join(", ")),
             }
         }
     }

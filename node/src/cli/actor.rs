@@ -85,7 +85,7 @@ fn residency(reply: &GetActorResponse, view: &ActorView) -> &'static str {
 }
 
 fn as_json(reply: &GetActorResponse) -> serde_json::Value {
-    let ladder = |ladder: &ActorLadder| {
+    let ladder_json = |ladder: &ActorLadder| {
         let levels = ladder.levels.iter().map(|level| {
             json!({"hop": Span(level.hop_micros).to_string(), "kept": Span(level.span_micros).to_string(), "tiles": level.tiles})
         });
@@ -105,14 +105,14 @@ fn as_json(reply: &GetActorResponse) -> serde_json::Value {
         json!({
             "view": view.view, "entity": view.entity, "state": residency(reply, view), "bytes": view.bytes,
             "newest_event": view.newest_event_micros.map(|at| Timestamp(at).to_string()),
-            "ladders": view.ladders.iter().map(ladder).collect::<Vec<_>>(),
+            "ladders": view.ladders.iter().map(ladder_json).collect::<Vec<_>>(),
         })
     });
 
     // The token is the next offset of each partition.
-    let token = reply.token.clone().unwrap_or_default().offsets;
+    let offsets = reply.token.clone().unwrap_or_default().offsets;
     let token: std::collections::BTreeMap<String, u64> =
-        token.into_iter().map(|(partition, next)| (partition.to_string(), next)).collect();
+        offsets.into_iter().map(|(partition, next)| (partition.to_string(), next)).collect();
     json!({
         "node": reply.node, "boot": reply.boot, "range": reply.range, "epoch": reply.epoch,
         "control_index": reply.control_index, "token": token, "views": views.collect::<Vec<_>>(),
@@ -141,23 +141,23 @@ fn show(what: &[String], reply: &GetActorResponse) {
             let forever = if ladder.lifetime { "; older events are in one lifetime tile" } else { "" };
             say!("  {} events are not in tiles yet{forever}", ladder.raw_rows);
 
-            let level = |level: &featuregrid_protocol::wire::v1::ActorLevel| {
+            let level_row = |level: &featuregrid_protocol::wire::v1::ActorLevel| {
                 let hop = Span(level.hop_micros).to_string();
-                // In a view without short windows, the finest level only covers the time that late events can still
-                // change.
+                // A span of 0 means that no window needs this level. The level then covers only the "slack": the recent
+                // time that late events can still change.
                 let span =
                     if level.span_micros == 0 { "slack".to_owned() } else { Span(level.span_micros).to_string() };
                 vec![format!("  {hop}"), span, level.tiles.to_string()]
             };
-            table(&["  tile size", "retention", "tiles"], &ladder.levels.iter().map(level).collect::<Vec<_>>());
+            table(&["  tile size", "retention", "tiles"], &ladder.levels.iter().map(level_row).collect::<Vec<_>>());
 
-            let position = |at: &featuregrid_protocol::wire::v1::ActorPosition| {
+            let position_row = |at: &featuregrid_protocol::wire::v1::ActorPosition| {
                 let newest = Timestamp(at.newest_event_micros).to_string();
                 vec![format!("  {} {}", at.source, at.partition), at.offset.to_string(), newest]
             };
             table(
                 &["  partition", "last offset", "newest event"],
-                &ladder.positions.iter().map(position).collect::<Vec<_>>(),
+                &ladder.positions.iter().map(position_row).collect::<Vec<_>>(),
             );
         }
     }

@@ -72,22 +72,22 @@ pub(super) struct DefinitionsArguments {
     output: OutputFormat,
 }
 
-/// The exit code is 0 only if the definitions became active, or if the command was to detach.
+/// The exit code is 0 only if the definitions became active or, with `--detach`, if their backfill has begun.
 pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let ApplyArguments { definitions, owner, address, change, waiting, confirm, cancel, output, .. } = arguments;
-    let definitions = (!cancel).then(|| owner.input(definitions).load_and_warn()).transpose()?;
+    let loaded = if cancel { None } else { Some(owner.input(definitions).load_and_warn()?) };
 
     let mut client = client::admin(&address, Duration::ZERO).await?;
-    let level = client
+    let reported_level = client
         .get_definitions(GetDefinitionsRequest::LATEST)
         .await
         .map_err(ClassifiedError::from)?
         .into_inner()
         .format_level;
     // The format level tells which operations all nodes support. Nodes that only know level 1 report 0.
-    let level = FormatLevel(level).max(FormatLevel::ONE);
-    let request = match &definitions {
-        Some(definitions) => change.request(definitions, level)?,
+    let level = FormatLevel(reported_level).max(FormatLevel::ONE);
+    let request = match &loaded {
+        Some(loaded) => change.request(loaded, level)?,
         None => {
             level.require(FormatLevel::BACKFILLS, "a backfill")?;
             ApplyRequest { cancel, ..ApplyRequest::default() }
@@ -95,13 +95,16 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     };
 
     // Start with a dry run, to show the changes and to ask for confirmation.
+    let needs_dry_run = if request.backfill {
+        true
+    } else if cancel || !confirm.would_ask() {
+        false
+    } else {
+        // Old nodes support dry runs only with a backfill. Either of these shows that the node is new enough.
+        level >= FormatLevel::FROM_NOW_DRY_RUNS || is_importing(&mut client).await
+    };
+    // `request.backfill` only permits a backfill. The dry run tells whether the change needs one.
     let mut backfills = false;
-    // Below `FROM_NOW_DRY_RUNS`, the node may be too old for a dry run without a backfill. A node that reports a
-    // running import is known to be new enough.
-    let needs_dry_run = request.backfill
-        || (!cancel
-            && confirm.would_ask()
-            && (level >= FormatLevel::FROM_NOW_DRY_RUNS || is_importing(&mut client).await));
     let mut shown_warnings = Vec::new();
     if needs_dry_run {
         let planned = client
@@ -144,16 +147,14 @@ async fn begin(
     let began = Instant::now();
     loop {
         let mut call = tonic::Request::new(request.clone());
-        // Starting a backfill has no deadline and fails only if it stalls. --wait is counted anew after the start.
+        // If the change needs a backfill, --wait applies only after the backfill has begun, so this call gets no
+        // deadline.
         if !backfills {
             call.set_timeout(wait.unwrap_or(NO_DEADLINE));
         }
+        let may_retry = || request.only && wait.is_none_or(|limit| began.elapsed() < limit);
         match client.apply(call).await {
-            Err(status)
-                if request.only
-                    && status.code() == Code::Aborted
-                    && wait.is_none_or(|limit| began.elapsed() < limit) =>
-            {
+            Err(status) if status.code() == Code::Aborted && may_retry() => {
                 remark!("waiting for a change of another owner; `featuregrid status` shows its progress");
             }
             reply => return Ok(reply?.into_inner()),

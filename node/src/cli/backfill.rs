@@ -113,7 +113,7 @@ impl WaitArguments {
         let mut repair = RepairOutcome::default();
         if begun.backfills {
             let wait = if detaches { Some(Duration::ZERO) } else { self.wait };
-            let began = Instant::now();
+            let waiting_since = Instant::now();
             let status = follow(client, begun.control_index, wait).await?;
             match status.state.as_str() {
                 "running" => {}
@@ -127,7 +127,7 @@ impl WaitArguments {
             }
 
             if status.state == "switched" && !detaches {
-                let remaining_wait = wait.map(|wait| wait.saturating_sub(began.elapsed()));
+                let remaining_wait = wait.map(|wait| wait.saturating_sub(waiting_since.elapsed()));
                 repair = repair::follow(address, status.control_index, remaining_wait).await;
                 print_warnings(&repair.warnings);
             }
@@ -161,11 +161,8 @@ impl WaitArguments {
             table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
         }
 
-        Ok(if (is_running || repair.is_running) && !detaches {
-            ExitCode::from(STILL_RUNNING)
-        } else {
-            ExitCode::SUCCESS
-        })
+        let has_timed_out = !detaches && (is_running || repair.is_running);
+        Ok(if has_timed_out { ExitCode::from(STILL_RUNNING) } else { ExitCode::SUCCESS })
     }
 }
 
@@ -204,13 +201,15 @@ async fn follow(
 
 /// The node that holds up the backfill. If a node runs a fill (the lookups of past events), all others wait for it.
 fn slowest(nodes: &[NodeBackfill]) -> Option<&NodeBackfill> {
-    let filling = nodes.iter().find(|node| node.waiting_for.starts_with("the lookups of"));
-    // Among nodes with equally many records left, one that only waits for the switch is not the cause.
-    filling.or_else(|| nodes.iter().max_by_key(|node| (node.records_left, node.waiting_for != "the switch")))
+    if let Some(filling) = nodes.iter().find(|node| node.waiting_for.starts_with("the lookups of")) {
+        return Some(filling);
+    }
+    // Take the node with the most records left. In a tie, prefer one that is not ready for the switch.
+    nodes.iter().max_by_key(|node| (node.records_left, node.waiting_for != "the switch"))
 }
 
 fn time_left(node: &NodeBackfill) -> Option<Span> {
-    // Whole minutes or hours are easier to read, and the estimate is no better.
+    // The estimate is rough, so round it up: to whole hours from 3 hours on, and to whole minutes from 3 minutes on.
     let seconds = node.seconds_left.filter(|seconds| *seconds > 0)?;
     let unit = [3600, 60].into_iter().find(|unit| seconds >= 3 * unit).unwrap_or(1);
     Some(Span::seconds(seconds.next_multiple_of(unit) as i64))
@@ -233,12 +232,13 @@ fn progress(node: &NodeBackfill) -> String {
 
 fn summary(status: &BackfillStatus) -> Option<String> {
     let records = status.nodes.iter().map(|node| node.records_done).max()?;
-    let rejected = status.nodes.iter().map(|node| node.rejected_rows).max().filter(|rows| *rows > 0);
-    let rejected = rejected
+    let rejected_rows = status.nodes.iter().map(|node| node.rejected_rows).max().filter(|rows| *rows > 0);
+    let suffix = rejected_rows
         .map(|rows| format!("; the new views rejected {} rows, for a null key or a wrong type", thousands(rows)));
-    Some(format!("the backfill has read {} records{}", thousands(records), rejected.unwrap_or_default()))
+    Some(format!("the backfill has read {} records{}", thousands(records), suffix.unwrap_or_default()))
 }
 
+/// Prints a backfill that is running or has failed.
 pub(super) fn show_status(status: &BackfillStatus) {
     say!("");
     let noun = if status.is_repair { "repair" } else { "backfill" };

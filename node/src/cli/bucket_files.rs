@@ -49,8 +49,13 @@ pub(super) fn has_plain_files(url: &str, flag: &'static str) -> anyhow::Result<b
     let Some(address) = BucketAddress::of(url.as_ref(), flag)? else { return Ok(false) };
     let tree = address.tree()?;
     // A cluster's store has objects under `control/`. Looking for one of them first avoids listing a whole store.
-    Ok(tree.find("control/", 1)?.is_empty()
-        && tree.files().is_ok_and(|files| files.iter().all(|file| ObjectKey::parse(&file.name).is_none())))
+    if !tree.find("control/", 1)?.is_empty() {
+        return Ok(false);
+    }
+
+    let Ok(files) = tree.files() else { return Ok(false) };
+    let has_cluster_object = files.iter().any(|file| ObjectKey::parse(&file.name).is_some());
+    Ok(!has_cluster_object)
 }
 
 impl BucketFiles {
@@ -94,10 +99,11 @@ impl BucketFiles {
 
     /// Like `download`, for an `--events` argument of the form PATH or SOURCE=PATH.
     pub(super) fn download_events(&self, argument: &str) -> anyhow::Result<EventInput> {
-        // An `=` after a slash belongs to the path, as in `events/day=1`.
-        let named = argument.split_once('=').filter(|(source, _)| !source.contains('/'));
-        // The prefix is `SOURCE=`, or empty.
-        let (prefix, file) = argument.split_at(named.map_or(0, |(source, _)| source.len() + 1));
+        // The prefix is `SOURCE=`, or empty. An `=` after a slash belongs to the path, as in `events/day=1`.
+        let (prefix, file) = match argument.split_once('=') {
+            Some((source, _)) if !source.contains('/') => argument.split_at(source.len() + "=".len()),
+            _ => ("", argument),
+        };
         Ok(EventInput::File(format!("{prefix}{}", self.download(file, "--events")?.display())))
     }
 

@@ -267,19 +267,21 @@ impl ChaosArguments {
     /// The settings for the nodes, as environment variables. Settings of Kafka, the object store and the schema
     /// registry are only included if a flag names that server.
     fn node_settings(&self, effective: &EffectiveSettings) -> Vec<(String, String)> {
-        let server_prefixes =
-            [self.store.as_ref().map(|_| "store."), self.schema_registry.as_ref().map(|_| "schema_registry.")];
         let is_passed = |name: &str| {
-            NODE_SETTINGS
-                .into_iter()
-                .chain(server_prefixes.into_iter().flatten())
-                .any(|prefix| name.starts_with(prefix))
+            NODE_SETTINGS.into_iter().any(|prefix| name.starts_with(prefix))
+                || (self.store.is_some() && name.starts_with("store."))
+                || (self.schema_registry.is_some() && name.starts_with("schema_registry."))
         };
-        let passed =
-            effective.iter().filter(|(name, setting)| is_passed(name) && setting.origin != SettingOrigin::Default);
         let variable = |name: &str| format!("FEATUREGRID_{}", name.replace('.', "__").to_uppercase());
-        let mut variables: Vec<_> =
-            passed.filter_map(|(name, setting)| Some((variable(&name), setting.value.clone()?))).collect();
+        let mut variables = Vec::new();
+        for (name, setting) in effective.iter() {
+            if is_passed(&name)
+                && setting.origin != SettingOrigin::Default
+                && let Some(value) = &setting.value
+            {
+                variables.push((variable(&name), value.clone()));
+            }
+        }
 
         let kafka: Vec<String> = effective
             .kafka()
@@ -293,8 +295,11 @@ impl ChaosArguments {
 
     /// The cluster's size and the schedule of faults: read from `--plan`, or generated from the seed.
     fn plan(&self, effective: &EffectiveSettings) -> anyhow::Result<ChaosPlan> {
-        let configured =
-            |name| effective.get(name).filter(|_| effective.origin(name) != SettingOrigin::Default)?.parse().ok();
+        // The number in a setting, if the user has set it.
+        let configured = |name| {
+            let value = effective.get(name)?;
+            if effective.origin(name) == SettingOrigin::Default { None } else { value.parse().ok() }
+        };
         let mut plan = match &self.plan {
             Some(path) => ChaosPlan::read(path)?,
             None => {
@@ -348,8 +353,12 @@ fn command_line() -> String {
             }
         }
 
-        if let Some((scheme, at)) = word.find("://").zip(word.rfind('@')).filter(|(scheme, at)| scheme < at) {
-            word.replace_range(scheme + "://".len()..=at, "");
+        // `https://user:password@host` becomes `https://host`.
+        if let Some(scheme_end) = word.find("://")
+            && let Some(at_sign) = word.rfind('@')
+            && scheme_end < at_sign
+        {
+            word.replace_range(scheme_end + "://".len()..=at_sign, "");
         }
         let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_=./:,".contains(c));
         words.push(if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) });

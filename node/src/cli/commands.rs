@@ -68,8 +68,11 @@ fn flags(page: &mut String, name: &str, command: &Command, serve: Option<&Comman
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let _ = writeln!(page, "\n### {name}\n\n{about}.");
 
-    let serve = serve.filter(|serve| serve.get_name() != name);
-    let serve_flags: Vec<&Arg> = serve.into_iter().flat_map(visible).collect();
+    let serve_flags: Vec<&Arg> = match serve {
+        Some(serve) if serve.get_name() != name => visible(serve).collect(),
+        // The section of `serve` itself lists all its flags.
+        _ => Vec::new(),
+    };
     let (shared, specific): (Vec<&Arg>, Vec<&Arg>) =
         visible(command).partition(|arg| serve_flags.iter().any(|flag| is_same(arg, flag)));
     if !specific.is_empty() {
@@ -106,15 +109,17 @@ fn table<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
 /// `` `-o`, `--output` ``, or the value name of a positional argument.
 fn name_of(arg: &Arg) -> String {
     let Some(long) = arg.get_long() else {
-        let name =
-            arg.get_value_names().into_iter().flatten().next().map_or(arg.get_id().as_str(), |name| name.as_str());
+        let name = match arg.get_value_names() {
+            Some([first, ..]) => first.as_str(),
+            _ => arg.get_id().as_str(),
+        };
         return format!("`{name}`");
     };
 
     let short = arg.get_short().map(|short| format!("`-{short}`"));
     let aliases = arg.get_visible_aliases().unwrap_or_default();
-    let long = std::iter::once(long).chain(aliases).map(|name| format!("`--{name}`"));
-    short.into_iter().chain(long).collect::<Vec<_>>().join(", ")
+    let long_forms = std::iter::once(long).chain(aliases).map(|name| format!("`--{name}`"));
+    short.into_iter().chain(long_forms).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the table cells "meaning" (the help text and the possible values) and "default". Some help texts state the

@@ -77,7 +77,7 @@ pub(super) fn schema() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The plan and format level of a cluster.
+/// Fetches a cluster's plan and its format level, which tells what operations all of its nodes support.
 pub(super) async fn running(address: &str) -> anyhow::Result<(Plan, FormatLevel)> {
     served(address).await.map(|served| (served.plan, served.level))
 }
@@ -143,9 +143,9 @@ fn show(plan: &Plan) {
     let rows = plan.views.iter().map(|view| {
         let source = plan.source_of(view);
         // For a table, show the topic or the files that it is loaded from.
-        let source = if view.table.is_some() { source.origin() } else { source.name.clone() };
+        let origin = if view.table.is_some() { source.origin() } else { source.name.clone() };
         let features = view.results().count().to_string();
-        vec![view.name.clone(), view.entity.clone(), key_names(view).join(", "), source, features]
+        vec![view.name.clone(), view.entity.clone(), key_names(view).join(", "), origin, features]
     });
     table(&["view", "entity", "keys", "source", "features"], &rows.collect::<Vec<_>>());
     say!("");

@@ -148,14 +148,14 @@ async fn access(config: &NodeConfig) -> Vec<Finding> {
         Err(error) => return vec![finding("access", Verdict::Bad, format!("{error:#}"))],
     };
 
-    let issuers = issuers.into_iter().map(|(name, keys)| match keys {
+    let issuer_findings = issuers.into_iter().map(|(name, keys)| match keys {
         Ok(0) => finding("issuer", Verdict::Doubtful, format!("{name} has no key for signatures")),
         Ok(keys) => finding("issuer", Verdict::Good, format!("{name}, keys: {keys}")),
         Err(error) => finding("issuer", Verdict::Doubtful, format!("{name}: {error:#}")),
     });
     [finding("access", Verdict::Good, format!("{} is valid", settings.file.display()))]
         .into_iter()
-        .chain(issuers)
+        .chain(issuer_findings)
         .collect()
 }
 
@@ -174,11 +174,13 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
     // Derived sources have no topic of their own, and a table that is loaded from files has an empty topic name.
     let sources = plan.sources.iter().filter(|source| !source.is_derived());
     let topics: Vec<String> = sources.map(|source| source.topic.clone()).filter(|topic| !topic.is_empty()).collect();
-    let asked = cluster.clone();
-    let wanted = topics.clone();
+    let find_missing = {
+        let cluster = cluster.clone();
+        let topics = topics.clone();
+        move || missing_topics(&cluster, &topics)
+    };
     // Report unreachable brokers instead of waiting for them.
-    let missing = OutagePolicy::Fail.spawn_request(move || missing_topics(&asked, &wanted)).await;
-    let missing = match missing {
+    let missing = match OutagePolicy::Fail.spawn_request(find_missing).await {
         Ok(missing) => missing,
         Err(error) => return Some(finding(WHAT, Verdict::Bad, format!("{error:#}"))),
     };

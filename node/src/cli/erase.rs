@@ -101,8 +101,8 @@ pub(super) async fn run(
 }
 
 async fn erase(address: &str, options: EraseOptions, output: OutputFormat) -> anyhow::Result<()> {
-    let EraseOptions { keys, dry_run, confirm, timeout } = options;
-    let keys = keys.read(address).await?;
+    let EraseOptions { keys: key_arguments, dry_run, confirm, timeout } = options;
+    let keys = key_arguments.read(address).await?;
     let counts = keys::counts(&keys);
     let mut client = client::admin(address, Duration::ZERO).await?;
     let request = |dry_run| timed(EraseRequest { keys: keys::to_wire(&keys), dry_run }, timeout);
@@ -121,7 +121,9 @@ async fn erase(address: &str, options: EraseOptions, output: OutputFormat) -> an
     }
 
     let reply = with_progress("waiting for the cluster", client.erase(request(dry_run))).await.map_err(with_advice)?;
-    print_warnings(&Vec::from_iter(reply.warnings.iter().filter(|warning| !shown_warnings.contains(warning)).cloned()));
+    let new_warnings: Vec<_> =
+        reply.warnings.iter().filter(|warning| !shown_warnings.contains(warning)).cloned().collect();
+    print_warnings(&new_warnings);
     show(&reply, &counts, output);
     Ok(())
 }

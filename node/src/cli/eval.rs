@@ -48,9 +48,9 @@ pub(super) fn run(arguments: &EvalArguments) -> anyhow::Result<ExitCode> {
     let set = BucketFiles::with(|files| {
         // The spine has the keys and times to evaluate. Cutoffs, which limit a row to the records that had arrived, do
         // not apply in this mode.
-        let spine = files.download(&arguments.spine, "--spine")?;
-        let spine = Spine::read_without_cutoffs(&spine, &plan, options.memory, &options.notation)?;
-        let mut spine = spine.select(&plan, arguments.selection.or_views(&[]))?;
+        let spine_path = files.download(&arguments.spine, "--spine")?;
+        let mut spine = Spine::read_without_cutoffs(&spine_path, &plan, options.memory, &options.notation)?
+            .select(&plan, arguments.selection.or_views(&[]))?;
         // `added` describes the feature columns that are added to the spine.
         spine.added.has_full_names = arguments.files.full_names;
         let events = arguments.events.iter().map(|given| files.download_events(given));

@@ -122,9 +122,15 @@ impl FileFormatArguments {
         if plan.sources.iter().any(|source| source.format.is_binary()) { self.any_registry() } else { Ok(None) }
     }
 
+    /// The schema registry from the flag, the environment or the configuration file, whatever the formats of the
+    /// sources.
     pub(super) fn any_registry(&self) -> anyhow::Result<Option<RegistryClient>> {
-        let flag = |value| FlagValue { name: "schema_registry.url", flag: "--schema-registry", value };
-        let settings = effective(None, self.schema_registry.clone().map(flag).as_slice())?;
+        let flag = self.schema_registry.clone().map(|value| FlagValue {
+            name: "schema_registry.url",
+            flag: "--schema-registry",
+            value,
+        });
+        let settings = effective(None, flag.as_slice())?;
         registry_settings(&settings)?.map(RegistryClient::new).transpose()
     }
 }

@@ -95,10 +95,17 @@ fn print(record: &v1::RecentRecord) {
 }
 
 fn json_of(record: &v1::RecentRecord) -> serde_json::Result<String> {
-    let events = record.events.iter().map(|event| {
-        let present = event.fields.iter().filter(|field| field.value.is_some());
-        present.map(|field| Ok((field.name.as_str(), serde_json::from_str(field.value())?))).collect()
-    });
+    let mut events = Vec::with_capacity(record.events.len());
+    for event in &record.events {
+        let mut fields: BTreeMap<&str, &RawValue> = BTreeMap::new();
+        for field in &event.fields {
+            if let Some(value) = &field.value {
+                fields.insert(field.name.as_str(), serde_json::from_str(value)?);
+            }
+        }
+        events.push(fields);
+    }
+
     serde_json::to_string(&PrintedRecord {
         partition: record.partition,
         offset: record.offset,
@@ -107,7 +114,7 @@ fn json_of(record: &v1::RecentRecord) -> serde_json::Result<String> {
         explanation: &record.explanation,
         payload: record.payload.as_deref().map(|bytes| String::from_utf8_lossy(bytes).into_owned()),
         payload_bytes: record.payload_bytes,
-        events: events.collect::<serde_json::Result<_>>()?,
+        events,
         event_count: record.event_count,
     })
 }

@@ -71,13 +71,14 @@ fn scan_limit(text: &str) -> Result<u64, &'static str> {
 pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode> {
     let name = arguments.feature.split_once(':').filter(|(_, feature)| !feature.is_empty());
     let (view, feature) = name.context("write the feature as VIEW:FEATURE, for example user_spend:spend_1h")?;
-    let pairs =
-        arguments.keys.iter().map(|pair| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let keys: HashMap<_, _> =
-        pairs.collect::<Option<_>>().context("write the entity as KEY=VALUE, for example user_id=u1")?;
+    let mut keys = HashMap::new();
+    for pair in &arguments.keys {
+        let (key, value) = pair.split_once('=').context("write the entity as KEY=VALUE, for example user_id=u1")?;
+        keys.insert(key.to_owned(), value.to_owned());
+    }
     ensure!(keys.len() == arguments.keys.len(), "a join key is named twice; remove one");
 
-    let served = arguments
+    let saved = arguments
         .reply
         .as_deref()
         .map(|path| SavedReply::read(path, view, feature).with_context(|| format!("--reply {}", path.display())))
@@ -89,10 +90,10 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
         keys,
         as_of_micros: arguments.as_of.map(|time| time.0),
         request: request_values(&arguments.request)?,
-        events: arguments.events || served.is_some(),
+        events: arguments.events || saved.is_some(),
         tile_micros: arguments.tile.map(|time| time.0),
         scan: arguments.scan,
-        served: served.as_ref().map(|served| served.read.clone()),
+        served: saved.as_ref().map(|saved| saved.read.clone()),
     });
     request.set_timeout(TIMEOUT);
     let reply = client::admin(&arguments.address, Duration::ZERO).await?.explain(request).await;
@@ -101,17 +102,20 @@ pub(super) async fn run(arguments: ExplainArguments) -> anyhow::Result<ExitCode>
     // For --reply, the node recomputes the saved value by replaying past records. An incomplete replay may yield a
     // value that was never served, so show the saved value instead. The check still reports the replayed value.
     let is_incomplete = reply.check.as_ref().is_some_and(|check| check.verdict == "incomplete");
-    if let Some(SavedReply { value: saved, .. }) = served.filter(|_| is_incomplete)
-        && let Some(shown) = reply.value.as_mut().filter(|shown| !is_same_json(&shown.value, &saved.value))
+    if is_incomplete
+        && let Some(SavedReply { value: saved_value, .. }) = saved
+        && let Some(shown) = &mut reply.value
+        && !is_same_json(&shown.value, &saved_value.value)
     {
-        *shown = saved;
+        *shown = saved_value;
     }
 
     match arguments.output {
         OutputFormat::Table => output::print_text(&reply, arguments.tile.is_some()),
         OutputFormat::Json => output::print_json(view, &reply)?,
     }
-    Ok(exit_code(reply.check.is_none_or(|check| check.verdict != "different")))
+    let is_different = reply.check.is_some_and(|check| check.verdict == "different");
+    Ok(exit_code(!is_different))
 }
 
 /// The output of `get -o json`.
@@ -129,26 +133,12 @@ impl SavedReply {
         let reply: Json =
             serde_json::from_str(text).with_context(|| format!("this is not one JSON object; {advice}"))?;
 
-        // `tokens` has an entry for each view: {"as_of": TIME, "offsets": {SOURCE: {PARTITION: NEXT_OFFSET}}}.
-        let parse_position = |position: &Json| {
-            let as_of_micros = Timestamp::parse(position["as_of"].as_str()?).ok()?.0;
-            let sources = position["offsets"].as_object()?.values().map(Json::as_object).collect::<Option<Vec<_>>>()?;
-            let offsets =
-                sources.into_iter().flatten().map(|(partition, next)| partition.parse().ok().zip(next.as_u64()));
-            Some(v1::ServedPosition { as_of_micros, offsets: offsets.collect::<Option<_>>()? })
-        };
-        let views = reply["tokens"]
-            .as_object()
-            .and_then(|views| views.iter().map(|(name, token)| Some((name.clone(), parse_position(token)?))).collect());
-        let (views, control_index): (HashMap<_, _>, _) = views
-            .zip(reply["control_index"].as_u64())
-            .with_context(|| format!("it has no offsets (`tokens`, `control_index`); {advice}"))?;
+        let no_offsets = || format!("it has no offsets (`tokens`, `control_index`); {advice}");
+        let views = parse_positions(&reply["tokens"]).with_context(no_offsets)?;
+        let control_index = reply["control_index"].as_u64().with_context(no_offsets)?;
 
-        // Parse the value as raw JSON, so that numbers keep all their digits.
-        let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok();
-        let raw_value = members(text).and_then(|reply| members(reply.get("features")?.get())?.get(feature).copied());
-        let raw_value = raw_value.filter(|_| views.contains_key(view));
-        let raw_value = raw_value
+        let found = if views.contains_key(view) { raw_feature_value(text, feature) } else { None };
+        let raw_value = found
             .with_context(|| format!("it has no value of `{view}:{feature}`, so it is of another view or feature"))?;
 
         let status = reply["status"][feature].as_str().and_then(v1::Status::from_str_name);
@@ -161,4 +151,32 @@ impl SavedReply {
         };
         Ok(Self { read: v1::ServedRead { control_index, views, value: value.value.clone() }, value })
     }
+}
+
+/// Parses the time and offsets at which each view was read. Returns `None` unless `tokens` has this form:
+///
+/// ```text
+/// {VIEW: {"as_of": TIME, "offsets": {SOURCE: {PARTITION: NEXT_OFFSET}}}}
+/// ```
+fn parse_positions(tokens: &Json) -> Option<HashMap<String, v1::ServedPosition>> {
+    let mut positions = HashMap::new();
+    for (view, token) in tokens.as_object()? {
+        let as_of_micros = Timestamp::parse(token["as_of"].as_str()?).ok()?.0;
+        let mut position = v1::ServedPosition { as_of_micros, ..v1::ServedPosition::default() };
+        for source in token["offsets"].as_object()?.values() {
+            for (partition, next) in source.as_object()? {
+                position.offsets.insert(partition.parse().ok()?, next.as_u64()?);
+            }
+        }
+        positions.insert(view.clone(), position);
+    }
+    Some(positions)
+}
+
+/// Finds a feature's value in the text of a reply. The value stays raw JSON, so that numbers keep all their digits.
+fn raw_feature_value<'t>(reply: &'t str, feature: &str) -> Option<&'t RawValue> {
+    let members: BTreeMap<String, &RawValue> = serde_json::from_str(reply).ok()?;
+    let features_text = members.get("features").copied()?.get();
+    let features: BTreeMap<String, &RawValue> = serde_json::from_str(features_text).ok()?;
+    features.get(feature).copied()
 }

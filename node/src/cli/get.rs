@@ -1,7 +1,8 @@
 //! `featuregrid get`: the features of one entity, from a running node.
 //!
-//! The reply is columnar, with one element for each entity, so `.first()` selects the only entity. A token is the next
-//! offset of each partition, and tells which records a value includes.
+//! The reply is columnar, with one element for each entity, so `.first()` selects the only entity. A *token* is the
+//! next offset of each partition, and tells which records a value includes. A *spine* is the table of keys and times
+//! for which a training set is computed.
 
 mod target;
 
@@ -79,7 +80,7 @@ pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColu
 pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let words: Vec<&str> = arguments.view.iter().chain(&arguments.keys).map(String::as_str).collect();
     let mut target = ReadTarget::parse(&words, &arguments.selection)?;
-    let request = request_values(&arguments.request)?;
+    let request_columns = request_values(&arguments.request)?;
     let as_of = arguments.as_of.as_deref().map(Timestamp::parse).transpose()?;
 
     let mut client = client::connect(&arguments.address, Duration::ZERO).await?;
@@ -88,13 +89,12 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let description = description.unwrap_or_default();
     target.match_keys(&description)?;
 
-    let request = GetFeaturesRequest {
+    let mut request = tonic::Request::new(GetFeaturesRequest {
         as_of_micros: as_of.map(|at| at.0),
-        request,
+        request: request_columns,
         max_staleness_micros: arguments.max_staleness.map(|max| max.as_micros() as i64),
         ..target.request()
-    };
-    let mut request = tonic::Request::new(request);
+    });
     if let Some(deadline) = arguments.deadline {
         request.set_timeout(deadline);
     }
@@ -108,11 +108,12 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
         response.features.iter().map(|column| QualifiedName { view: &column.view, feature: &column.feature }).collect();
     // Report the latest evaluation time and the largest staleness among the requested views.
     let is_requested =
-        |view: &&ViewColumn| target.view() == Some(&view.view) || names.iter().any(|name| name.view == view.view);
+        |column: &&ViewColumn| target.view() == Some(&column.view) || names.iter().any(|name| name.view == column.view);
     let views = response.views.iter().filter(is_requested);
-    let view = views.clone().max_by_key(|view| view.effective_instants_micros.first()).context("the reply is empty")?;
+    let latest_view =
+        views.clone().max_by_key(|view| view.effective_instants_micros.first()).context("the reply is empty")?;
     let evaluation_time =
-        Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);
+        Timestamp(*latest_view.effective_instants_micros.first().context("the reply has no evaluation time")?);
     let staleness = views.filter_map(|view| view.staleness_micros.first()).max();
     // `i64::MAX` means unknown.
     let staleness_ms = staleness.filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
@@ -143,16 +144,17 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
             table(&["feature", "value", "status", ""], &features.into_iter().map(row).collect::<Vec<_>>());
         }
         OutputFormat::Json => {
-            let status = |shown: &DisplayedFeature<'_>| (shown.feature.to_owned(), json!(shown.status.as_str_name()));
-            let statuses: serde_json::Map<String, serde_json::Value> = features.iter().map(status).collect();
-            let flags = |shown: &DisplayedFeature<'_>| {
-                (shown.feature.to_owned(), FeatureColumn::flag_names(shown.flags).collect::<Vec<_>>().into())
-            };
-            let flags: serde_json::Map<String, serde_json::Value> = features.iter().map(flags).collect();
+            let mut statuses = serde_json::Map::new();
+            let mut flags = serde_json::Map::new();
+            for shown in &features {
+                let flag_names: Vec<_> = FeatureColumn::flag_names(shown.flags).collect();
+                statuses.insert(shown.feature.to_owned(), json!(shown.status.as_str_name()));
+                flags.insert(shown.feature.to_owned(), flag_names.into());
+            }
             let mut report = json!({
                 "status": statuses, "flags": flags, "effective_instant": evaluation_time.to_string(),
-                "epoch": view.epochs.first(), "control_index": response.control_index, "token": furthest_offsets(&response),
-                "tokens": spine_tokens(&description, &response),
+                "epoch": latest_view.epochs.first(), "control_index": response.control_index,
+                "token": furthest_offsets(&response), "tokens": spine_tokens(&description, &response),
                 "staleness_ms": staleness_ms,
             });
 
@@ -174,34 +176,49 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
 fn furthest_offsets(response: &GetFeaturesResponse) -> BTreeMap<u32, u64> {
     let mut furthest = BTreeMap::new();
     for (partition, next) in response.tokens.iter().flat_map(|token| &token.offsets) {
-        furthest.entry(*partition).and_modify(|known| *known = *next.max(known)).or_insert(*next);
+        let highest = furthest.entry(*partition).or_insert(*next);
+        *highest = (*next).max(*highest);
     }
     furthest
 }
 
 /// The evaluation time and offsets of each view. As the `tokens` cell of a spine row, these reproduce the read.
 fn spine_tokens(description: &Description, response: &GetFeaturesResponse) -> Option<serde_json::Value> {
-    let position = |column: &ViewColumn| {
-        let as_of = Timestamp(*column.effective_instants_micros.first()?).to_string();
-        // A joined view is computed from other views at the read, so it has no offsets of its own.
-        if description.joined_views.iter().any(|view| view.name == column.view) {
-            return Some(json!({"as_of": as_of, "offsets": {}}));
+    let mut positions = serde_json::Map::new();
+    for column in &response.views {
+        positions.insert(column.view.clone(), view_position(description, response, column)?);
+    }
+    Some(serde_json::Value::Object(positions))
+}
+
+/// The entry of one view in `spine_tokens`, or `None` if the description or the reply lacks the information.
+fn view_position(
+    description: &Description,
+    response: &GetFeaturesResponse,
+    column: &ViewColumn,
+) -> Option<serde_json::Value> {
+    let as_of = Timestamp(*column.effective_instants_micros.first()?).to_string();
+    // A joined view is computed from other views at the read, so it has no offsets of its own.
+    if description.joined_views.iter().any(|view| view.name == column.view) {
+        return Some(json!({"as_of": as_of, "offsets": {}}));
+    }
+
+    // A view that was read for a join may be listed under the join's name, `read`.
+    let mut joins = description.joined_views.iter().flat_map(|view| &view.joins);
+    let name = joins.find(|join| join.read == column.view).map_or(&column.view, |join| &join.view);
+    let view = description.views.iter().find(|view| view.name == *name)?;
+    let source = description.sources.iter().find(|source| source.name == view.source)?;
+
+    let token_index = *column.tokens.first()? as usize;
+    let mut offsets = BTreeMap::new();
+    for (id, next) in &response.tokens.get(token_index)?.offsets {
+        // A partition id combines a source and a partition number.
+        let partition = PartitionId(*id);
+        if u32::from(partition.source().0) == source.id {
+            offsets.insert(partition.number(), *next);
         }
-
-        // A view that was read for a join may be listed under the join's name, `read`.
-        let mut joins = description.joined_views.iter().flat_map(|view| &view.joins);
-        let name = joins.find(|join| join.read == column.view).map_or(&column.view, |join| &join.view);
-        let view = description.views.iter().find(|view| view.name == *name)?;
-        let source = description.sources.iter().find(|source| source.name == view.source)?;
-
-        // `column.tokens` are indexes into `response.tokens`. A partition id combines a source and a partition number.
-        let token = &response.tokens.get(*column.tokens.first()? as usize)?.offsets;
-        let of_source = token.iter().filter(|(id, _)| u32::from(PartitionId(**id).source().0) == source.id);
-        let offsets: BTreeMap<u32, u64> = of_source.map(|(id, next)| (PartitionId(*id).number(), *next)).collect();
-        Some(json!({"as_of": as_of, "offsets": {&source.name: offsets}}))
-    };
-    let views = response.views.iter().map(|column| Some((column.view.clone(), position(column)?)));
-    views.collect::<Option<_>>().map(serde_json::Value::Object)
+    }
+    Some(json!({"as_of": as_of, "offsets": {&source.name: offsets}}))
 }
 
 /// The bits of `FeatureColumn.flags` as words.

@@ -64,19 +64,36 @@ enum HealthCommand {
 
 pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> {
     let HealthArguments { command, view, check, address, output } = arguments;
-    let mut admin = client::admin(&address, Duration::ZERO).await?;
-    let Some(HealthCommand::Reference { file, views, decimal_mark, clear }) = command else {
-        let request = v1::GetFeatureHealthRequest { view: view.unwrap_or_default(), feature: String::new() };
-        let report = admin.get_feature_health(request).await.map_err(needing("feature health"))?.into_inner();
-        match output {
-            OutputFormat::Table => print(&report),
-            OutputFormat::Json => say!("{}", as_json(&report)),
-        }
-        return Ok(exit_code(!check || !report.features.iter().any(|feature| feature.has_drifted)));
-    };
+    match command {
+        None => show_health(&address, view, check, output).await,
+        Some(reference) => set_reference(&address, reference, output).await,
+    }
+}
 
-    // `health reference`: profile the file locally, and send the profiles to the cluster.
-    let described = client::connect(&address, Duration::ZERO).await?.describe(v1::DescribeRequest {}).await;
+async fn show_health(
+    address: &str,
+    view: Option<String>,
+    check: bool,
+    output: OutputFormat,
+) -> anyhow::Result<ExitCode> {
+    let mut admin = client::admin(address, Duration::ZERO).await?;
+    let request = v1::GetFeatureHealthRequest { view: view.unwrap_or_default(), feature: String::new() };
+    let report = admin.get_feature_health(request).await.map_err(needing("feature health"))?.into_inner();
+    match output {
+        OutputFormat::Table => print(&report),
+        OutputFormat::Json => say!("{}", as_json(&report)),
+    }
+
+    let fails_check = check && report.features.iter().any(|feature| feature.has_drifted);
+    Ok(exit_code(!fails_check))
+}
+
+/// Computes the distribution (*profile*) of each feature in the file locally, and sends the profiles to the cluster.
+/// With `--clear` there is no file, and no profiles are sent.
+async fn set_reference(address: &str, command: HealthCommand, output: OutputFormat) -> anyhow::Result<ExitCode> {
+    let HealthCommand::Reference { file, views, decimal_mark, clear } = command;
+    let mut admin = client::admin(address, Duration::ZERO).await?;
+    let described = client::connect(address, Duration::ZERO).await?.describe(v1::DescribeRequest {}).await;
     let description = described.map_err(needing("feature health"))?.into_inner().description.unwrap_or_default();
     let notation = TableNotation { decimal_mark, ..TableNotation::default() };
     let profile = |file: PathBuf| {
@@ -87,18 +104,20 @@ pub(super) async fn run(arguments: HealthArguments) -> anyhow::Result<ExitCode> 
     // The cluster's format level selects an encoding that all nodes can read.
     let status = admin.get_status(v1::GetStatusRequest {}).await.map_err(needing("feature health"))?.into_inner();
     let level = FormatLevel(status.format_level);
-    let profiles = profiled.as_ref().map(|profiled| profiled.encode(level).context(reference::TOO_LARGE));
-    let profiles = profiles.transpose()?.unwrap_or_default();
+    let profiles = match &profiled {
+        Some(profiled) => profiled.encode(level).context(reference::TOO_LARGE)?,
+        None => Vec::new(),
+    };
     admin
         .set_health_reference(v1::SetHealthReferenceRequest { profiles, clear })
         .await
         .map_err(needing("feature health"))?;
 
-    let (rows, features): (_, Vec<_>) = profiled
-        .map(|profiled| {
-            (profiled.rows, profiled.features.into_keys().map(|(view, name)| format!("{view}:{name}")).collect())
-        })
-        .unwrap_or_default();
+    let rows = profiled.as_ref().map_or(0, |profiled| profiled.rows);
+    let features: Vec<String> = match profiled {
+        Some(profiled) => profiled.features.into_keys().map(|(view, name)| format!("{view}:{name}")).collect(),
+        None => Vec::new(),
+    };
     match output {
         OutputFormat::Json => say!("{}", json!({ "rows": rows, "features": features })),
         OutputFormat::Table if clear => say!("the reference is removed; values are compared with the previous day"),

@@ -21,6 +21,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
 
 /// Installs a help template that lists the commands by group. clap itself supports only a single list.
 pub(super) fn with_groups(program: Command) -> Command {
+    // Formatting a style as `{heading}` turns it on, and `{heading:#}` turns it off.
     let heading = program.get_styles().get_header();
     let literal = program.get_styles().get_literal();
     let width = program.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();

@@ -62,7 +62,8 @@ impl HugePages {
 fn set_disabled(disabled: bool) -> bool {
     use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
-    transparent_huge_pages_are_disabled() == Ok(!disabled) && disable_transparent_huge_pages(disabled).is_ok()
+    let needs_change = transparent_huge_pages_are_disabled() == Ok(!disabled);
+    needs_change && disable_transparent_huge_pages(disabled).is_ok()
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -95,7 +95,7 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     let PreparedFiles { prepared, from, allowed_lateness } = prepare(&arguments).await?;
     print_warnings(&prepared.warnings);
 
-    let request = ImportRequest {
+    let check_request = ImportRequest {
         source: source.clone(),
         index: codec::encode(&prepared.index)?,
         newest_row_micros: prepared.counts.times.map_or(0, |(_, newest)| newest.0),
@@ -110,41 +110,45 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
         stall_timeout_millis: arguments.waiting.stall_timeout_millis(),
     };
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
-    let checked = client.import(request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
+    let checked = client.import(check_request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
 
     // `last_erasure` identifies the cluster's latest erasure, and is 0 if there was none.
-    let request = ImportRequest { dry_run: *dry_run, last_erasure: checked.last_erasure, ..request };
+    let request = ImportRequest { dry_run: *dry_run, last_erasure: checked.last_erasure, ..check_request };
     // After an erasure, even a dry run sends the files, so that the cluster can count the rows of erased keys.
-    let mut erased = 0;
-    if *dry_run && request.last_erasure > 0 {
-        erased = upload(&mut client, &request, &prepared, &[]).await?;
-    }
-    print_warnings(about_erased(erased).as_slice());
+    let erased_in_dry_run =
+        if *dry_run && request.last_erasure > 0 { upload(&mut client, &request, &prepared, &[]).await? } else { 0 };
+    print_warnings(about_erased(erased_in_dry_run).as_slice());
 
     // Only a dry run may lack --until. The current time is then a placeholder, so its effects, warnings and refusal are
     // irrelevant.
     let has_until = arguments.until.is_some();
-    let warnings = checked.change.as_ref().filter(|_| has_until).map_or(&[][..], |change| &change.warnings);
     let mut report = report(&prepared.counts, &checked);
     if *output == OutputFormat::Table {
         show_rows(&prepared.counts, &request, &checked);
-        if *dry_run && !checked.is_in_force && request.from_micros.is_none() {
-            show_safe_times(&prepared.counts, &checked, allowed_lateness);
-        }
-        if has_until && !checked.is_in_force {
-            show_effects(&prepared.counts, &checked);
+        if !checked.is_in_force {
+            if *dry_run && request.from_micros.is_none() {
+                show_safe_times(&prepared.counts, &checked, allowed_lateness);
+            }
+            if has_until {
+                show_effects(&prepared.counts, &checked);
+            }
         }
     } else {
+        let warnings: &[String] = match &checked.change {
+            Some(change) if has_until => &change.warnings,
+            _ => &[],
+        };
         print_warnings(warnings);
         if *dry_run {
             report["changes"] = changes_json(checked.change.as_ref().map_or(&[], |change| &change.changes));
-            report["warnings"] = warnings.iter().cloned().chain(about_erased(erased)).collect();
-            report["erased"] = erased.into();
+            report["warnings"] = warnings.iter().cloned().chain(about_erased(erased_in_dry_run)).collect();
+            report["erased"] = erased_in_dry_run.into();
             say!("{report}");
         }
     }
 
-    ensure!(checked.refusal.is_empty() || !has_until, ClassifiedError::refused(checked.refusal));
+    let is_refused = has_until && !checked.refusal.is_empty();
+    ensure!(!is_refused, ClassifiedError::refused(checked.refusal));
     if *dry_run {
         return Ok(ExitCode::SUCCESS);
     }
@@ -246,7 +250,9 @@ fn start_of_interval(
 fn start_of_append(earlier: &[ImportedInterval], until: Timestamp) -> anyhow::Result<Timestamp> {
     let end = earlier.last().map_or(Timestamp::MIN, |last| Timestamp(last.until_micros));
     match earlier.iter().find(|interval| until.0 <= interval.until_micros) {
+        // The usual case: `until` is after all earlier imports.
         None => Ok(end),
+        // A repetition.
         Some(interval) if interval.until_micros == until.0 => {
             Ok(interval.from_micros.map_or(Timestamp::MIN, Timestamp))
         }
@@ -279,11 +285,13 @@ async fn upload(
         put(client, PutImportFileRequest { is_index: true, content: request.index.clone(), ..common.clone() }).await?;
     }
 
-    let stored = if has_erasures { &[] } else { stored };
     let done = if request.dry_run { "checked" } else { "stored" };
     let mut erased = 0;
     let files = &prepared.index.files;
-    for (number, file) in files.iter().enumerate().filter(|(_, file)| stored.binary_search(&file.first_row).is_err()) {
+    for (number, file) in files.iter().enumerate() {
+        if !has_erasures && stored.binary_search(&file.first_row).is_ok() {
+            continue;
+        }
         line.show(|| format!("{number} of {} files are {done}", files.len()));
         let content = prepared.file(number)?;
         erased += put(client, PutImportFileRequest { first_row: file.first_row, content, ..common.clone() }).await?;
@@ -316,7 +324,11 @@ fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportRes
     let ImportCounts { rows, imported, before_from, after_until, invalid, times, .. } = *counts;
     let before = request.from_micros.map(|_| format!(" + before_from {before_from}")).unwrap_or_default();
     say!("rows {rows} = imported {imported}{before} + after_until {after_until} + invalid {invalid}");
-    let Some((oldest, newest)) = times.filter(|_| !checked.is_in_force) else { return };
+    if checked.is_in_force {
+        return;
+    }
+
+    let Some((oldest, newest)) = times else { return };
     say!("the files have events from {oldest} to {newest}");
     if let Some(from) = request.from_micros.map(Timestamp) {
         say!("they count from {from} on, and replace {} imported rows", checked.replaced_rows);
@@ -330,9 +342,10 @@ fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Sp
     // The topic may lack events up to `after`, and the files cover the time up to `latest` at best.
     let after = checked.safe_after_micros.map_or(oldest, Timestamp);
     let latest = checked.safe_until_micros.map_or(newest, Timestamp).max(newest);
+    let has_gap = checked.safe_after_micros.is_some() && after >= latest;
     if after < newest - lateness {
         say!("--until is safe after {after}, and up to {}", newest - lateness);
-    } else if checked.safe_after_micros.is_some() && after >= latest {
+    } else if has_gap {
         return say!(
             "no --until is safe, because the topic may lack events up to {after}; export files that reach further"
         );

@@ -96,7 +96,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
         columns: arguments.columns.clone(),
     };
 
-    // The newest event of a file is only needed for the suggested `get` command.
+    // The result of searching a file for its newest event. The search runs only if a `get` command will be suggested.
     let mut newest = None;
     let inferred = if let Some(brokers) = &arguments.brokers {
         let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
@@ -133,7 +133,8 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             let InferredView { name, kind, .. } = &inferred.view;
             let kind = if *kind == InferredKind::Table { "table" } else { "feature view" };
             say!("wrote {} with the {kind} {name}, from {} records; next:", output.display(), inferred.records);
-            for command in next_commands(arguments, &inferred, newest.as_ref().and_then(|found| found.as_ref().ok())) {
+            let newest_event = newest.as_ref().and_then(|search| search.as_ref().ok());
+            for command in next_commands(arguments, &inferred, newest_event) {
                 say!("  featuregrid {}", escaped(&command));
             }
             match inferred.view.kind {
@@ -186,20 +187,27 @@ fn next_commands(
 ) -> Vec<String> {
     let definitions = shell_word(&arguments.output.to_string_lossy());
     let input = shell_word(&arguments.input);
-    let flags = |flags: Vec<(&str, String)>| {
+    let format_flags = |flags: Vec<(&str, String)>| {
         flags.iter().map(|(name, value)| format!(" --{name} {}", shell_word(value))).collect::<Vec<_>>().concat()
     };
 
     let mut serve = format!("serve --definitions {definitions} --data ./grid");
     let get = get_command(view, newest, clock::wall());
     if let Some(brokers) = &arguments.brokers {
-        serve += &flags([("brokers", brokers.clone())].into_iter().chain(arguments.format.registry_flag()).collect());
+        let mut server_flags = vec![("brokers", brokers.clone())];
+        server_flags.extend(arguments.format.registry_flag());
+        serve += &format_flags(server_flags);
+
+        let mut commands = vec![format!("{serve} &")];
         // Rows from change data capture are loaded in the background, and `tables sync` waits for them.
-        let sync = (view.kind == InferredKind::ChangingRows).then(|| format!("tables sync {source}"));
-        return [format!("{serve} &")].into_iter().chain(sync).chain([get]).collect();
+        if view.kind == InferredKind::ChangingRows {
+            commands.push(format!("tables sync {source}"));
+        }
+        commands.push(get);
+        return commands;
     }
 
-    let notation = flags(arguments.format.flags());
+    let notation = format_flags(arguments.format.flags());
     // If the input has a suitable time column, it doubles as the spine: the keys and times of the training set.
     let spine = view
         .as_of_column
@@ -222,10 +230,12 @@ fn next_commands(
 
 /// A `get` command for the entity of the newest event, at a time when the windows contain that event.
 fn get_command(view: &InferredView, newest: Option<&NewestEvent>, now: Timestamp) -> String {
-    let key = |(at, (name, example)): (usize, &(String, String))| {
-        shell_word(&format!("{name}={}", newest.and_then(|event| event.keys.get(at)).unwrap_or(example)))
-    };
-    let keys: Vec<String> = view.keys.iter().enumerate().map(key).collect();
+    let mut keys = Vec::new();
+    for (index, (name, example)) in view.keys.iter().enumerate() {
+        let newest_value = newest.and_then(|event| event.keys.get(index));
+        keys.push(shell_word(&format!("{name}={}", newest_value.unwrap_or(example))));
+    }
+
     let old = newest.filter(|event| now - event.time > RECENT_AGE_MAX);
     // A window excludes its end, so read at the next whole second.
     let as_of = old.map(|event| format!(" --as-of {}", event.time.floor(Span::seconds(1)) + Span::seconds(1)));

@@ -166,7 +166,8 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
         let Some(wanted) = arguments.wait_for else { break members };
 
         // A single node lists no members. In a cluster, a member publishes its client address when it begins to serve.
-        let serving = if members.is_empty() {
+        let is_single_node = members.is_empty();
+        let serving = if is_single_node {
             ensure!(
                 wanted <= 1,
                 "this is a single node, so {wanted} never answer; start it and the others with --gossip"
@@ -176,9 +177,8 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
         } else {
             members.iter().filter(|member| member.state == "alive" && !member.address.is_empty()).count()
         };
-        let is_alive = |name: &str| {
-            members.is_empty() || members.iter().any(|member| member.name == name && member.state == "alive")
-        };
+        let is_alive =
+            |name: &str| is_single_node || members.iter().any(|member| member.name == name && member.state == "alive");
         let ranges = all_ranges(&mut client, false).await?;
         let is_owned = ranges.iter().all(|range| !range.owner.is_empty() && is_alive(&range.owner));
 
@@ -194,8 +194,13 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
         backoff.pause().await;
     };
 
-    if arguments.query.output == OutputFormat::Json {
-        for member in &members {
+    print_members(&members, arguments.query.output);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_members(members: &[Member], output: OutputFormat) {
+    if output == OutputFormat::Json {
+        for member in members {
             say!(
                 "{}",
                 json!({
@@ -205,11 +210,11 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
                 })
             );
         }
-        return Ok(ExitCode::SUCCESS);
+        return;
     }
     if members.is_empty() {
         say!("this is a single node, without --gossip");
-        return Ok(ExitCode::SUCCESS);
+        return;
     }
 
     let row = |member: &Member| {
@@ -228,7 +233,6 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
     };
     let heading = ["node", "state", "owns", "holds", "zone", "weight", "address", "incarnation"];
     table(&heading, &members.iter().map(row).collect::<Vec<_>>());
-    Ok(ExitCode::SUCCESS)
 }
 
 pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCode> {
@@ -239,7 +243,9 @@ pub(super) async fn ranges(arguments: RangesArguments) -> anyhow::Result<ExitCod
     let mut client = client::admin(&arguments.query.address, Duration::ZERO).await?;
     let request = GetRangesRequest { busy: arguments.busy, sizes: true };
     let mut ranges = client::described_ranges(&mut client, request).await?;
-    ranges.retain(|range| !arguments.misplaced || range.is_misplaced());
+    if arguments.misplaced {
+        ranges.retain(Range::is_misplaced);
+    }
 
     if arguments.query.output == OutputFormat::Json {
         for range in &ranges {
@@ -315,13 +321,18 @@ pub(super) async fn move_range(arguments: MoveArguments) -> anyhow::Result<ExitC
     let deadline = Instant::now() + wait.unwrap_or_default();
     loop {
         let reply = client.move_range(MoveRangeRequest { range: range.clone(), node: node.clone() }).await;
+        if wait.is_none() {
+            reply.map_err(ClassifiedError::from)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+
         // The request is refused if the range has already moved, and by earlier releases also while it is moving. So
-        // with --wait, a refusal is not final, and the range's owner is polled below.
+        // such a refusal is not final, and the range's owner is polled below.
         let is_transient = |status: &Status| matches!(status.code(), Code::FailedPrecondition | Code::Unavailable);
-        match &reply {
-            Err(status) if wait.is_none() || !is_transient(status) => bail!(ClassifiedError::from(status.clone())),
-            Ok(_) if wait.is_none() => return Ok(ExitCode::SUCCESS),
-            _ => {}
+        if let Err(status) = &reply
+            && !is_transient(status)
+        {
+            bail!(ClassifiedError::from(status.clone()));
         }
 
         let retry_at = deadline.min(Instant::now() + RETRY_INTERVAL);
@@ -348,13 +359,18 @@ pub(super) async fn drain(arguments: DrainArguments) -> anyhow::Result<ExitCode>
     client.drain(request).await.map_err(ClassifiedError::from)?;
 
     // There is nothing to wait for after --undo.
-    let (Some(wait), false) = (wait, undo) else { return Ok(ExitCode::SUCCESS) };
+    if undo {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let Some(wait) = wait else { return Ok(ExitCode::SUCCESS) };
     let deadline = Instant::now() + wait;
     let mut backoff = RetryPolicy::TRANSITION.backoff();
     loop {
         let members = all_members(&mut client).await?;
-        let found =
-            members.into_iter().find(|member| node.as_ref().map_or(member.is_self, |node| member.name == *node));
+        let found = members.into_iter().find(|member| match &node {
+            Some(name) => member.name == *name,
+            None => member.is_self,
+        });
         let Some(member) = found else { bail!("the node has left the cluster") };
         // The state changes from "alive" to "leaving" when the drain has taken effect.
         if member.ranges == 0 && member.state != "alive" {

@@ -1,7 +1,6 @@
 //! Flags and startup steps shared by all commands that run a node.
 //!
-//! Two clusters occur in this file: a variable `cluster` is the Kafka cluster, while `grid` and `cluster_members`
-//! describe the featuregrid cluster and are `None` on a single node.
+//! `config.grid` and `cluster_members` describe the featuregrid cluster, and are `None` on a single node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -74,7 +73,7 @@ pub(super) struct PreparedNode<'c> {
     /// to the cluster's definitions.
     definitions: anyhow::Result<DefinitionSet>,
     /// The Kafka cluster, or `None` if the node uses the embedded log.
-    cluster: Option<KafkaCluster>,
+    kafka: Option<KafkaCluster>,
     pub(super) tls: Option<Arc<TlsContext>>,
     /// The faults to inject, in a chaos run.
     faults: Option<Arc<NodeFaults>>,
@@ -82,7 +81,7 @@ pub(super) struct PreparedNode<'c> {
 
 impl<'c> PreparedNode<'c> {
     pub(super) fn new(config: &'c NodeConfig) -> anyhow::Result<Self> {
-        let Some(definitions) = &config.definitions else {
+        let Some(input) = &config.definitions else {
             bail!("no definitions; set --definitions FILE, or node.definitions in the configuration file");
         };
 
@@ -94,34 +93,30 @@ impl<'c> PreparedNode<'c> {
             tracing::warn!(limit_mib, "the node may run out of memory; the smallest supported limit is {smallest}MiB");
         }
 
-        let file = definitions.name();
-        let definitions = match read_definitions(definitions) {
+        let file = input.name();
+        let definitions = match read_definitions(input) {
             Err(error) if config.grid.is_none() => return Err(error),
             read => read,
         };
 
         let connect = |brokers: &String| KafkaCluster::new(brokers, config.kafka_settings.clone());
-        let cluster = config.brokers.as_ref().map(connect).transpose()?;
+        let kafka = config.brokers.as_ref().map(connect).transpose()?;
         let tls =
             config.tls.clone().map(TlsContext::of_node).transpose().context("cannot load the certificates of `tls`")?;
-        Ok(Self { config, file, definitions, cluster, tls, faults: None })
+        Ok(Self { config, file, definitions, kafka, tls, faults: None })
     }
 
     pub(super) fn with_faults(self, faults: Option<Arc<NodeFaults>>) -> Self {
         let is_mock = faults.as_ref().is_some_and(|faults| faults.has_mock_brokers);
-        Self {
-            cluster: self.cluster.map(|cluster| if is_mock { cluster.into_mock() } else { cluster }),
-            faults,
-            ..self
-        }
+        Self { kafka: self.kafka.map(|kafka| if is_mock { kafka.into_mock() } else { kafka }), faults, ..self }
     }
 
     /// Starts the node with the given data folder. `outage_policy` tells whether to wait for unreachable brokers and
     /// missing topics, or to fail.
-    pub(super) async fn start(self, data: &Path, outage_policy: OutagePolicy) -> anyhow::Result<Node> {
-        let Self { config, file, definitions, cluster, tls, faults } = self;
+    pub(super) async fn start(self, data_path: &Path, outage_policy: OutagePolicy) -> anyhow::Result<Node> {
+        let Self { config, file, definitions, kafka, tls, faults } = self;
         let schema_registry = config.schema_registry.clone().map(RegistryClient::new).transpose()?;
-        let store = config.store(data);
+        let store = config.store(data_path);
         let definitions = match definitions {
             Ok(files) => StartDefinitions::new(files, &store).await,
             Err(error) => Err(error),
@@ -140,29 +135,33 @@ impl<'c> PreparedNode<'c> {
             }
         };
 
-        let outage = match cluster.as_ref().filter(|_| outage_policy == OutagePolicy::Wait) {
-            Some(cluster) => {
-                find_outage(config, cluster, definitions.as_ref().ok().map(|start| &start.plan), &store).await?
+        let waits_for_kafka = outage_policy == OutagePolicy::Wait;
+        let outage = match &kafka {
+            Some(kafka) if waits_for_kafka => {
+                let local_plan = definitions.as_ref().ok().map(|start| &start.plan);
+                find_outage(config, kafka, local_plan, &store).await?
             }
-            None => None,
+            _ => None,
         };
         // During a broker outage, skip the Kafka requests below. The node makes them itself when the outage ends.
-        let brokers = cluster.as_ref().filter(|_| outage.is_none());
+        let available_kafka = if outage.is_some() { None } else { kafka.as_ref() };
         let StartDefinitions { files, plan } = match &cluster_members {
-            Some(members) if cluster.is_some() => {
-                usable_definitions(&file, definitions, members, brokers, &store).await?
+            Some(members) if kafka.is_some() => {
+                usable_definitions(&file, definitions, members, available_kafka, &store).await?
             }
             _ => definitions?,
         };
-        if let Some(cluster) = brokers.filter(|_| outage_policy == OutagePolicy::Wait) {
-            wait_for_topics(cluster, &source_topics(&plan)).await?;
+        if waits_for_kafka && let Some(kafka) = available_kafka {
+            wait_for_topics(kafka, &source_topics(&plan)).await?;
         }
 
-        let data = Arc::new(DataDir::open(data)?);
+        let data = Arc::new(DataDir::open(data_path)?);
         // The checks cover topic settings such as the timestamp type. A chaos run skips them, because it sets the
         // record timestamps itself.
-        if let Some(cluster) = brokers.filter(|_| faults.is_none()) {
-            check_topics(cluster, &plan).await?;
+        if faults.is_none()
+            && let Some(kafka) = available_kafka
+        {
+            check_topics(kafka, &plan).await?;
         }
 
         let mut objects = open(&store).await?;
@@ -181,8 +180,8 @@ impl<'c> PreparedNode<'c> {
             objects = Arc::new(CrashingStore::new(objects));
         }
 
-        let mut log: Box<OpenLog> = match &cluster {
-            Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),
+        let mut log: Box<OpenLog> = match &kafka {
+            Some(kafka) => KafkaLog::for_plans(kafka, config.group.clone()),
             None => {
                 data.require_log()?;
                 EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans()
@@ -192,12 +191,14 @@ impl<'c> PreparedNode<'c> {
             log = faults.wrap_log(log);
         }
 
-        let dead_letters = cluster
-            .clone()
-            .zip(config.dead_letters.clone())
-            .map(|(cluster, name)| DeadLetterTopicName { cluster, name });
+        let dead_letters = match (&kafka, &config.dead_letters) {
+            (Some(kafka), Some(name)) => Some(DeadLetterTopicName { cluster: kafka.clone(), name: name.clone() }),
+            _ => None,
+        };
         // Create the topic before the node joins its cluster, because this may wait for the brokers.
-        if let Some(topic) = dead_letters.as_ref().filter(|_| brokers.is_some()) {
+        if available_kafka.is_some()
+            && let Some(topic) = &dead_letters
+        {
             topic.create_if_missing(outage_policy).await?;
         }
 
@@ -220,7 +221,7 @@ impl<'c> PreparedNode<'c> {
             garbage_age: config.garbage_age,
             history: config.history,
             schema_registry,
-            kafka: cluster,
+            kafka,
             sinks: config.sinks.clone(),
             backfill_rate: config.backfill_rate,
             local_retention: config.local_retention,
@@ -257,8 +258,10 @@ impl StartDefinitions {
             true => read_definitions_in_force(&*open(store).await?).await?,
             false => None,
         };
-        let plan = stored
-            .map_or_else(|| files.plan(), |text| DefinitionSet::of_text(text, "definitions of the cluster").plan())?;
+        let plan = match stored {
+            Some(text) => DefinitionSet::of_text(text, "definitions of the cluster").plan()?,
+            None => files.plan()?,
+        };
         Ok(Self { files, plan })
     }
 }
@@ -284,12 +287,12 @@ fn may_exist(store: &StoreSettings) -> bool {
 /// also for a new cluster, which has nothing to serve and waits for the brokers.
 async fn find_outage(
     config: &NodeConfig,
-    cluster: &KafkaCluster,
+    kafka: &KafkaCluster,
     plan: Option<&Plan>,
     store: &StoreSettings,
 ) -> anyhow::Result<Option<LogOutage>> {
     let Some(topic) = plan.and_then(|plan| source_topics(plan).pop()) else { return Ok(None) };
-    let probed = cluster.clone();
+    let probed = kafka.clone();
     let Err(error) = OutagePolicy::Fail.spawn_request(move || probe_brokers(&probed, &topic)).await else {
         return Ok(None);
     };
@@ -297,25 +300,25 @@ async fn find_outage(
         return Ok(None);
     }
     tracing::warn!(%error, "the node starts from its snapshots, and reads the log when the brokers answer");
-    Ok(Some(LogOutage { brokers: cluster.brokers().to_owned(), staleness: config.outage_staleness }))
+    Ok(Some(LogOutage { brokers: kafka.brokers().to_owned(), staleness: config.outage_staleness }))
 }
 
 /// Returns the definitions of the file. If the file is invalid or names a missing topic while other nodes are running,
 /// returns those of the cluster instead; a joining node would ignore the file in any case.
 async fn usable_definitions(
     file: &str,
-    read: anyhow::Result<StartDefinitions>,
+    local: anyhow::Result<StartDefinitions>,
     members: &ClusterMembers,
-    brokers: Option<&KafkaCluster>,
+    available_kafka: Option<&KafkaCluster>,
     store: &StoreSettings,
 ) -> anyhow::Result<StartDefinitions> {
-    let reason = match &read {
+    let reason = match &local {
         Ok(StartDefinitions { plan, .. }) => {
-            let Some(cluster) = brokers.cloned() else { return read };
+            let Some(kafka) = available_kafka.cloned() else { return local };
             let topics = source_topics(plan);
-            match OutagePolicy::Wait.spawn_request(move || unknown_topics(&cluster, &topics)).await?.first() {
+            match OutagePolicy::Wait.spawn_request(move || unknown_topics(&kafka, &topics)).await?.first() {
                 Some(topic) => format!("the topic `{topic}` does not exist"),
-                None => return read,
+                None => return local,
             }
         }
         Err(error) => format!("{error:#}"),
@@ -323,13 +326,14 @@ async fn usable_definitions(
 
     // Without a running peer, there is no cluster to fall back to.
     if members.joined_seed().await.is_none() {
-        return read;
+        return local;
     }
     let stored = read_definitions_in_force(&*open(store).await?).await?;
-    // The stored definitions are no remedy if they contain those of the file.
-    let Some(text) = stored.filter(|stored| !read.as_ref().is_ok_and(|read| read.files.is_in(stored))) else {
-        return read;
-    };
+    let Some(text) = stored else { return local };
+    // If the stored definitions contain those of the file, they name the same missing topic.
+    if local.as_ref().is_ok_and(|start| start.files.is_in(&text)) {
+        return local;
+    }
 
     let advice = "correct the file before all nodes restart";
     tracing::warn!(file, reason, advice, "cannot use the definitions file; this node uses those of the cluster");

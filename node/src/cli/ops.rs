@@ -40,6 +40,7 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
         remark!("{mismatch}");
     }
 
+    // A cell is one combination of an operator and a window type.
     let cells = combinations().count();
     let summary = [
         ("ops", Operator::ALL.len() as u64),
@@ -56,6 +57,7 @@ pub(super) async fn run(arguments: OpsArguments) -> anyhow::Result<ExitCode> {
         OutputFormat::Table => say!("{}", summary.map(|(name, count)| format!("{name}={count}")).join(" ")),
     }
 
+    // The run must also have exercised late events.
     let passed = verified.tested == cells && verified.values.differing == 0 && verified.late > 0;
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

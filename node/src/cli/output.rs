@@ -42,7 +42,9 @@ pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<DisplayedFeat
 /// The order of the features in a JSON object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FeatureOrder {
+    /// Sorted by name.
     Name,
+    /// As in the node's reply.
     Reply,
 }
 
@@ -63,12 +65,12 @@ pub(super) fn with_values(
         for (at, DisplayedFeature { feature, value, .. }) in features.iter().enumerate() {
             // A value that is not valid JSON becomes a string.
             let value = RawValue::from_string(value.clone()).or_else(|_| to_raw_value(value))?;
-            // Without a position, the map sorts by name.
+            // The map sorts by position, then by name. For `FeatureOrder::Name`, all positions are `None`.
             let position = (order == FeatureOrder::Reply).then_some(at);
             values.insert((position, feature), format!("{}:{value}", to_raw_value(feature)?));
         }
-        let values: Vec<String> = values.into_values().collect();
-        object.insert(name, RawValue::from_string(format!("{{{}}}", values.join(",")))?);
+        let sorted: Vec<String> = values.into_values().collect();
+        object.insert(name, RawValue::from_string(format!("{{{}}}", sorted.join(",")))?);
     }
     serde_json::to_string(&object)
 }
@@ -110,16 +112,19 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
         |column| cells(column).any(is_number) && cells(column).all(|cell| is_number(cell) || matches!(cell, "" | "-"));
     let right_aligned: Vec<bool> = (0..heading.len()).map(is_numeric).collect();
 
-    let line = |cells: &mut dyn Iterator<Item = (&str, bool)>| {
-        let cell = |((cell, right), width): ((&str, bool), &usize)| match right {
-            true => format!("{cell:>width$}"),
-            false => format!("{cell:<width$}"),
-        };
-        cells.zip(&widths).map(cell).collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    let first = line(&mut heading.iter().copied().zip(right_aligned.iter().copied()));
-    let rest = rows.iter().map(|row| line(&mut row.iter().map(String::as_str).zip(right_aligned.iter().copied())));
-    [first].into_iter().chain(rest).collect()
+    let mut formatted = vec![aligned_line(heading, &widths, &right_aligned)];
+    formatted.extend(rows.iter().map(|row| aligned_line(row.as_slice(), &widths, &right_aligned)));
+    formatted
+}
+
+/// Pads each cell to the width of its column, and joins the cells.
+fn aligned_line(cells: &[impl std::fmt::Display], widths: &[usize], right_aligned: &[bool]) -> String {
+    let mut padded = Vec::new();
+    for (column, &width) in widths.iter().enumerate() {
+        let cell = &cells[column];
+        padded.push(if right_aligned[column] { format!("{cell:>width$}") } else { format!("{cell:<width$}") });
+    }
+    padded.join("  ").trim_end().to_owned()
 }
 
 pub(super) fn print_warnings(warnings: &[String]) {

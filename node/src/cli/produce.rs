@@ -70,17 +70,20 @@ pub(super) fn rate(text: &str) -> Result<u64, String> {
 
 /// Derives the number of records and the rate per second. No rate means full speed.
 fn count_and_rate(count: Option<u64>, rate: Option<u64>, duration: Option<Duration>) -> (u64, Option<u64>) {
-    let seconds = |duration: Duration| duration.as_secs_f64();
     match (count, rate, duration) {
         (count, None, None) => (count.unwrap_or(COUNT), None),
         (count, Some(rate), None) => (count.unwrap_or(UNLIMITED_RECORDS), Some(rate)),
+        // Spread the records over the duration.
         (Some(count), None, Some(duration)) => {
-            (count, Some(((count as f64 / seconds(duration).max(1e-3)).ceil() as u64).clamp(1, RATE_MAX)))
+            let seconds = duration.as_secs_f64().max(1e-3);
+            let needed_rate = (count as f64 / seconds).ceil() as u64;
+            (count, Some(needed_rate.clamp(1, RATE_MAX)))
         }
+        // Stop after the duration or after `count` records, whichever comes first.
         (count, rate, Some(duration)) => {
             let rate = rate.unwrap_or(RATE);
-            let fit = ((rate as f64 * seconds(duration)).round() as u64).clamp(1, UNLIMITED_RECORDS);
-            (count.map_or(fit, |count| count.min(fit)), Some(rate))
+            let in_duration = ((rate as f64 * duration.as_secs_f64()).round() as u64).clamp(1, UNLIMITED_RECORDS);
+            (count.unwrap_or(UNLIMITED_RECORDS).min(in_duration), Some(rate))
         }
     }
 }
@@ -121,6 +124,7 @@ pub(super) async fn run(arguments: ProduceArguments) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
+/// Opens the topic, and returns it with its number of partitions.
 async fn open(arguments: &ProduceArguments, topic: &str) -> anyhow::Result<(Arc<dyn EventLog>, u32)> {
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let cluster = KafkaCluster::new(&arguments.brokers, settings)?;

@@ -13,6 +13,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// A progress line that is redrawn in place on a terminal, and otherwise printed periodically.
 pub(super) struct ProgressLine {
     shown: Instant,
+    /// Whether a line is on the terminal, and must be erased on drop.
     is_drawn: bool,
 }
 

@@ -102,6 +102,7 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
             read_event(File::open(&file).with_context(name)?).with_context(name)?
         }
         (None, event) if event != "-" => event.into_bytes(),
+        // The file or the event is `-`.
         _ => read_event(std::io::stdin()).context("standard input")?,
     };
     // Several lines, or the name of a file, suggest that --events was meant.
@@ -137,11 +138,11 @@ pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
         remark!("warning: {}", reply.warning);
     }
 
-    let before = reply.before.unwrap_or_default();
-    let after = reply.after.unwrap_or_default();
-    print_deprecations(reply.deprecations.iter().chain(&before.deprecations).chain(&after.deprecations));
-    let before = first_entity(&before);
-    let after = first_entity(&after);
+    let read_before = reply.before.unwrap_or_default();
+    let read_after = reply.after.unwrap_or_default();
+    print_deprecations(reply.deprecations.iter().chain(&read_before.deprecations).chain(&read_after.deprecations));
+    let before = first_entity(&read_before);
+    let after = first_entity(&read_after);
 
     match arguments.output {
         OutputFormat::Json => {

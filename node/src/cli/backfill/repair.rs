@@ -1,7 +1,8 @@
 //! Waits for the repairs that complete a change of definitions.
 //!
-//! While a backfill computes a view, new events of a derived source cannot look up exact values in that view. After the
-//! switch to the new definitions, an automatic second backfill, the repair, replaces their approximate values.
+//! A *derived source* extends each event with values that it looks up in feature views. While a backfill is computing
+//! such a view, the lookups are approximate. After the switch to the new definitions, an automatic second backfill, the
+//! *repair*, replaces the approximate values.
 
 use std::time::{Duration, Instant};
 
@@ -23,8 +24,8 @@ pub(super) struct RepairOutcome {
     pub(super) warnings: Vec<String>,
 }
 
-/// Polls until the repairs have ended or `wait` expires. `backfill` is the control index at which the change began. The
-/// change is already active, so failures here are not errors.
+/// Polls until the repairs have ended or `wait` expires. `backfill` is the sequence number (control index) of the
+/// change. The change is already active, so failures here are not errors.
 pub(super) async fn follow(address: &str, backfill: u64, wait: Option<Duration>) -> RepairOutcome {
     let began = Instant::now();
     let Ok(mut client) = client::tables(address, Duration::ZERO).await else { return RepairOutcome::default() };
@@ -43,10 +44,11 @@ pub(super) async fn follow(address: &str, backfill: u64, wait: Option<Duration>)
             answered = Instant::now();
         }
 
-        let may_wait = answered.elapsed() < SILENCE_MAX && wait.is_none_or(|wait| began.elapsed() < wait);
-        let Some(source) = sources.iter().find(|source| may_wait && is_completing(source)) else {
+        let is_node_silent = answered.elapsed() >= SILENCE_MAX;
+        if is_node_silent || wait.is_some_and(|limit| began.elapsed() >= limit) {
             return outcome(&sources);
-        };
+        }
+        let Some(source) = sources.iter().find(|source| is_completing(source)) else { return outcome(&sources) };
 
         if !has_warned && let Some(warning) = obstacle(source) {
             // End the progress line before the warning is printed.
@@ -75,9 +77,14 @@ fn obstacle(TableSummary { name, state, reason, .. }: &TableSummary) -> Option<S
 fn outcome(sources: &[TableSummary]) -> RepairOutcome {
     let mut warnings = Vec::new();
     for source in sources {
-        let running = is_completing(source).then_some("its repair continues; `featuregrid status` shows the progress");
-        let messages = source.warnings.iter().map(String::as_str).chain(running);
-        warnings.extend(messages.map(|warning| format!("source `{}`: {warning}", source.name)).chain(obstacle(source)));
+        let about_source = |warning: &str| format!("source `{}`: {warning}", source.name);
+        for warning in &source.warnings {
+            warnings.push(about_source(warning));
+        }
+        if is_completing(source) {
+            warnings.push(about_source("its repair continues; `featuregrid status` shows the progress"));
+        }
+        warnings.extend(obstacle(source));
     }
     RepairOutcome { is_running: sources.iter().any(is_completing), warnings }
 }

@@ -29,9 +29,9 @@ pub(in crate::cli) struct ScaleBenchArguments {
 }
 
 pub(super) async fn run(arguments: ScaleBenchArguments) -> anyhow::Result<ExitCode> {
-    let ScaleBenchArguments { entities, events, memory_budget, report } = arguments;
+    let ScaleBenchArguments { entities: entity_counts, events, memory_budget, report } = arguments;
     let mut cases = Vec::new();
-    for entities in entities {
+    for entities in entity_counts {
         let case = tokio::select! {
             case = scale(ScaleBenchSettings { entities, events, memory_budget }) => case?,
             () = shutdown_signal() => return Ok(INTERRUPTED.into()),

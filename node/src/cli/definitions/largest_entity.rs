@@ -13,7 +13,7 @@ use crate::cli::output::table;
 pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
     let source = plan.source_of(view);
     let largest = plan.largest_entity(view);
-    let page = |page: &LargestPage| {
+    let page_json = |page: &LargestPage| {
         let levels = page.levels.iter().map(
             |(level, tiles)| json!({"hop": level.hop.to_string(), "span": level.span.to_string(), "tiles_max": tiles}),
         );
@@ -31,7 +31,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
         json!({"bytes_per_id": ID_BYTES_MAX, "per_partition_max": ids_max(source), "known_for": known_for})
     });
     json!({
-        "ladders": largest.pages.iter().map(page).collect::<Json>(), "event_ids": ids, "bytes": largest.bytes(),
+        "ladders": largest.pages.iter().map(page_json).collect::<Json>(), "event_ids": ids, "bytes": largest.bytes(),
         "max_entity_bytes": ENTITY_BYTES_MAX,
     })
 }
@@ -48,36 +48,34 @@ pub(super) fn show(plan: &Plan) {
 }
 
 fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
+    let cell = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
+    let row = |part: &str, count: Option<u64>, bytes_each: Option<u64>, bytes: Option<u64>| {
+        vec![view.name.clone(), part.to_owned(), cell(count), cell(bytes_each), cell(bytes)]
+    };
+
     let largest = plan.largest_entity(view);
-    // Each part has a name, a maximum count, and the bytes of one item.
-    let mut parts: Vec<(String, u64, u64)> = Vec::new();
+    let mut rows = Vec::new();
     for (index, page) in largest.pages.iter().enumerate() {
         let ladder = if largest.pages.len() == 1 { String::new() } else { format!(", ladder {}", index + 1) };
-        let mut part = |name: &str, count, each| parts.push((format!("{name}{ladder}"), count, each));
+        let mut add_part = |name: &str, count: u64, bytes_each: u64| {
+            rows.push(row(&format!("{name}{ladder}"), Some(count), Some(bytes_each), Some(count * bytes_each)));
+        };
         for (level, tiles) in &page.levels {
-            part(&format!("tiles of {}", level.hop), *tiles, page.tile_bytes);
+            add_part(&format!("tiles of {}", level.hop), *tiles, page.tile_bytes);
         }
         if page.lifetime_bytes > 0 {
-            part("lifetime", 1, page.lifetime_bytes);
+            add_part("lifetime", 1, page.lifetime_bytes);
         }
-        part("raw rows", page.rows, page.row_bytes);
-        part("header and key", 1, page.head_bytes);
-        part("offsets of a partition", 1, page.position_bytes);
+        add_part("raw rows", page.rows, page.row_bytes);
+        add_part("header and key", 1, page.head_bytes);
+        add_part("offsets of a partition", 1, page.position_bytes);
     }
 
-    let row = |part: &str, [count, each, bytes]: [Option<u64>; 3]| {
-        let number = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
-        vec![view.name.clone(), part.to_owned(), number(count), number(each), number(bytes)]
-    };
-    let of_part = |(name, count, each): &(String, u64, u64)| row(name, [Some(*count), Some(*each), Some(count * each)]);
-    let mut rows: Vec<Vec<String>> = parts.iter().map(of_part).collect();
-    rows.push(row("total", [None, None, Some(largest.bytes())]));
-    rows.push(row("limit", [None, None, Some(ENTITY_BYTES_MAX)]));
-    if plan.source_of(view).event_id.is_some() {
-        rows.push(row(
-            "separately: event ids of a partition",
-            [Some(ids_max(plan.source_of(view))), Some(ID_BYTES_MAX), None],
-        ));
+    rows.push(row("total", None, None, Some(largest.bytes())));
+    rows.push(row("limit", None, None, Some(ENTITY_BYTES_MAX)));
+    let source = plan.source_of(view);
+    if source.event_id.is_some() {
+        rows.push(row("separately: event ids of a partition", Some(ids_max(source)), Some(ID_BYTES_MAX), None));
     }
     rows
 }

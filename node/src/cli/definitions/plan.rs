@@ -84,9 +84,12 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
     let request = ApplyRequest { dry_run: true, ..change.request(&files, served.level)? };
 
     // A caller who sees only some of the definitions cannot compile the new plan.
-    let new_plan = (!served.is_partial).then(|| target(&files.set, &served, &request)).transpose()?;
+    let new_plan = if served.is_partial { None } else { Some(target(&files.set, &served, &request)?) };
     // Without a backfill, the changes can be computed locally, and the cluster only adds usage information.
-    let local = new_plan.as_ref().filter(|_| !request.backfill).map(|new_plan| differences(&served.plan, new_plan));
+    let local = match &new_plan {
+        Some(new_plan) if !request.backfill => Some(differences(&served.plan, new_plan)),
+        _ => None,
+    };
     let reply = match &local {
         // Below this level, the node may not support a dry run without a backfill.
         Some(local) if served.level < FormatLevel::FROM_NOW_DRY_RUNS => Ok(local.clone()),
@@ -95,6 +98,7 @@ async fn compare_with_cluster(arguments: &PlanArguments) -> anyhow::Result<ExitC
 
     let planned = match (reply.map_err(ClassifiedError::from), local) {
         (Ok(planned), _) => planned,
+        // The cluster gave no verdict, so fall back to the local result.
         (Err(error), Some(mut local)) if [Code::PermissionDenied, Code::Unavailable].contains(&error.code()) => {
             local.warnings.push(format!("the cluster has not checked this change: {error}"));
             local
@@ -139,17 +143,17 @@ fn differences(old: &Plan, new: &Plan) -> ApplyResponse {
 
 /// `new` is `None` for a caller that may not see all definitions.
 fn print(planned: &ApplyResponse, old: &Plan, new: Option<&Plan>, output: OutputFormat) {
-    let memory = new.map(|new| memory(old, new)).unwrap_or_default();
+    let sizes = new.map(|new| memory(old, new)).unwrap_or_default();
     match output {
         OutputFormat::Json => {
-            let memory = memory.iter().map(|(view, before, after)| {
+            let views = sizes.iter().map(|(view, before, after)| {
                 json!({
                     "view": view, "largest_entity_bytes_before": before, "largest_entity_bytes_after": after,
                     "largest_entity": new.and_then(|new| Some(largest_entity::as_json(new, new.view(view)?))),
                 })
             });
 
-            let memory: Vec<_> = memory.collect();
+            let memory: Vec<_> = views.collect();
             say!(
                 "{}",
                 json!({
@@ -162,9 +166,9 @@ fn print(planned: &ApplyResponse, old: &Plan, new: Option<&Plan>, output: Output
         OutputFormat::Table => {
             show_changes(planned);
             let Some(new) = new else { return };
-            let rows = memory.iter().map(|(view, before, after)| {
-                let bytes = |bytes: &Option<u64>| bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
-                vec![(*view).to_owned(), bytes(before), bytes(after)]
+            let rows = sizes.iter().map(|(view, before, after)| {
+                let cell = |size: &Option<u64>| size.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
+                vec![(*view).to_owned(), cell(before), cell(after)]
             });
             table(&["view", "largest entity before (bytes)", "after"], &rows.collect::<Vec<_>>());
             say!("");

@@ -15,7 +15,7 @@ use featuregrid_server::tls::TlsContext;
 use crate::cli::backfill::{ChangeArguments, show_changes};
 use crate::cli::errors::is_refusal;
 
-/// Planning a backfill can take long, so the check waits until the node leaves a probe unanswered for this long.
+/// The time limit of one liveness probe. The check itself has no limit, because planning a backfill can take long.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(45);
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -31,8 +31,9 @@ pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Resul
     // With --only, the files are one team's part of the definitions and may name objects that only the cluster has.
     // Local errors are then not final.
     let local_errors = match files.set.plan() {
-        Err(errors) if !input.is_only => return Err(errors.into()),
-        compiled => compiled.err(),
+        Ok(_) => None,
+        Err(errors) if input.is_only => Some(errors),
+        Err(errors) => return Err(errors.into()),
     };
 
     let verdict = tokio::select! {
@@ -52,6 +53,7 @@ pub(super) async fn run(input: &DefinitionInput, address: &str) -> anyhow::Resul
 
 /// Completes when the node at `address` stops answering probes.
 async fn until_silent(address: &str) {
+    // Any reply, even an error, shows that the node is alive. Only a failed connection or a timeout counts as silence.
     let probe = async || {
         let mut client = client::admin(address, Duration::ZERO).await?;
         anyhow::Ok(client.get_definitions(GetDefinitionsRequest::LATEST).await)
@@ -72,7 +74,8 @@ async fn refusal(files: &LoadedDefinitions, address: &str) -> anyhow::Result<Opt
         Ok(request) => ApplyRequest { dry_run: true, ..request },
         Err(why) => return Ok(Some(why.to_string())),
     };
-    // A cluster at such an old format level has no dry runs, so check the change locally.
+    // The format level tells what all nodes support. Below this level there are no dry runs, so check the change
+    // locally.
     if level < FormatLevel::BACKFILLS {
         return Ok(files.set.plan_from_now(&served, level).err().map(|why| why.to_string()));
     }

@@ -28,6 +28,7 @@ struct KeyColumn<'k> {
 }
 
 impl KeyFile {
+    /// Reads the columns that are named like one of `join_keys`, such as `user_id`, and ignores all others.
     pub(super) fn read(path: &Path, join_keys: &[String]) -> anyhow::Result<Self> {
         let shown = path.display();
         ensure!(path != Path::new("-"), "--file does not take `-`; for a pipe, write --file /dev/stdin");
@@ -120,10 +121,12 @@ fn key_columns<'n, 'k>(
     columns: impl Iterator<Item = &'n String>,
     join_keys: &'k [String],
 ) -> anyhow::Result<Vec<KeyColumn<'k>>> {
-    let found = columns.enumerate().filter_map(|(at, name)| {
-        names::find(join_keys.iter(), name).map(|key| KeyColumn { at, join_key: &join_keys[key] })
-    });
-    let found = Vec::from_iter(found);
+    let mut found = Vec::new();
+    for (at, name) in columns.enumerate() {
+        if let Some(key_index) = names::find(join_keys.iter(), name) {
+            found.push(KeyColumn { at, join_key: &join_keys[key_index] });
+        }
+    }
 
     // The error does not list the file's column names: if the header is missing, these are the keys themselves.
     let wanted = || names::listed(join_keys.iter());

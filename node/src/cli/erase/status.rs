@@ -49,18 +49,21 @@ async fn wait_until_complete(address: &str, wait: Duration) -> anyhow::Result<Ge
     let began = Instant::now();
     let mut progress = ProgressLine::default();
     let mut last = anyhow::Ok(fetch(address).await?);
-    // `pending` names the steps that an erasure still waits for.
     while let Some(left) = wait.checked_sub(began.elapsed()) {
         match &last {
-            Ok(status) if !status.complete => progress.show(|| {
-                let pending = status.erasures.iter().flat_map(|erasure| &erasure.pending).map(String::as_str);
-                format!("waiting for {}", Vec::from_iter(BTreeSet::from_iter(pending)).join(", "))
+            Ok(status) if status.complete => break,
+            Ok(status) => progress.show(|| {
+                // `pending` names the steps that an erasure still waits for.
+                let steps: BTreeSet<&str> =
+                    status.erasures.iter().flat_map(|erasure| &erasure.pending).map(String::as_str).collect();
+                format!("waiting for {}", Vec::from_iter(steps).join(", "))
             }),
-            Err(error) if !ClassifiedError::of(error).is_permanent() => progress.show(|| format!("{error:#}")),
-            _ => break,
+            Err(error) if ClassifiedError::of(error).is_permanent() => break,
+            Err(error) => progress.show(|| format!("{error:#}")),
         }
 
-        tokio::time::sleep((began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX).min(left)).await;
+        let pause = (began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX);
+        tokio::time::sleep(pause.min(left)).await;
         last = fetch(address).await;
     }
     last

@@ -22,6 +22,19 @@ fn start(micros: Option<i64>) -> String {
 
 /// `is_of_tile` means that `--tile` selected the events of one tile, so the table of tiles is omitted.
 pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
+    print_value(reply);
+    if !is_of_tile {
+        print_tiles(reply);
+    }
+    print_inputs(reply);
+
+    // In a source with a row key, records replace each other, and the current rows are listed instead of events.
+    let has_rows = reply.events.iter().any(|event| !event.row_key.is_empty());
+    print_events(reply, has_rows);
+    print_check(reply, has_rows);
+}
+
+fn print_value(reply: &v1::ExplainResponse) {
     let value = reply.value.clone().unwrap_or_default();
     let labels: Vec<_> =
         [value.status().as_str_name()].into_iter().chain(value.flags.iter().map(String::as_str)).collect();
@@ -42,33 +55,38 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         say!("version     {} since {}, at offset {}", version.state, time(version.since_micros), version.offset);
     }
     if !reply.source.is_empty() {
-        let offsets: BTreeMap<_, _> = reply.offsets.iter().collect();
-        let offsets: Vec<_> = offsets.into_iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
+        let sorted: BTreeMap<_, _> = reply.offsets.iter().collect();
+        let offsets: Vec<_> = sorted.into_iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
         say!("offsets     {} {}", reply.source, offsets.join(" "));
     }
+}
 
-    let tiles = reply.tiles.iter().filter(|tile| tile.in_window && !is_of_tile).map(|tile| {
+fn print_tiles(reply: &v1::ExplainResponse) {
+    let tiles = reply.tiles.iter().filter(|tile| tile.in_window).map(|tile| {
         let end = if tile.kind == "event" { String::new() } else { time(tile.end_micros) };
         vec![tile.kind.clone(), start(tile.start_micros), end, tile.events.to_string(), tile.value.clone()]
     });
     section(&["", "from", "to", "events", "value"], tiles);
+}
 
+fn print_inputs(reply: &v1::ExplainResponse) {
     let inputs = reply.inputs.iter().map(|input| {
-        let keys: BTreeMap<_, _> = input.keys.iter().collect();
-        let keys: String = keys.into_iter().map(|(name, value)| format!(" {name}={value}")).collect();
-        // The last cell has the arguments with which `explain` continues at this input. Without a view, the input is
-        // either not a feature (and has no status), or a feature that was not read because its key is null.
+        let sorted: BTreeMap<_, _> = input.keys.iter().collect();
+        let keys: String = sorted.into_iter().map(|(name, value)| format!(" {name}={value}")).collect();
+        // `explain_next` has the arguments with which the user can explain this input in turn.
         let (status, explain_next) = match input.view.as_str() {
+            // The input is not a feature.
             "" if input.status() == v1::Status::Unspecified => ("", String::new()),
+            // A feature that was not read.
             "" => (input.status().as_str_name(), "its key is null".to_owned()),
             view => (input.status().as_str_name(), format!("{view}:{}{keys}", input.feature)),
         };
         vec![input.name.clone(), input.value.clone(), status.to_owned(), explain_next]
     });
     section(&["input", "value", "status", "explain"], inputs);
+}
 
-    // In a source with a row key, records replace each other, and the current rows are listed instead of events.
-    let has_rows = reply.events.iter().any(|event| !event.row_key.is_empty());
+fn print_events(reply: &v1::ExplainResponse, has_rows: bool) {
     let events = reply.events.iter().map(|event| {
         let partition = event.partition.map_or_else(|| "import".to_owned(), |partition| partition.to_string());
         let mut cells = vec![
@@ -87,11 +105,19 @@ pub(super) fn print_text(reply: &v1::ExplainResponse, is_of_tile: bool) {
         }));
         cells
     });
-    // All events have the same lookups, so the first one provides the column names.
-    let lookups = reply.events.iter().take(1).flat_map(|event| &event.lookups).map(|lookup| lookup.name.as_str());
-    let heading = ["event", "partition/offset", "value", "outcome"].into_iter().chain(has_rows.then_some("row_key"));
-    section(&Vec::from_iter(heading.chain(lookups)), events);
 
+    let mut heading = vec!["event", "partition/offset", "value", "outcome"];
+    if has_rows {
+        heading.push("row_key");
+    }
+    // All events have the same lookups, so the first one provides the column names.
+    if let Some(first) = reply.events.first() {
+        heading.extend(first.lookups.iter().map(|lookup| lookup.name.as_str()));
+    }
+    section(&heading, events);
+}
+
+fn print_check(reply: &v1::ExplainResponse, has_rows: bool) {
     let Some(check) = &reply.check else { return };
     let listed = if check.events > reply.events.len() as u64 {
         format!(", the newest {} listed", reply.events.len())
@@ -121,10 +147,14 @@ fn section(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) {
 
 /// Returns `object` with the additional member `value`. The value bypasses [`Json`], which would round large numbers.
 fn with_value(object: &Json, value: &str) -> serde_json::Result<BTreeMap<String, Box<RawValue>>> {
-    let value = RawValue::from_string(if value.is_empty() { "null" } else { value }.to_owned());
-    let members =
-        object.as_object().into_iter().flatten().map(|(name, member)| Ok((name.clone(), to_raw_value(member)?)));
-    members.chain([value.map(|value| ("value".to_owned(), value))]).collect()
+    let mut members = BTreeMap::new();
+    for (name, member) in object.as_object().into_iter().flatten() {
+        members.insert(name.clone(), to_raw_value(member)?);
+    }
+
+    let value_text = if value.is_empty() { "null" } else { value };
+    members.insert("value".to_owned(), RawValue::from_string(value_text.to_owned())?);
+    Ok(members)
 }
 
 fn event_json(event: &v1::ExplainedEvent) -> serde_json::Result<BTreeMap<String, Box<RawValue>>> {

@@ -19,6 +19,17 @@ enum RequestedNames<'a> {
     Features(Vec<String>),
 }
 
+impl<'a> RequestedNames<'a> {
+    /// Parses `VIEW`, or a list such as `VIEW:FEATURE,VIEW:FEATURE`.
+    fn parse(word: &'a str) -> Self {
+        if word.contains([':', ',']) {
+            Self::Features(word.split(',').map(str::to_owned).collect())
+        } else {
+            Self::View(word)
+        }
+    }
+}
+
 pub(super) struct KeyArgument<'a> {
     pub(super) name: String,
     pub(super) value: &'a str,
@@ -27,16 +38,13 @@ pub(super) struct KeyArgument<'a> {
 impl<'a> ReadTarget<'a> {
     /// `words` are the positional arguments.
     pub(super) fn parse(words: &[&'a str], selection: &'a SelectionArguments) -> anyhow::Result<Self> {
-        // Without --service and --features, the first word names the view or the features.
-        let name_words = usize::from(selection.is_empty());
-        let (first, pairs) = words.split_at(name_words);
-        let names = match (first, &selection.service) {
-            ([list], _) if list.contains([':', ',']) => {
-                RequestedNames::Features(list.split(',').map(str::to_owned).collect())
-            }
-            ([view], _) => RequestedNames::View(view),
-            (_, Some(service)) => RequestedNames::Service(service),
-            (_, None) => RequestedNames::Features(selection.features.clone()),
+        // Without --service and --features, clap requires a first word, which names the view or the features.
+        let (names, pairs) = if selection.is_empty() {
+            (RequestedNames::parse(words[0]), &words[1..])
+        } else if let Some(service) = &selection.service {
+            (RequestedNames::Service(service), words)
+        } else {
+            (RequestedNames::Features(selection.features.clone()), words)
         };
 
         let key = |pair: &&'a str| pair.split_once('=').map(|(name, value)| KeyArgument { name: name.into(), value });
@@ -60,14 +68,21 @@ impl<'a> ReadTarget<'a> {
     /// Checks the keys against the join keys of the views. Names that are not in `description` are left for the node to
     /// validate.
     pub(super) fn match_keys(&mut self, description: &Description) -> anyhow::Result<()> {
-        let service = |name: &str| description.services.iter().find(|service| service.name == name);
-        let entries = match &self.names {
-            &RequestedNames::View(name) => match join_keys(description, name) {
-                Some(join_keys) => return self.order_keys(name, join_keys),
-                None if service(name).is_some() => bail!("`{name}` is a feature service; write `--service {name}`"),
-                None => &[][..],
-            },
-            RequestedNames::Service(name) => service(name).map_or(&[][..], |service| &service.features),
+        let find_service = |name: &str| description.services.iter().find(|service| service.name == name);
+        let entries: &[String] = match &self.names {
+            &RequestedNames::View(name) => {
+                return match join_keys(description, name) {
+                    Some(expected) => self.order_keys(name, expected),
+                    None if find_service(name).is_some() => {
+                        bail!("`{name}` is a feature service; write `--service {name}`")
+                    }
+                    None => Ok(()),
+                };
+            }
+            RequestedNames::Service(name) => {
+                let Some(service) = find_service(name) else { return Ok(()) };
+                &service.features
+            }
             RequestedNames::Features(features) => features,
         };
 
@@ -83,9 +98,13 @@ impl<'a> ReadTarget<'a> {
     /// Sorts the keys into the order of the view's join keys. If the names do not match, keys are assigned by position.
     fn order_keys(&mut self, view: &str, join_keys: &[String]) -> anyhow::Result<()> {
         if self.keys.len() != join_keys.len() {
-            // Any other wrong number of keys is left for the node to report.
+            // Only a missing entity is reported locally. The node reports any other wrong number of keys.
             ensure!(!self.keys.is_empty(), "`{view}` needs an entity; add {}=VALUE", join_keys.join("=VALUE "));
-        } else if join_keys.iter().all(|name| self.keys.iter().any(|key| key.name == *name)) {
+            return Ok(());
+        }
+
+        let names_match = join_keys.iter().all(|name| self.keys.iter().any(|key| key.name == *name));
+        if names_match {
             self.keys.sort_by_key(|key| join_keys.iter().position(|name| *name == key.name));
         } else {
             let listed = join_keys.join(", ");

@@ -1,4 +1,5 @@
-//! Prepares a table log for an erasure, and brings the loader up to date after one (PROTOCOLS X R4 and R7).
+//! Prepares a table log for an erasure, and brings the loader up to date after one (`docs/internals/protocols.md`,
+//! section X, rules R4 and R7).
 //!
 //! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
 //! *ledger* is the loader's state, which is stored with each segment of that log.
@@ -24,7 +25,8 @@ use super::trial::VersionDecoder;
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader};
 
-/// A loader that succeeds a held one must not restore rows while their erasure may still be activated.
+/// How long after preparing an erasure a periodic load may restore the deleted rows. Until then the erasure may still
+/// be activated, even if another loader has replaced the held one.
 const RESTORE_AFTER: Span = Span::seconds(30);
 
 impl TableLoader {
@@ -52,7 +54,8 @@ impl TableLoader {
             writer.flush()?;
         }
 
-        let topic = self.source_plan().files().is_none().then(|| ports.topic().ok()).flatten();
+        let reads_topic = self.source_plan().files().is_none();
+        let topic = if reads_topic { ports.topic().ok() } else { None };
         Ok(HeldTable { log_end: self.head.end, topic: topic.map(|state| HeldTopic { id: state.id, ends: state.ends }) })
     }
 
@@ -84,10 +87,11 @@ impl TableLoader {
             let Some(held) = erasure.request.tables.get(&self.source) else { continue };
             let ledger = &mut self.head.cursor.ledger;
             // This erasure has happened, so the rows that were deleted for it need no restoring.
-            ledger
-                .prepared_erasures
-                .retain(|prepared| prepared.time != erasure.request.time || prepared.first >= held.log_end);
+            let is_this_erasure =
+                |prepared: &PreparedErasure| prepared.time == erasure.request.time && prepared.first < held.log_end;
+            ledger.prepared_erasures.retain(|prepared| !is_this_erasure(prepared));
             for file in ledger.files.values_mut() {
+                // `versions` counts the table's rows from this file, some of which may now be erased.
                 file.needs_recount = file.versions > 0;
                 // The file has brought back rows of erased keys, which may now be erased again. Clearing its version
                 // makes the next load read it.
@@ -124,9 +128,9 @@ impl TableLoader {
     /// end and still have their rows.
     pub(super) fn just_erased(&self) -> impl Fn(&[u8]) -> bool {
         let partition = PartitionId::of_table(self.source);
-        // Test only the erasures after the last one that lies before the end of the log.
-        let passed = self.plan.erasures.all().iter().rfind(|erasure| erasure.at.get(partition) < self.head.end);
-        let since = passed.map_or(ControlIndex(0), |erasure| erasure.index);
+        // An erasure before the end of the log has been applied by every replica at that end, so test only later ones.
+        let last_applied = self.plan.erasures.all().iter().rfind(|erasure| erasure.at.get(partition) < self.head.end);
+        let since = last_applied.map_or(ControlIndex(0), |erasure| erasure.index);
         let table = self.plan.tables().find(|table| table.source == self.source);
         move |key: &[u8]| table.is_some_and(|table| self.plan.erasure_rules().erases_entity(table, key, since))
     }

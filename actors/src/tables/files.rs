@@ -4,7 +4,7 @@
 //! A file's *version* is a hash of its metadata, and is `None` in the ledger if the file must be read again. A file's
 //! *obstacle* is the reason why it cannot be loaded, and its *place* is its index in the listing. A *dated* table takes
 //! the time of each row from a column, while an *undated* one mirrors the current content of its source. Rows with the
-//! same key and time are *tied*.
+//! same key and time are *tied*. A load *starts over* if the table has a new source, so that no old row is retained.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,12 +45,13 @@ impl TableLoader {
         let files = self.list(ports)?;
         let dated = table_of(self.source_plan()).dated;
         let cursor = &self.head.cursor;
-        // A dated table without files is an error. If the table is already loaded, first record that its files are
-        // gone.
-        let no_files = (dated.is_some() && files.is_empty())
-            .then(|| LoadError::Waiting(format!("{} has no files with rows", self.source_plan().origin())));
-        if let Some(error) = no_files.clone().filter(|_| cursor.first_load.is_none() || self.starts_over()) {
-            return Err(error);
+
+        // A dated table without files is an error. If the table is already loaded, the error is returned only at the
+        // end, after the ledger has recorded that the files are gone.
+        let lacks_files = dated.is_some() && files.is_empty();
+        let is_first_load = cursor.first_load.is_none() || self.starts_over();
+        if lacks_files && is_first_load {
+            return Err(self.no_files_error());
         }
         let listed = versions(&files);
 
@@ -69,10 +70,14 @@ impl TableLoader {
             })?;
         }
 
-        match no_files {
-            Some(error) if mode != LoadMode::Prune => Err(error),
-            _ => Ok(()),
+        if lacks_files && mode != LoadMode::Prune {
+            return Err(self.no_files_error());
         }
+        Ok(())
+    }
+
+    fn no_files_error(&self) -> LoadError {
+        LoadError::Waiting(format!("{} has no files with rows", self.source_plan().origin()))
     }
 
     fn list(&self, ports: &impl LoaderPorts) -> Result<Vec<SourceFile>, LoadError> {
@@ -85,9 +90,11 @@ impl TableLoader {
                 format!("{origin} has {count} files; the limit is {TABLE_FILES_MAX}: remove old ones").into(),
             ));
         }
-        match listing.incompleteness().filter(|_| table_of(source).dated.is_none()) {
-            Some(why) => Err(LoadError::Waiting(format!("{origin} is not complete; {why}"))),
-            None => Ok(listing.files),
+        match listing.incompleteness() {
+            Some(why) if table_of(source).dated.is_none() => {
+                Err(LoadError::Waiting(format!("{origin} is not complete; {why}")))
+            }
+            _ => Ok(listing.files),
         }
     }
 
@@ -133,10 +140,11 @@ impl TableLoader {
 
         let source = self.source_plan();
         let origin = &source.origin();
-        // A file that is still being written may look damaged, or complete (trace T9). So wait until `QUIET` after the
-        // last change, and list the files again.
+        // A file that is still being written may look damaged, or complete (trace T9 in `docs/internals/protocols.md`).
+        // So wait until `QUIET` after the last change, and list the files again.
         if let Some(modified) = read.iter().map(|place| files[*place].modified).max() {
-            ports.pause((modified.min(listed_at) + QUIET - ports.now()).max(Span(0)))?;
+            let quiet_at = modified.min(listed_at) + QUIET;
+            ports.pause((quiet_at - ports.now()).max(Span(0)))?;
             let again = versions(&self.list(ports)?);
             for place in read.into_iter().filter(|place| !again.contains(&files[*place].version())) {
                 let why = format!("{} is still being written", path_below(origin, &files[place].name));
@@ -205,14 +213,14 @@ pub(super) fn position(files: &[SurveyedFile]) -> SourcePosition {
 
 /// The ledger entry for a file that is being compared with the table, when the table log ends at `end`.
 pub(super) fn entry(file: &SurveyedFile, end: Offset) -> LoadedFile {
+    let since = match &file.before {
+        Some(before) if !before.is_gone && !file.has_new_rows() => before.since,
+        _ => end,
+    };
     LoadedFile {
         folder: file.folder(),
         version: Some(file.version),
-        since: file
-            .before
-            .as_ref()
-            .filter(|known| !known.is_gone && !file.has_new_rows())
-            .map_or(end, |before| before.since),
+        since,
         facts: file.facts.clone(),
         // The number of the table's rows that come from this file.
         versions: file.before.as_ref().map_or(0, |before| before.versions),
@@ -237,9 +245,16 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
         }
         // Note whether the file has won a tie against another, and against which one it won only by order.
         entry.hides_rows |= ties.hiding.contains(&place);
-        entry.ties_with = ties.by_order.get(&place).map(|loser| files[*loser as usize].id()).or(entry.ties_with);
+        if let Some(loser) = ties.by_order.get(&place) {
+            entry.ties_with = Some(files[*loser as usize].id());
+        }
     }
 
+    ledger.warnings = file_warnings(ledger, source, files);
+}
+
+/// The warnings about an empty source, rejected rows, doubtful CSV values and ties, in this order.
+fn file_warnings(ledger: &TableLedger, source: &SourcePlan, files: &[SurveyedFile]) -> Vec<String> {
     let origin = &source.origin();
     let names: BTreeMap<PathHash, &str> = files.iter().map(|file| (file.id(), file.name.as_str())).collect();
     let loaded = files.iter().rev().filter_map(|file| Some((&file.name, ledger.files.get(&file.id())?)));
@@ -254,8 +269,9 @@ pub(super) fn note_findings(ledger: &mut TableLedger, source: &SourcePlan, files
     });
     let mut csv_warnings = verdict::warnings(origin, loaded.clone().map(|(name, entry)| (name, &entry.facts)));
     csv_warnings.extend(verdict::spill_warnings(origin, files, &ledger.warnings));
-    let tied =
-        loaded.filter_map(|(name, entry)| Some(ties::warning(source, origin, name, names.get(&entry.ties_with?)?)));
-    ledger.warnings =
-        empty.into_iter().chain(rejections).chain(csv_warnings).chain(tied.take(TIE_WARNINGS_MAX)).collect();
+    let tied = loaded.filter_map(|(winner, entry)| {
+        let loser = names.get(&entry.ties_with?)?;
+        Some(ties::warning(source, origin, winner, loser))
+    });
+    empty.into_iter().chain(rejections).chain(csv_warnings).chain(tied.take(TIE_WARNINGS_MAX)).collect()
 }

@@ -1,5 +1,6 @@
 //! Links each record of a source with `row_key` to the version that it replaces, by copying that version into a header.
-//! The shards can then subtract the old version from their aggregates (PROTOCOLS U R2).
+//! The shards can then subtract the old version from their aggregates (`docs/internals/protocols.md`, section U, rule
+//! R2).
 //!
 //! The loader appends the records to the *table log* in *segments*, and the replicas apply that log with some delay. A
 //! record without a payload is a deletion.
@@ -59,8 +60,8 @@ impl RowLinker {
     ) -> Result<Vec<TableRecord>, LoadError> {
         let unknown = records.iter().filter_map(row_key).filter(|key| self.known(key).is_none());
         let hashes = Vec::from_iter(BTreeSet::from_iter(unknown.map(KeyHash::of)));
-        let stored = if hashes.is_empty() { Vec::new() } else { ports.stored_records(&hashes, self.known_from)? };
-        let stored = BTreeMap::from_iter(stored.into_iter().map(|row| (row.key, row.version)));
+        let rows = if hashes.is_empty() { Vec::new() } else { ports.stored_records(&hashes, self.known_from)? };
+        let stored = BTreeMap::from_iter(rows.into_iter().map(|row| (row.key, row.version)));
 
         let mut linked = Vec::with_capacity(records.len());
         for record in records {
@@ -86,11 +87,15 @@ impl RowLinker {
         all.find_map(|versions| versions.get(key)).filter(|_| !enabled(Mutation::U2StaleRecord))
     }
 
+    /// Attaches `old` to the record, and remembers the record as the last version of its row.
     fn replace(&mut self, key: Vec<u8>, old: Option<RecordVersion>, mut record: TableRecord) -> TableRecord {
         // `close` sets the load time when the segment is written.
         let new = RecordVersion { load_time: None, record: RawRecord::from(&record).without_loader_headers() };
-        if let Some(old) = old.filter(|old| !(enabled(Mutation::U1TrustsRepeat) && old.record == new.record)) {
-            record.add_header(RecordHeaders::REPLACES, old.encode());
+        if let Some(old) = old {
+            let omits_link = enabled(Mutation::U1TrustsRepeat) && old.record == new.record;
+            if !omits_link {
+                record.add_header(RecordHeaders::REPLACES, old.encode());
+            }
         }
         self.open.insert(key, record.payload.is_some().then_some(new));
         record

@@ -47,6 +47,7 @@ pub enum LoadError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicState {
     pub id: TopicId,
+    /// The end offset of each partition.
     pub ends: TopicOffsets,
     /// For a compacted topic, `delete.retention.ms`.
     pub tombstone_retention: Option<Span>,
@@ -79,6 +80,8 @@ pub trait RecordSort {
     /// [`LoadError::Waiting`] for disk space.
     fn push(&mut self, order: u64, item: &[u8]) -> Result<(), LoadError>;
 
+    /// Calls `take` with each sort key and item, in ascending order.
+    ///
     /// # Errors
     /// The first error that `take` returns.
     fn finish(self, take: impl FnMut(u64, &[u8]) -> Result<(), LoadError>) -> Result<(), LoadError>;
@@ -104,13 +107,15 @@ pub trait LoaderPorts {
 
     fn pause(&self, span: Span) -> Result<(), LoadError>;
 
+    /// Creates an empty sort.
     fn sort(&self) -> Result<Self::Sort, LoadError>;
 
     /// Creates a segment and returns `None`. If one with its name exists, returns the end offset of that segment
     /// instead.
     fn append(&self, segment: &TableSegment) -> Result<Option<Offset>, LoadError>;
 
-    /// The rows of a range in ascending order, from a replica that has reached `end`.
+    /// The keys of the table's rows in a key range, in ascending order, from a replica that has applied the table log
+    /// up to `end`.
     fn stored_keys(&self, range: RangeId, end: Offset) -> Result<Vec<StoredKey>, LoadError>;
 
     /// For a source with `row_key`, the rows with these hashes, from replicas that have reached `end`.
@@ -132,8 +137,9 @@ pub trait LoaderPorts {
     /// may otherwise be minutes old.
     fn earliest_offsets(&self) -> Result<TopicOffsets, LoadError>;
 
-    /// Calls `take` with each record between the offsets, and the number of its partition. Fails with
-    /// [`LoadError::RecordsLost`] if another record has replaced the `last` one before `from`.
+    /// Calls `take` with each record between the offsets, and the number of its partition. `last` has the fingerprints
+    /// of the records just before `from`. If the topic now has other records there, the call fails with
+    /// [`LoadError::RecordsLost`].
     fn read_topic(
         &self,
         from: &TopicOffsets,

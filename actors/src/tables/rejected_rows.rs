@@ -1,7 +1,7 @@
 //! Finds the rows of a compacted topic that a new or changed table would lack.
 //!
-//! A table that rejects a record keeps the previous version of its row. But if all tables of some earlier plan accept
-//! that record, a compaction may have deleted all previous versions.
+//! A table that rejects a record keeps the previous version of its row. For example, a row has the records v1 and v2.
+//! The old table accepts v2, so compaction deletes v1. A new table that rejects v2 then has no version of the row.
 //!
 //! A *plan* is one version of the compiled definitions. `RowEffect::Nothing` means that a table rejects the record.
 
@@ -24,6 +24,7 @@ pub struct NewlyRejectedRows {
     /// The table before the change, if it existed.
     previous: Option<VersionDecoder>,
     now: Timestamp,
+    /// The new or changed table.
     new: VersionDecoder,
     /// The partition and the key of each affected row. The key is empty if the new table cannot read it.
     rows: BTreeSet<(PartitionId, Vec<u8>)>,

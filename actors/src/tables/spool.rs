@@ -73,8 +73,8 @@ impl SpooledRecord {
     /// The origin of a record that the table log has already.
     pub(super) const OF_LOG: u32 = u32::MAX;
 
-    /// The origin of a topic record that a comparison skips, because the loader reads it afterwards when it follows the
-    /// topic.
+    /// The origin of a topic record that the loader will copy later, when it resumes reading at its saved position. The
+    /// comparison of the whole topic with the table, which runs first, skips the record's key.
     pub(super) const FOLLOWED_NEXT: u32 = u32::MAX - 1;
 
     pub(super) fn key_order(&self) -> u64 {

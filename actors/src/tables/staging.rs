@@ -1,6 +1,6 @@
 //! Staged loads: a new or changed table is loaded into a hidden *prepared view* during a backfill, and served only when
-//! the backfill switches to the new definitions (PROTOCOLS T R11). The loader's stored ledger records the current
-//! stage.
+//! the backfill switches to the new definitions (`docs/internals/protocols.md`, section T, rule R11). The loader's
+//! stored ledger records the current stage.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
@@ -30,12 +30,14 @@ impl TableStaging {
         let after = backfill.target.source_of(prepared);
         let is_served = served.view(table).is_some();
         let has_new_source = !is_served || before.origin() != after.origin();
-        let staging = Self { index: backfill.index, rows: prepared.id, is_served, has_new_source };
-        (!is_served || Self::is_possible(before, after)).then_some(staging)
+        if is_served && !Self::is_possible(before, after) {
+            return None;
+        }
+        Some(Self { index: backfill.index, rows: prepared.id, is_served, has_new_source })
     }
 
     /// Whether a change of a served table can be staged. Format and schemas must stay the same, because records are
-    /// decoded with those that were active when they were written (trace G10).
+    /// decoded with those that were active when they were written (trace G10 in `docs/internals/protocols.md`).
     #[must_use]
     pub fn is_possible(before: &SourcePlan, after: &SourcePlan) -> bool {
         // Binary formats have schemas, whose ids may mean something else in another topic.
@@ -47,7 +49,8 @@ impl TableStaging {
 /// Whether a loader with this plan and staging can continue from the source position that was stored with `ledger`.
 pub(super) fn continues(ledger: &TableLedger, plan: &Plan, staging: Option<TableStaging>) -> bool {
     match (ledger.stage, staging) {
-        (stage, Some(staging)) => stage.is_some_and(|stage| stage.index == staging.index),
+        (Some(stage), Some(staging)) => stage.index == staging.index,
+        (None, Some(_)) => false,
         // The stage is over. Continue only if its backfill switched and no row was rejected: a prepared view produces
         // no dead letters, so rejected rows must be loaded again.
         (Some(stage), None) => {
@@ -68,7 +71,9 @@ pub(super) fn enter(ledger: &mut TableLedger, plan: &Plan, staging: Option<Table
         }
     }
 
-    if let Some(index) = index.filter(|_| ledger.stage.is_none()) {
+    if let Some(index) = index
+        && ledger.stage.is_none()
+    {
         ledger.stage = Some(StagedLoad { index, end: None });
         ledger.served_files = ledger.files.clone();
     }

@@ -28,7 +28,7 @@ pub(super) struct FileSurvey<S> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct SurveyedFile {
     pub(super) name: String,
-    /// A hash of the file's metadata. In `before`, it is `None` if the file must be compared again.
+    /// A hash of the file's metadata.
     pub(super) version: u64,
     /// The modification time, or `None` if erasures do not apply to the file.
     pub(super) modified: Option<Timestamp>,
@@ -62,6 +62,7 @@ impl SurveyedFile {
 
     /// Whether the table may differ from the file.
     pub(super) fn is_changed(&self) -> bool {
+        // The loader clears the recorded version of a file that must be compared again.
         let differs =
             |before: &LoadedFile| before.version.is_none() || before.facts.returned_rows != self.facts.returned_rows;
         self.has_new_rows() || self.before.as_ref().is_some_and(differs)
@@ -92,14 +93,21 @@ impl<S: RecordSort> FileSurvey<S> {
         let modified = self.files[place].modified.filter(|_| skips_erased());
 
         let shape = read(&mut |record| {
-            // An erasure applies only to files from before it. If `erased_at` is `None`, the comparison below is false.
-            let erased_at = modified.and_then(|_| self.decoder.erasure_of(&record)).map(|erasure| erasure.request.time);
-            let is_erased = modified < erased_at;
+            // An erasure applies only to files that were written before it.
+            let mut is_erased = false;
+            if let Some(modified) = modified
+                && let Some(erasure) = self.decoder.erasure_of(&record)
+            {
+                if modified < erasure.request.time {
+                    is_erased = true;
+                } else {
+                    facts.returned_rows += 1;
+                }
+            }
             let decode = |decoder: &mut VersionDecoder| decoder.decode(record, place as u32);
             // Erased rows still count in the statistics, but no error message may quote them.
             let row = if is_erased { self.decoder.unquoted(decode) } else { decode(&mut self.decoder) };
 
-            facts.returned_rows += u64::from(erased_at.is_some() && !is_erased);
             facts.rows += 1;
             // A running hash of all rows. Rejected rows and deletions have no checksum.
             facts.content = match row.effect.checksum() {
@@ -129,7 +137,7 @@ impl<S: RecordSort> FileSurvey<S> {
         Ok(())
     }
 
-    /// Adds a record of the table log, if it is a version from `since` on.
+    /// Adds a record that was loaded earlier, unless it is rejected or its time is before `since`.
     pub(super) fn add_logged(&mut self, record: TableRecord, since: Timestamp) -> Result<(), LoadError> {
         let row = self.decoder.decode(record, SpooledRecord::OF_LOG);
         if row.effect != RowEffect::Nothing && row.time >= since { self.push(&row) } else { Ok(()) }

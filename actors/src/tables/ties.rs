@@ -15,6 +15,7 @@ use crate::listing::path_below;
 
 /// Resolves ties and records their outcomes. Files are identified by their index in the listing.
 pub(super) struct TieBreaker {
+    /// `None` if the table declares no `created_timestamp`.
     created: Option<CreatedTimes>,
     /// The files with a row that has won against one of another file.
     pub(super) hiding: BTreeSet<u32>,
@@ -52,18 +53,20 @@ impl TieBreaker {
             std::mem::swap(best, &mut row);
         }
 
-        // From this point on, `row` is the loser.
-        if best.origin != row.origin {
-            self.hiding.insert(best.origin);
-        }
-        let is_decided =
-            best_created.zip(row_created).is_some_and(|(best_created, row_created)| best_created != row_created);
-        if !is_decided && best.effect.values() != row.effect.values() {
-            // The warning names the earliest file that has lost.
-            let loser = self.by_order.entry(best.origin).or_insert(row.origin);
-            *loser = row.origin.min(*loser);
-        }
+        let is_won_by_time = best_created.is_some() && row_created.is_some() && best_created != row_created;
+        self.record_outcome(best, &row, is_won_by_time);
         wins
+    }
+
+    fn record_outcome(&mut self, winner: &SpooledRecord, loser: &SpooledRecord, is_won_by_time: bool) {
+        if winner.origin != loser.origin {
+            self.hiding.insert(winner.origin);
+        }
+        if !is_won_by_time && winner.effect.values() != loser.effect.values() {
+            // The warning names the earliest file that has lost.
+            let earliest = self.by_order.entry(winner.origin).or_insert(loser.origin);
+            *earliest = loser.origin.min(*earliest);
+        }
     }
 }
 
@@ -77,15 +80,15 @@ impl CreatedTimes {
     }
 }
 
-/// The warning about two files below `origin`, which may be the same one.
-pub(super) fn warning(source: &SourcePlan, origin: &str, winner: &str, loser: &str) -> String {
+/// The warning about a tie between the files `winner` and `loser`, which may be the same. `folder` is the table's path.
+pub(super) fn warning(source: &SourcePlan, folder: &str, winner: &str, loser: &str) -> String {
     let has_created = source.files().is_some_and(|files| files.created_timestamp.is_some());
     let (same, advice) = match table_of(source).dated {
         None => ("key", "remove one"),
         Some(_) if has_created => ("key and timestamp", "give each another `created_timestamp` that can be read"),
         Some(_) => ("key and timestamp", "remove one, or set `created_timestamp`"),
     };
-    let [winner, loser] = [winner, loser].map(|name| path_below(origin, name));
+    let [winner, loser] = [winner, loser].map(|name| path_below(folder, name));
     if winner == loser {
         format!("{winner} has different rows with the same {same}, and only one counts; {advice}")
     } else {

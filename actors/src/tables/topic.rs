@@ -35,6 +35,7 @@ const READINGS_MAX: usize = 3;
 /// The parts of [`SourcePosition::Topic`] from which a load continues.
 #[derive(Clone)]
 struct TopicCursor {
+    /// The next offset to read in each partition.
     next: TopicOffsets,
     /// Fingerprints of the last records read, which reveal if the topic has replaced them.
     last: TopicFingerprints,
@@ -62,14 +63,14 @@ impl TableLoader {
         // where following resumes afterwards if that is still possible.
         self.require_comparison();
         let has_rows = self.head.cursor.first_load.is_some() && !self.starts_over();
-        let followed = self.continuation(&self.followed, &topic, now).filter(|_| has_rows);
+        let followed = if has_rows { self.continuation(&self.followed, &topic, now) } else { None };
         if followed.is_none() {
             self.followed = SourcePosition::Unknown;
         }
 
-        // A refusal is remembered while `state` stays the same, so it is retried in the next `RETRY_AFTER` period.
-        let state = now.floor(RETRY_AFTER).0 as u64;
-        self.unless_refused(state, mode, |this| this.compare_topic(ports, mode, followed.as_ref()))?;
+        // A refused comparison is not repeated by periodic loads within the same period.
+        let period = now.floor(RETRY_AFTER).0 as u64;
+        self.unless_refused(period, mode, |this| this.compare_topic(ports, mode, followed.as_ref()))?;
         match std::mem::take(&mut self.followed) {
             SourcePosition::Topic { .. } => self.load_topic(ports, LoadMode::Requested),
             _ => Ok(()),
@@ -84,19 +85,21 @@ impl TableLoader {
         (id == topic.id && is_within && !self.may_lack_tombstones(topic, &from, now)).then_some(from)
     }
 
-    /// Whether compaction may have removed a tombstone that was written since the loader was at the end (trace T2).
+    /// Whether compaction may have removed a tombstone that was written since the loader was at the end (trace T2 in
+    /// `docs/internals/protocols.md`).
     fn may_lack_tombstones(&self, topic: &TopicState, from: &TopicCursor, now: Timestamp) -> bool {
-        // Half of the retention leaves a safety margin.
+        let Some(retention) = topic.tombstone_retention else { return false };
         let least = if self.is_running { ABSENCE_ALLOWED } else { Span(0) };
-        from.next != topic.ends
-            && topic.tombstone_retention.is_some_and(|retention| now - from.at_end > least.max(Span(retention.0 / 2)))
-            && !enabled(Mutation::T2NeverCompares)
+        // Half of the retention leaves a safety margin.
+        let safe_absence = least.max(Span(retention.0 / 2));
+        from.next != topic.ends && now - from.at_end > safe_absence && !enabled(Mutation::T2NeverCompares)
     }
 
     fn version_clock(&self, from: &TopicCursor, now: Timestamp) -> VersionClock {
         VersionClock::new(self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time), from.at_end, now)
     }
 
+    /// Copies the records between `from` and the end of the topic.
     fn follow(
         &mut self,
         ports: &impl LoaderPorts,
@@ -105,7 +108,7 @@ impl TableLoader {
         now: Timestamp,
     ) -> Result<(), LoadError> {
         let mut clock = self.version_clock(from, ports.now());
-        let TopicCursor { next: from, mut last, at_end } = from.clone();
+        let TopicCursor { next: saved_offsets, mut last, at_end } = from.clone();
         let plan = Arc::clone(&self.plan);
         let source = self.source;
         // The decoder is created lazily, because most loads find no record.
@@ -115,7 +118,8 @@ impl TableLoader {
 
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
-        let next: TopicOffsets = ends.keys().map(|number| (*number, from.get(number).copied().unwrap_or(0))).collect();
+        let next: TopicOffsets =
+            ends.keys().map(|number| (*number, saved_offsets.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
 
         let last_before = last.clone();
@@ -137,9 +141,9 @@ impl TableLoader {
             // Update the position after every record, because the writer may store it with a segment at any push.
             let fingerprint = record.fingerprint(plan.sources[source].level).map(|fingerprint| (number, fingerprint));
             last.extend(fingerprint);
-            if let SourcePosition::Topic { next, last, .. } = &mut writer.cursor.position {
-                next.insert(number, record.offset + 1);
-                last.extend(fingerprint);
+            if let SourcePosition::Topic { next: stored_next, last: stored_last, .. } = &mut writer.cursor.position {
+                stored_next.insert(number, record.offset + 1);
+                stored_last.extend(fingerprint);
             }
             Ok(())
         };
@@ -159,7 +163,10 @@ impl TableLoader {
             // The rejected rows of a staged load become dead letters only after its backfill has switched, so keep
             // their count.
             let ledger = &writer.cursor.ledger;
-            if let Some(staged) = ledger.report.filter(|report| ledger.stage.is_some() && report.rejected > 0) {
+            if ledger.stage.is_some()
+                && let Some(staged) = ledger.report
+                && staged.rejected > 0
+            {
                 report.loaded += staged.loaded;
                 report.rejected += staged.rejected;
             }
@@ -170,7 +177,8 @@ impl TableLoader {
     }
 
     /// Compares the whole topic with the table, except for the keys that have records after `followed`. Those are
-    /// loaded by following the topic afterwards, so that each version gets its own time (trace T21).
+    /// loaded by following the topic afterwards, so that each version gets its own time (trace T21 in
+    /// `docs/internals/protocols.md`).
     fn compare_topic(
         &mut self,
         ports: &impl LoaderPorts,
@@ -210,21 +218,7 @@ impl TableLoader {
         }
 
         let mut comparison = self.compare(ports, rows, None, self.starts_over())?;
-        let LoadReport { loaded, changed, rejected, .. } = comparison.report;
-        let is_new = self.is_awaited() && !self.source_plan().past.was_removed;
-        let allowed = table_of(self.source_plan()).max_rejected;
-        // Only `apply` checks `max_rejected` for a topic. Rejected records stay in the topic, and would block every
-        // comparison.
-        let is_change = self.is_awaited() && self.staging.is_some_and(|staging| staging.is_served);
-        let problem = match self.source_plan().row_key() {
-            Some(_) => (is_new && changed == 0 && rejected > 0)
-                .then(|| format!("none of its {rejected} rows can be used; correct the definitions")),
-            None => (is_change && !allowed.allows(rejected, loaded + rejected)).then(|| format!(
-                "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
-                loaded + rejected
-            )),
-        };
-        if let Some(why) = problem {
+        if let Some(why) = self.rejected_rows_problem(&comparison.report) {
             let first_problem = decoder.versions.first_problem.unwrap_or_default().after("; the first: ");
             return Err(LoadError::Refused(
                 QuotingMessage::new(&why, &first_problem).context(self.source_plan().origin()),
@@ -240,12 +234,36 @@ impl TableLoader {
         comparison.since = followed.map(|from| self.version_clock(from, at_end).newest());
 
         let mut writer = self.write_comparison(ports, comparison, mode)?;
-        let TopicCursor { next, last, at_end } = followed.cloned().unwrap_or(TopicCursor { next, last, at_end });
-        writer.cursor.position = SourcePosition::Topic { id: topic.id, next, last, at_end };
+        let resume = followed.cloned().unwrap_or(TopicCursor { next, last, at_end });
+        writer.cursor.position =
+            SourcePosition::Topic { id: topic.id, next: resume.next, last: resume.last, at_end: resume.at_end };
         writer.cursor.retained_rows = retained_rows;
         writer.cursor.ledger.stale_rows = 0;
         writer.cursor.ledger.warnings = warnings;
         writer.finish()
+    }
+
+    /// Why a comparison must be refused for its rejected rows, if it must.
+    fn rejected_rows_problem(&self, report: &LoadReport) -> Option<String> {
+        // Only `apply` is refused. Rejected records stay in the topic, and would block every later comparison.
+        if !self.is_awaited() {
+            return None;
+        }
+
+        let LoadReport { loaded, changed, rejected, .. } = *report;
+        let source = self.source_plan();
+        if source.row_key().is_some() {
+            let is_new = !source.past.was_removed;
+            return (is_new && changed == 0 && rejected > 0)
+                .then(|| format!("none of its {rejected} rows can be used; correct the definitions"));
+        }
+
+        let allowed = table_of(source).max_rejected;
+        let changes_served_table = self.staging.is_some_and(|staging| staging.is_served);
+        (changes_served_table && !allowed.allows(rejected, loaded + rejected)).then(|| format!(
+            "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
+            loaded + rejected
+        ))
     }
 }
 

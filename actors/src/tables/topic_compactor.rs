@@ -1,9 +1,12 @@
 //! Finds the records of a table's topic that the embedded log no longer needs, as Kafka's log compaction does.
 //!
 //! A record is obsolete if a later one in its partition has the same record key, and replaces the same row in every
-//! table of the topic. A tombstone is obsolete if no other record of its row is left. So it outlasts the versions that
-//! it deletes by one compaction, and the obsolete records can be removed in any order. A record that meets `delete_if`
-//! is not a tombstone, because other definitions may read it as a row.
+//! table of the topic.
+//!
+//! A tombstone is obsolete only if no other record of its row is left. So one compaction removes the deleted versions,
+//! and the next removes the tombstone. Obsolete records can thus be removed in any order without reviving a row.
+//!
+//! A record that meets `delete_if` is not a tombstone, because other definitions may read it as a row.
 
 use std::collections::BTreeMap;
 use std::hash::Hash;
@@ -28,6 +31,7 @@ pub struct TopicCompactor {
     tables: Vec<VersionDecoder>,
     /// The loaders have read the records before these offsets.
     loaded: OffsetVector,
+    /// A record is *old* if it is before both this time and `loaded`. Only old records are compacted.
     cutoff: Timestamp,
     /// The last old record for each combination of partition, record key and row keys.
     newest: BTreeMap<KeyDigest, Offset>,
@@ -40,6 +44,7 @@ pub struct TopicCompactor {
 struct OldTombstone {
     partition: PartitionId,
     offset: Offset,
+    /// The record key, if any, and the row key in each table.
     keys: Vec<KeyDigest>,
 }
 

@@ -1,4 +1,5 @@
-//! Decodes the records of a table's topic, and skips those that were written before an erasure of their key (trace X5).
+//! Decodes the records of a table's topic, and skips those that were written before an erasure of their key (trace X5
+//! in `docs/internals/protocols.md`).
 
 use std::sync::Arc;
 
@@ -22,8 +23,8 @@ pub(super) struct TopicDecoder {
 
 impl TopicDecoder {
     pub(super) fn new(plan: &Arc<Plan>, source: SourceId, topic: TopicId, now: Timestamp) -> Self {
-        let changing = plan.source(source).filter(|source| source.has_row_key());
-        let row_header = changing.map(|source| [RecordHeaders::ERASED_ROW_PREFIX, &source.name].concat());
+        let with_row_key = plan.source(source).filter(|source| source.has_row_key());
+        let row_header = with_row_key.map(|source| [RecordHeaders::ERASED_ROW_PREFIX, &source.name].concat());
         Self { versions: VersionDecoder::new(plan, source, now), source, topic, row_header }
     }
 
@@ -58,15 +59,16 @@ impl TopicDecoder {
         // The record is erased, so decode it only for its row key, and without quoting it in errors. `Nothing` means
         // that it is rejected and has replaced no row.
         let row = self.versions.unquoted(|versions| versions.decode_of_topic(ports, copy))?;
-        Ok((self.row_header.is_some() && row.effect != RowEffect::Nothing).then(|| deleted_row(row.key, since)))
+        let has_row_key = self.row_header.is_some();
+        Ok((has_row_key && row.effect != RowEffect::Nothing).then(|| deleted_row(row.key, since)))
     }
 
     /// Whether a record was written before an erasure: by offset if the erasure recorded this topic's ends, and
     /// otherwise by time. A record without a timestamp, which has `Timestamp::MAX`, is treated as earlier.
     pub(super) fn precedes(&self, erasure: &Erasure, partition: u32, record: &RawRecord<'_>) -> bool {
-        let held = erasure.request.tables.get(&self.source).and_then(|table| table.topic.as_ref());
-        match held.filter(|held| held.id == self.topic) {
-            Some(held) => held.ends.get(&partition).is_some_and(|end| record.offset < *end),
+        let recorded = erasure.request.tables.get(&self.source).and_then(|table| table.topic.as_ref());
+        match recorded.filter(|recorded| recorded.id == self.topic) {
+            Some(recorded) => recorded.ends.get(&partition).is_some_and(|end| record.offset < *end),
             None => record.log_timestamp < erasure.request.time || record.log_timestamp == Timestamp::MAX,
         }
     }

@@ -1,5 +1,5 @@
 //! Decides which records of a topic in the embedded log an erasure replaces by their *remains*: a placeholder without
-//! the erased content (PROTOCOLS X R6).
+//! the erased content (`docs/internals/protocols.md`, section X, rule R6).
 //!
 //! A source of events and several tables may read the same records. With `row_key`, the versions of one row can belong
 //! to different entities. An erased version may then have replaced one that stays, and a deletion may not name its
@@ -84,13 +84,13 @@ impl TopicEraser {
     /// if any of its sources treats it as later.
     pub fn is_erased(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
         // Among all sources, the latest erasure that the record precedes, and the latest that it follows.
-        let mut before = None;
-        let mut after = None;
+        let mut latest_preceded = None;
+        let mut latest_followed = None;
         let mut note = |index, precedes: bool, decoder: &RecordDecoder| match precedes {
-            true => before = before.max(Some(index)),
+            true => latest_preceded = latest_preceded.max(Some(index)),
             // A source that the definitions in force lack cannot save the record.
             false if decoder.source_plan().past.is_pending => {}
-            false => after = after.max(Some(index)),
+            false => latest_followed = latest_followed.max(Some(index)),
         };
 
         if let Some(decoder) = self.events.get_mut(&partition)
@@ -108,13 +108,17 @@ impl TopicEraser {
             }
         }
 
-        before > after && !record.is_erased()
+        // `None` is less than any index, so a record that precedes no erasure stays.
+        latest_preceded > latest_followed && !record.is_erased()
     }
 
     pub fn survey(&mut self, survey: TopicSurvey, partition: PartitionId, record: &RawRecord<'_>) {
         let is_erased = record.is_erased() || self.is_erased(partition, record);
-        // The first pass looks only at erased records, and the second only at the others.
-        if is_erased != (survey == TopicSurvey::ErasedRows) {
+        let is_relevant = match survey {
+            TopicSurvey::ErasedRows => is_erased,
+            TopicSurvey::SharedRows => !is_erased,
+        };
+        if !is_relevant {
             return;
         }
 
@@ -146,9 +150,11 @@ impl TopicEraser {
 
         // The placeholder names a shared row, so that a loader deletes the row instead of reviving an earlier version.
         for table in &mut self.tables {
-            let shared = table.changed_row(record).filter(|row| table.shared_rows.contains(&row.key));
-            if let Some((name, row)) = table.loader.row_header.clone().zip(shared) {
-                remains.add_header(name, row.key);
+            if let Some(row) = table.changed_row(record)
+                && table.shared_rows.contains(&row.key)
+                && let Some(name) = &table.loader.row_header
+            {
+                remains.add_header(name.clone(), row.key);
             }
         }
         Some(remains)
@@ -156,10 +162,10 @@ impl TopicEraser {
 
     /// Whether the record's only effect is to delete a row whose versions are all erased.
     fn deletes_erased_row(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
-        let Some(last) = self.plan.erasures.all().last() else { return false };
+        let Some(last_erasure) = self.plan.erasures.all().last() else { return false };
         let is_event = record.payload.is_some() && self.events.contains_key(&partition);
         let is_needless = |table: &mut TableOfTopic| {
-            table.loader.precedes(last, partition.number(), record)
+            table.loader.precedes(last_erasure, partition.number(), record)
                 && table.changed_row(record).is_some_and(|ChangedRow { key, is_deleted, .. }| {
                     is_deleted && table.erased_rows.contains(&key) && !table.shared_rows.contains(&key)
                 })

@@ -72,15 +72,18 @@ impl VersionDecoder {
         }
 
         // Only an accepted row of a dated table (one with a time column) has a time.
-        let dated =
-            table_of(self.decoder.source_plan()).dated.filter(|_| outcome.is_some_and(RecordOutcome::is_accepted));
-        let time = dated.map_or(Timestamp::MIN, |dated| self.decoder.last_event_time() + dated.delay);
+        let time = match table_of(self.decoder.source_plan()).dated {
+            Some(dated) if outcome.is_some_and(RecordOutcome::is_accepted) => {
+                self.decoder.last_event_time() + dated.delay
+            }
+            _ => Timestamp::MIN,
+        };
         SpooledRecord { key: self.last_key(), effect, origin, time, record }
     }
 
     /// The effect of the record that was decoded last.
     fn take_effect(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>) -> RowEffect {
-        let of_table = self.decoder.chunk.take_version(effect);
+        let of_table = self.decoder.chunk.take_version(effect_of_row);
         // `changed_row` is set only in a source with `row_key`.
         match self.decoder.changed_row() {
             None => of_table.unwrap_or(RowEffect::Nothing),
@@ -144,7 +147,7 @@ impl VersionDecoder {
             self.decoder.schemas().load(&tombstone, |needed| ports.schema(needed))?;
             self.decoder.record(&tombstone);
             // Discard the tombstone's row, because only its key is needed.
-            self.decoder.chunk.take_version(effect);
+            self.decoder.chunk.take_version(effect_of_row);
             row.key = self.last_key();
         }
 
@@ -175,15 +178,19 @@ impl VersionDecoder {
     }
 }
 
-/// Always true, except under a deliberate bug.
+/// Whether loads skip erased records. Always true, except under a deliberate bug.
 pub(super) fn skips_erased() -> bool {
     !enabled(Mutation::X5LoadsErased)
 }
 
-/// The effect of a decoded table row. The row's words are a checksum followed by the values, and a deletion has none.
-/// An earlier row that is restored in place of a withdrawn one has two more words in front: a marker and its original
-/// time.
-fn effect(row: Row<'_>) -> RowEffect {
+/// The effect of a decoded table row, whose 64-bit words have one of these layouts:
+///
+/// ```text
+/// (no words)                                         a deletion
+/// checksum, values...                                a row
+/// RESTORED_ROW, original time, checksum, values...   an earlier row that replaces a withdrawn one
+/// ```
+fn effect_of_row(row: Row<'_>) -> RowEffect {
     let words = match row.numbers {
         [mark, _, words @ ..] if *mark as u64 == RESTORED_ROW => words,
         words => words,

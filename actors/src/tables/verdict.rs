@@ -109,10 +109,10 @@ impl FileJudge<'_> {
     /// field has a pattern.
     fn check_times(&self, file: &mut SurveyedFile) {
         let TimeRange { oldest, newest } = file.facts.times;
-        // `when` is "before 1980" or "after 2069". `plausible_time_field` is a field definition that would fix the
-        // times.
-        let when = epoch::implausibility(oldest).filter(|when| epoch::implausibility(newest) == Some(*when));
-        if let Some((when, field)) = when.zip(file.plausible_time_field.as_ref()).filter(|_| self.doubts(file)) {
+        // `when` is "before 1980" or "after 2069", and `field` is a definition that would fix the times.
+        let Some(when) = epoch::implausibility(oldest) else { return };
+        let Some(field) = &file.plausible_time_field else { return };
+        if epoch::implausibility(newest) == Some(when) && self.doubts(file) {
             let advice = self.advice(&format!("write, for example, timestamp: {field}"));
             self.refuse(file, format!("all its times are {when}, and look like numbers in another unit; {advice}"));
         }
@@ -193,11 +193,12 @@ pub(super) fn spill_warnings(origin: &str, files: &[SurveyedFile], earlier: &[St
 pub(super) fn outcome(files: &[SurveyedFile]) -> Result<(), LoadError> {
     let mut obstacles = files.iter().filter_map(|file| file.obstacle.as_ref());
     let mut refusals = obstacles.clone().filter(|obstacle| matches!(obstacle, LoadError::Refused(_)));
-    match (refusals.next(), refusals.count()) {
-        (Some(LoadError::Refused(first)), more @ 1..) => {
-            Err(LoadError::Refused(first.followed_by(&format!("; {} files are refused", more + 1))))
-        }
-        (first, _) => first.or(obstacles.next()).cloned().map_or(Ok(()), Err),
+    match refusals.next() {
+        Some(LoadError::Refused(first)) => match refusals.count() {
+            0 => Err(LoadError::Refused(first.clone())),
+            more => Err(LoadError::Refused(first.followed_by(&format!("; {} files are refused", more + 1)))),
+        },
+        _ => obstacles.next().cloned().map_or(Ok(()), Err),
     }
 }
 

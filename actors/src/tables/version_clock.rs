@@ -1,4 +1,5 @@
-//! Assigns each record of an undated table's topic the time from which its row is valid (PROTOCOLS T R6).
+//! Assigns each record of an undated table's topic the time from which its row is valid (`docs/internals/protocols.md`,
+//! section T, rule R6). An *undated* table has no time column. Each record is a *version* of its row.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +8,9 @@ use featuregrid_protocol::time::Timestamp;
 
 /// The clock of one load. A row is valid from the timestamp of its record, clamped to the period in which the record
 /// can have arrived. So an event sees the rows that came before it, and a producer's wrong clock cannot hide an update
-/// (trace T5).
+/// (trace T5 in `docs/internals/protocols.md`).
 pub(super) struct VersionClock {
+    /// The lower bound of the assigned times.
     earliest: Timestamp,
     now: Timestamp,
     /// The last assigned time by partition number. Times never decrease within a partition.
@@ -23,6 +25,7 @@ impl VersionClock {
 
     pub(super) fn time(&mut self, partition: u32, timestamp: Timestamp) -> Timestamp {
         let last = self.last.entry(partition).or_insert(self.earliest);
+        // The mutation is a deliberate bug that only the simulator turns on.
         *last = if enabled(Mutation::T5ProducerClock) { timestamp } else { timestamp.min(self.now).max(*last) };
         *last
     }

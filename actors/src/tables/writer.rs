@@ -1,4 +1,5 @@
-//! Collects records, and appends them to the table log in segments (PROTOCOLS T R1 and R2).
+//! Collects records, and appends them to the table log in segments (`docs/internals/protocols.md`, section T, rules R1
+//! and R2).
 //!
 //! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. A
 //! table can be read only after the end of its *first load*. A *staged* load runs under definitions that are not served
@@ -26,7 +27,9 @@ pub(super) struct SegmentWriter<'a, P> {
     stage: Option<String>,
     /// False while a change of a served table is staged: the table must not look loaded before those rows are served.
     may_end_first_load: bool,
+    /// The records of the next segment that are ready to be written.
     records: Vec<TableRecord>,
+    /// The size of `records` and `unlinked` together.
     bytes: usize,
     /// Adds the replaced version to each record. `None` unless records can replace rows of a source with `row_key`.
     pub(super) linker: Option<RowLinker>,
@@ -50,7 +53,8 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         }
     }
 
-    /// Adds a record, after writing the current segment if it is full. So the cursor must not include the record yet.
+    /// Adds a record. Advance `cursor` past the record only after this call, which may first write a full segment
+    /// together with the cursor.
     pub(super) fn push(&mut self, mut record: TableRecord) -> Result<(), LoadError> {
         if let Some(stage) = &self.stage {
             record.add_header(RecordHeaders::STAGE, stage.as_str());
@@ -60,6 +64,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         if self.unlinked.len() == RowLinker::BATCH_RECORDS || is_full(self) {
             self.link()?;
         }
+        // Linking changes the size, so check it again.
         if !self.records.is_empty() && is_full(self) {
             self.append(false)?;
         }
@@ -126,14 +131,14 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
             if ends_first_load {
                 self.cursor.first_load = Some(FirstLoad { end, time: load_time });
             }
-            if let Some(stage) = self.cursor.ledger.stage.as_mut().filter(|_| is_complete) {
+            if is_complete && let Some(stage) = &mut self.cursor.ledger.stage {
                 stage.end.get_or_insert(end);
             }
             segment.head = SegmentHead { first, end, load_time, cursor: self.cursor.clone() };
             // `Some` means that another loader has already written a segment of this name.
             match self.ports.append(&segment)? {
                 None => break,
-                Some(end) if enabled(Mutation::T3AppendsAfterSuccessor) => first = end,
+                Some(existing_end) if enabled(Mutation::T3AppendsAfterSuccessor) => first = existing_end,
                 Some(_) => return Err(LoadError::Interrupted),
             }
         }

@@ -1,4 +1,4 @@
-//! Plans definition changes and imports (PROTOCOLS G). Planning has no side effects.
+//! Plans definition changes and imports (`docs/internals/protocols.md`, section G). Planning has no side effects.
 //!
 //! - `planner`: turns a request into a control log entry, which may begin a backfill.
 //! - `past`: finds which past events the event history and the log still contain.

@@ -1,6 +1,10 @@
-//! The I/O of sinks. `task` ticks the [`SinkEngine`] and performs its commands through `evaluation` with its
-//! `table_waits`, `model` and `destination`. `reread` fetches records that are no longer recent, and `reads` logs
-//! served values. `dead_letters`, `resend` and `summary` serve the commands of operators.
+//! The I/O of sinks, which export features to other systems.
+//!
+//! - `task` ticks the [`SinkEngine`] and performs its commands, through `evaluation`, `table_waits`, `model` and
+//!   `destination`.
+//! - `reread` fetches records that are no longer recent.
+//! - `reads` logs served values.
+//! - `dead_letters`, `resend` and `summary` serve the commands of operators.
 
 pub mod connection;
 pub mod dead_letters;

@@ -1,4 +1,5 @@
-//! Runs the loaders of tables (PROTOCOLS T). `featuregrid_actors::tables` has the decisions.
+//! Runs the loaders of tables (`docs/internals/protocols.md`, section T). `featuregrid_actors::tables` has the
+//! decisions.
 //!
 //! A `loader` copies the source of a table to its *table log* in the object store, and does its I/O through `ports` and
 //! `logged_rows`. The loader runs on the node that owns the key range to which the table's name hashes. During a
@@ -130,7 +131,10 @@ impl NodeTables {
             if loaders.get(&table.source).is_none_or(|loader| loader.staging() != staging) {
                 loaders.remove(&table.source);
                 // A staged table is loaded under the backfill's target plan.
-                let plan = staging.and(served.backfill()).map_or(served, |backfill| &backfill.target);
+                let plan: &Plan = match served.backfill() {
+                    Some(backfill) if staging.is_some() => &backfill.target,
+                    _ => served,
+                };
                 let table = plan.view(&table.name).unwrap_or(table);
                 let log = || self.services.segment_logs.of(table.source);
                 let started = RunningLoader::start(&self.services, log, served.index, plan, table, staging);
@@ -139,8 +143,10 @@ impl NodeTables {
                 }
             }
 
-            let outcome = staging.and(loaders.get(&table.source)).and_then(|loader| loader.status().outcome);
-            if let Some(Err(LoadError::Refused(why))) = outcome {
+            if staging.is_some()
+                && let Some(loader) = loaders.get(&table.source)
+                && let Some(Err(LoadError::Refused(why))) = loader.status().outcome
+            {
                 let source = served.source_of(table);
                 refusal = Some(why.context(format_args!("{} `{}`", source.noun(), source.name)));
             }
@@ -150,9 +156,12 @@ impl NodeTables {
 
     /// Returns the staged load of a table, if it is due.
     ///
-    /// A new table is staged immediately. A served table stops following its source when it is staged, so it waits
-    /// until the backfill has read the past events (`has_read`), unless the backfill looks up its rows or the staging
-    /// has already begun.
+    /// A new table is staged immediately. A served table stops following its source when it is staged, so it is staged
+    /// as late as possible, when one of these holds:
+    ///
+    /// - The backfill looks up the table's rows.
+    /// - The backfill has read all past events.
+    /// - The table log shows that the staging has already begun.
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
             let has_begun = || self.services.segment_logs.of(table.source).stage(staging.index).is_some();

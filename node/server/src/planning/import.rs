@@ -67,19 +67,21 @@ impl ChangePlanner {
 
         let missing_before = seam.missing_before(earlier.as_ref());
         let keeps_coverage = earlier.as_ref().is_some_and(|earlier| earlier.missing_before == missing_before);
-        let scope = match &earlier {
-            _ if proposal.replaces_all() => ImportScope::All,
-            // The seam was examined only as far as this node has read, so an addition requires that to be the whole
-            // log.
-            _ if seam.only_adds() && keeps_coverage && past.reached.offsets.covers(&log_ends) => ImportScope::Addition,
-            _ => draft.interval().await?,
+        // The seam was examined only as far as this node has read, so an addition requires that to be the whole log.
+        let has_read_whole_log = past.reached.offsets.covers(&log_ends);
+        let scope = if proposal.replaces_all() {
+            ImportScope::All
+        } else if seam.only_adds() && keeps_coverage && has_read_whole_log {
+            ImportScope::Addition
+        } else {
+            draft.interval().await?
         };
         let replaced_rows = match &scope {
             ImportScope::All => earlier.as_ref().map_or(0, ImportedPast::rows),
             ImportScope::Interval { rows, .. } => rows.end - rows.start,
             ImportScope::Addition => 0,
         };
-        if let Some(why) = seam.refusal().filter(|_| !allow_gap) {
+        if !allow_gap && let Some(why) = seam.refusal() {
             return Ok(PlannedImport { seam, replaced_rows, change: Err(ClassifiedError::refused(why)) });
         }
 
@@ -118,12 +120,12 @@ impl ChangePlanner {
             import: Some(NewImport { change, index }),
             ..ChangeRequest::default()
         };
-        let mut change = self.plan(Arc::clone(&served), &request).await;
-        if let Ok(planned) = &mut change {
+        let mut outcome = self.plan(Arc::clone(&served), &request).await;
+        if let Ok(planned) = &mut outcome {
             planned.warnings.extend(warnings.into_iter().flatten());
             planned.losses.extend(loss);
         }
-        Ok(PlannedImport { seam, replaced_rows, change })
+        Ok(PlannedImport { seam, replaced_rows, change: outcome })
     }
 }
 
@@ -160,7 +162,9 @@ impl ImportDraft<'_> {
         let divided = [from, until]
             .into_iter()
             .find_map(|time| earlier?.interval_at(time).filter(|interval| interval.from < time));
-        if let Some(interval) = divided.filter(|_| self.source.rows_have_own_times()) {
+        if let Some(interval) = divided
+            && self.source.rows_have_own_times()
+        {
             return Err(ClassifiedError::refused(format!(
                 "the records of `{}` have events of several times, so only whole intervals can be replaced, such as that until {}; `featuregrid status` lists them",
                 self.source.name, interval.until

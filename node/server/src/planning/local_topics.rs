@@ -29,14 +29,14 @@ impl ChangePlanner {
     pub(super) async fn check_local_topics(
         &self,
         mut planned: PlannedChange,
-        change: &ChangeRequest,
+        request: &ChangeRequest,
     ) -> Result<PlannedChange, ClassifiedError> {
         if self.services.kafka.is_some() {
             return Ok(planned);
         }
 
         let services = Arc::clone(&self.services);
-        let allow_gap = change.allow_gap;
+        let allow_gap = request.allow_gap;
         let check = move || {
             let Some(log) = services.log.local() else { return Ok(planned) };
             let topics = services.table_sources.local_topics(&planned.served)?;
@@ -125,25 +125,30 @@ impl LocalChange<'_> {
     /// preserves only the rows of the tables in force at its time.
     fn has_unprotected_key(&self, table: &ViewPlan) -> bool {
         let holder = self.holder(table);
-        let protects = |plan: &Plan| {
-            let readers = self.readers(plan, holder);
-            if !readers.is_empty() {
-                return readers.iter().any(|reader| self.has_same_key(table, plan, *reader));
-            }
-            // Holders are computed from today's log, so any table of the topic may have read these records then.
-            let topic = plan.source(holder).map(|source| &source.topic);
-            let mut of_topic = plan.tables().filter(|other| Some(&plan.source_of(other).topic) == topic);
-            of_topic.all(|other| self.has_same_key(table, plan, other.source))
-        };
-
         let history = self.services.plans.history();
-        !self.was_checked(table) && !history.iter().all(|activation| protects(&activation.plan))
+        !self.was_checked(table)
+            && history.iter().any(|activation| !self.preserves_rows(&activation.plan, table, holder))
+    }
+
+    /// Whether compacting the records of `holder` under `plan` preserves the rows of `table`.
+    fn preserves_rows(&self, plan: &Plan, table: &ViewPlan, holder: SourceId) -> bool {
+        let readers = self.readers(plan, holder);
+        if !readers.is_empty() {
+            return readers.iter().any(|reader| self.has_same_key(table, plan, *reader));
+        }
+
+        // No reader is known, but holders are computed from today's log. Any table of the topic may have been the
+        // reader under `plan`, so all must have the same key.
+        let topic = plan.source(holder).map(|source| &source.topic);
+        let mut of_topic = plan.tables().filter(|other| Some(&plan.source_of(other).topic) == topic);
+        of_topic.all(|other| self.has_same_key(table, plan, other.source))
     }
 
     /// Whether the table is already served with the same holder and key, and so was checked by an earlier change.
     /// Another table with this key proves nothing, because it may have been accepted with `--allow-gap`.
     fn was_checked(&self, table: &ViewPlan) -> bool {
-        self.has_same_key(table, self.served, table.source) && self.topics.holder(self.served, table.source) == self.holder(table)
+        self.has_same_key(table, self.served, table.source)
+            && self.topics.holder(self.served, table.source) == self.holder(table)
     }
 
     fn has_same_key(&self, table: &ViewPlan, plan: &Plan, other: SourceId) -> bool {

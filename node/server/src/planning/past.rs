@@ -30,6 +30,7 @@ pub(super) struct PastEvents<'c> {
     services: &'c NodeServices,
     /// How far the node's replicas have read.
     pub(super) reached: ActivationPoint,
+    /// The plan in force.
     served: Plan,
     /// A cache of the opened event histories, by source name.
     histories: Mutex<BTreeMap<String, Arc<SourceHistory>>>,
@@ -38,7 +39,9 @@ pub(super) struct PastEvents<'c> {
 }
 
 pub(super) struct FoundPartition {
+    /// Where to read the partition, and the time of the newest event that will be missing.
     pub(super) past: PartitionPast,
+    /// The partition's files in the event history.
     pub(super) history: PartitionHistory,
 }
 
@@ -116,8 +119,8 @@ impl<'c> PastEvents<'c> {
         from: Timestamp,
         allow_gap: bool,
     ) -> Result<BTreeMap<PartitionId, FoundPartition>, ClassifiedError> {
-        let history = self.history_of(&source.name).await?;
-        let mut damaged = history.damaged.first().cloned();
+        let source_history = self.history_of(&source.name).await?;
+        let mut damaged = source_history.damaged.first().cloned();
         let mut found = BTreeMap::new();
         for (partition, log) in self.retained_logs(id, source).await? {
             if let Some(why) = self.services.progress.halted(partition) {
@@ -128,7 +131,7 @@ impl<'c> PastEvents<'c> {
 
             // Start earlier by the id retention, so that the ids of all skipped events have expired for deduplication.
             let skip_before = from.min(self.max(partition)) - source.id_retention();
-            let history = history.partition(partition.number());
+            let history = source_history.partition(partition.number());
             let newest = history.newest_files(skip_before).await?;
             damaged = damaged.or(newest.damaged);
 
@@ -158,15 +161,16 @@ impl<'c> PastEvents<'c> {
         let log = Arc::clone(&self.services.log);
         let progress = &self.services.progress;
         let partitions: Vec<PartitionId> = progress.partitions_of(id);
-        let (earliest, logged) = OutagePolicy::Fail.spawn_request(move || first_records(&*log, &partitions)).await?;
+        let (first_offsets, first_log_times) =
+            OutagePolicy::Fail.spawn_request(move || first_records(&*log, &partitions)).await?;
 
         let retained = |(partition, earliest)| {
-            // `logged` has the log timestamp of the first retained record. Deleted records were logged before it, and
-            // an event time exceeds its log timestamp by at most `max_skew`.
-            let by_log = logged.get(&partition).map_or(Timestamp::MIN, |logged| *logged + source.max_skew);
+            // Deleted records were logged before the first retained one, and an event time exceeds its log timestamp by
+            // at most `max_skew`.
+            let by_log = first_log_times.get(&partition).map_or(Timestamp::MIN, |time| *time + source.max_skew);
             let newest_deleted = by_log.min(self.max(partition));
             (partition, RetainedLog { begin: progress.start_offset(partition), earliest, newest_deleted })
         };
-        Ok(earliest.0.into_iter().map(retained).collect())
+        Ok(first_offsets.0.into_iter().map(retained).collect())
     }
 }

@@ -141,7 +141,8 @@ impl ChangePlanner {
         }
 
         // A *corrected* view may now accept events that it has rejected. Try to rebuild such views completely, because
-        // a replayed dead letter is included in all features of a view or in none (trace G12).
+        // a replayed dead letter is included in all features of a view or in none (trace G12 in
+        // `docs/internals/protocols.md`).
         let with_rebuilds = ChangeRequest { rebuild: &change.rebuild | &corrected, allow_gap: false, ..change.clone() };
         match self.plan_as_requested(served, &with_rebuilds).await {
             Ok((replanned, _)) => return Ok(replanned),
@@ -253,14 +254,9 @@ impl ChangePlanner {
 
                 let BackfillDraft { request, warnings, losses, .. } = draft;
                 let definitions = self.services.plans.text(served.index).to_string();
-                let change = ControlChange::backfill(level, definitions, start_offsets, request);
-                let corrected = target.views.iter().filter(|view| {
-                    let is_new = |ladder: &LadderPlan| ladder.columns.iter().all(|column| column.since == target.index);
-                    let is_mixed = view.is_backfilled_at(target.index) && !view.ladders.iter().all(is_new);
-                    is_mixed && past.rejecting.contains(&view.id) && definition::may_accept_more(&served, &target, view)
-                });
-                let corrected = corrected.map(|view| view.name.clone()).collect();
-                return Ok((PlannedChange { served, target, change, warnings, losses }, corrected));
+                let entry = ControlChange::backfill(level, definitions, start_offsets, request);
+                let corrected = corrected_views(&served, &target, &past);
+                return Ok((PlannedChange { served, target, change: entry, warnings, losses }, corrected));
             }
         }
 
@@ -273,6 +269,15 @@ impl ChangePlanner {
     }
 }
 
+/// The views that retain some ladders, and whose new ladders may accept rows that the view has rejected.
+fn corrected_views(served: &Plan, target: &Plan, past: &PastEvents<'_>) -> BTreeSet<String> {
+    let is_new = |ladder: &LadderPlan| ladder.columns.iter().all(|column| column.since == target.index);
+    let corrected = target.views.iter().filter(|view| {
+        let is_mixed = view.is_backfilled_at(target.index) && !view.ladders.iter().all(is_new);
+        is_mixed && past.rejecting.contains(&view.id) && definition::may_accept_more(served, target, view)
+    });
+    corrected.map(|view| view.name.clone()).collect()
+}
 fn check_refill(target: &Plan, fill: &FillRequest) -> Result<(), ClassifiedError> {
     let known: Vec<&str> = target.derivations().derived_sources().iter().map(|id| &*target.sources[*id].name).collect();
     let Some(name) = fill.refill.iter().find(|name| !known.contains(&name.as_str())) else { return Ok(()) };
@@ -577,11 +582,12 @@ impl BackfillDraft<'_> {
 
         // A rebuild that the user has not requested must not lose events. A repair is started by the cluster itself, so
         // none of its rebuilds were requested.
-        let is_unasked = |name: &&String| !self.change.fill.repair.is_empty() || !self.change.rebuild.contains(*name);
+        let is_repair = !self.change.fill.repair.is_empty();
+        let is_unasked = |name: &&String| is_repair || !self.change.rebuild.contains(*name);
         let mut unasked = self.request.rebuild.iter().filter(is_unasked).filter_map(|name| self.served.view(name));
-        if let Some(view) = unasked.find(|view| {
-            self.change.import.is_none() && fills::loses_events(self.served, target, view, clock(view.source))
-        }) {
+        if self.change.import.is_none()
+            && let Some(view) = unasked.find(|view| fills::loses_events(self.served, target, view, clock(view.source)))
+        {
             return Err(ClassifiedError::refused(format!(
                 "`{}` must be computed again with its lookups, and would lose the events up to {}, which the event history lacks; import them, or add --allow-gap",
                 view.name,

@@ -29,10 +29,10 @@ impl ChangePlanner {
     ) -> Result<ImportSeam, ClassifiedError> {
         let source = &served.sources[id];
         let found = past.find(id, source, proposal.from, /* allow_gap */ true).await?;
-        let missing =
+        let newest_missing =
             found.values().map(|partition| partition.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
 
-        let mut seam = ImportSeam::new(proposal, source.past.import.as_ref(), missing);
+        let mut seam = ImportSeam::new(proposal, source.past.import.as_ref(), newest_missing);
         for pass in [SeamPass::Beginning, SeamPass::End] {
             // Skip a pass that is not needed, or that would start after the topic's newest event, if that is known.
             let newest = past.reached.max_event_time(id).unwrap_or(Timestamp::MAX);
@@ -74,11 +74,15 @@ impl ChangePlanner {
     }
 
     /// Refuses an addition (an import that assumes that the topic has no event in its interval) if such an event
-    /// arrived between the planning and the backfill's control entry (trace G16).
+    /// arrived between the planning and the backfill's control entry (trace G16 in `docs/internals/protocols.md`).
     async fn check_addition(&self, served: &Plan, backfill: &BackfillPlan) -> Result<(), ClassifiedError> {
-        let Some(import) = backfill.request.import.as_ref().filter(|_| backfill.is_addition()) else { return Ok(()) };
-        let from = served.sources[import.source].past.import.as_ref().map(|earlier| earlier.until());
-        let from = from.unwrap_or(Timestamp::MIN);
+        let Some(import) = &backfill.request.import else { return Ok(()) };
+        if !backfill.is_addition() {
+            return Ok(());
+        }
+
+        // The added interval begins where the earlier import ends.
+        let from = served.sources[import.source].past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
         // `backfill.at` is the position in the log at which the backfill began.
         if backfill.at.max_event_time(import.source).is_some_and(|newest| newest < from) {
             return Ok(());

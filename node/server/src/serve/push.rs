@@ -123,15 +123,15 @@ async fn push_in_stages(
     };
     let views = JoinedRead::new(&plan, requested.selections()).views();
     // Two rows: the read before the event and the read after it.
-    let sent =
-        views.iter().zip(sent(&plan, &views, 1, &request.request)?).map(|(view, sent)| (*view, sent.repeated(2)));
-    let sent: BTreeMap<usize, TypedRequestColumns> = sent.collect();
+    let request_values = sent(&plan, &views, 1, &request.request)?;
+    let values_by_view: BTreeMap<usize, TypedRequestColumns> =
+        views.iter().zip(request_values).map(|(view, values)| (*view, values.repeated(2))).collect();
 
     let event = v1::PushedEvent { payload: request.payload, key: request.key, headers: request.headers };
     let mut record = new_record(node, &plan, source, event)?;
     let mut decoded = decode_event(node, &plan, &mut record, deadline).await?;
-    // The event time and the log timestamp, unless the record bypasses the lateness check.
-    let lateness_times = (!record.admit).then_some((decoded.oldest, record.timestamp));
+    let bypasses_lateness = record.admit;
+    let log_timestamp = record.timestamp;
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
     require_running(node, at.partition)?;
@@ -156,7 +156,7 @@ async fn push_in_stages(
     let (before, after) = read(
         node,
         &plan,
-        PushRead { caller, requested: &requested, service: &request.service, sent: &sent },
+        PushRead { caller, requested: &requested, service: &request.service, sent: &values_by_view },
         &decoded,
         &token,
         deadline,
@@ -165,18 +165,15 @@ async fn push_in_stages(
 
     let positions_after = lateness::positions(node, &token, deadline).await;
     let history = node.plans.history();
-    let source = &plan.sources[source];
+    let source_plan = &plan.sources[source];
     let plan_at_event = history.plan_at(at.partition, at.offset);
-    let by_import = PushLateness::of_import(plan_at_event, at, decoded.oldest, lateness_times.is_none());
-    let lateness = match (by_import, lateness_times) {
-        (Some(lateness), _) => lateness,
-        (None, Some((oldest, logged))) => {
-            PushLateness::of(source, oldest, logged, at, &positions_before, &positions_after)
-        }
-        (None, None) => PushLateness::InTime,
+    let lateness = match PushLateness::of_import(plan_at_event, at, decoded.oldest, bypasses_lateness) {
+        Some(before_import) => before_import,
+        None if bypasses_lateness => PushLateness::InTime,
+        None => PushLateness::of(source_plan, decoded.oldest, log_timestamp, at, &positions_before, &positions_after),
     };
 
-    let mut warnings: Vec<String> = lateness.warning(source).into_iter().chain(decoded.warnings).collect();
+    let mut warnings: Vec<String> = lateness.warning(source_plan).into_iter().chain(decoded.warnings).collect();
     redact(&plan, caller, &mut warnings);
     Ok(v1::PushResponse {
         partition: at.partition.number(),
@@ -186,7 +183,7 @@ async fn push_in_stages(
         before: Some(before),
         after: Some(after),
         warning: warnings.join("; "),
-        deprecations: deprecations(&plan, &source.name),
+        deprecations: deprecations(&plan, &source_plan.name),
         late: !matches!(lateness, PushLateness::InTime | PushLateness::Unknown),
     })
 }
@@ -228,6 +225,7 @@ async fn decode_event(
     checker.load_schemas(node, new, deadline).await?;
 
     let declared = &plan.sources[new.source].fields;
+    // The declared fields of the first row, as join key values by name.
     let mut fields = None;
     let checked = checker.check(new, |event| {
         let key = |(field, value): (&FieldPlan, &DecodedField<'_>)| {
@@ -285,7 +283,8 @@ async fn read(
     let read = JoinedRead::new(plan, requested.selections().into_iter().filter(has_entity).collect());
     let sent: Vec<TypedRequestColumns> = read.views().iter().map(|view| sent[view].clone()).collect();
 
-    // Views with the same key are read together, so that their values are consistent.
+    // Views with the same key are read together, so that their values are consistent. A group has its key twice: for
+    // the read before the event and for the read after it.
     let mut groups: Vec<ViewGroup> = Vec::new();
     for (selection, sent) in read.direct.iter().cloned().zip(sent.iter().cloned()) {
         let view = &plan.views[selection.view];

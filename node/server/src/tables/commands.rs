@@ -166,12 +166,14 @@ impl NodeTables {
         let summaries = tokio::time::timeout_at(deadline.into(), self.summarize(policy)).await.unwrap_or_default();
         let summary = summaries.into_iter().find(|summary| summary.name == name).unwrap_or_default();
 
-        let state = match synced {
-            Ok(synced) => return synced.map(|()| summary),
-            Err(_) if summary.reason.is_empty() => {
-                "being loaded, or waits for an obstacle that `featuregrid status` names".to_owned()
-            }
-            Err(_) => format!("{}: {}", summary.state, summary.reason),
+        if let Ok(outcome) = synced {
+            return outcome.map(|()| summary);
+        }
+
+        let state = if summary.reason.is_empty() {
+            "being loaded, or waits for an obstacle that `featuregrid status` names".to_owned()
+        } else {
+            format!("{}: {}", summary.state, summary.reason)
         };
         let why = format!("not all nodes serve what the source has yet; the table is {state}");
         // Damage is reported only after the timeout, because the table continues as soon as the segment is restored.
@@ -218,10 +220,9 @@ impl NodeTables {
             .await
             .into_iter()
             .find(|summary| Some(&summary.name) == name.as_ref());
-        let summary = summary.filter(|summary| !summary.reason.is_empty());
         let state = match summary {
-            Some(summary) => format!("{}: {}", summary.state, summary.reason),
-            None => "still being loaded".to_owned(),
+            Some(summary) if !summary.reason.is_empty() => format!("{}: {}", summary.state, summary.reason),
+            _ => "still being loaded".to_owned(),
         };
         Err(self.deadline_error(table, state))
     }

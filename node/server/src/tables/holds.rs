@@ -1,7 +1,7 @@
 //! Pauses (*holds*) the loaders of the tables that an erasure affects, on whichever nodes they run.
 //!
 //! A *loader* copies a table's source to its *table log*. While it is held, the log does not grow, so the erasure of
-//! some keys can take effect exactly at the end of that log (PROTOCOLS X R7).
+//! some keys can take effect exactly at the end of that log (`docs/internals/protocols.md`, section X, rule R7).
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -19,9 +19,9 @@ use crate::routing::{LoaderHold, LoaderHolder, TableReply, TableRequest};
 use crate::services::REPLY_TIMEOUT;
 
 impl NodeTables {
-    /// Holds the loaders, and returns when this node has applied each table log to its end. The holds last until the
-    /// plan changes, [`Self::release_holds`], or shortly after the deadline. A node has one hold of a loader, however
-    /// often it asks.
+    /// Holds the loaders, and returns when this node has applied each table log to its end. The holds end when the plan
+    /// changes, when [`Self::release_holds`] is called, or shortly after the deadline. A repeated call replaces this
+    /// node's earlier holds.
     ///
     /// # Errors
     /// Aborted if `plan` is no longer the latest. Otherwise a table is halted, or not held by the deadline.
@@ -65,6 +65,7 @@ impl NodeTables {
         warnings.collect()
     }
 
+    /// Retries until the table's loader is held and this node has applied its log.
     async fn hold(
         &self,
         plan: &Plan,

@@ -5,7 +5,7 @@
 //! the requests of users are `Requested` or higher.
 //!
 //! An erasure can *hold* the loader. The thread then prepares the erasure, reports the end of its log, and loads
-//! nothing until the hold ends (PROTOCOLS X R7).
+//! nothing until the hold ends (`docs/internals/protocols.md`, section X, rule R7).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +39,7 @@ const PAUSE_AFTER_CHECK: Duration = Duration::from_millis(25);
 /// An erasure that is proposed at the deadline of its call is activated or aborted well within this time.
 const HOLD_MARGIN: Duration = Duration::from_secs(30);
 
+/// A requested load, and the channel for its result: the end offset of the table log.
 type LoadRequest = (LoadMode, oneshot::Sender<Result<Offset, LoadError>>);
 
 /// A handle to the loader thread, which stops when the handle is dropped.
@@ -62,6 +63,7 @@ struct SharedLoader {
 struct LoaderState {
     requests: Vec<LoadRequest>,
     holds: BTreeMap<LoaderHolder, ActiveHold>,
+    /// The result of the last load; `None` until the first has ended.
     outcome: Option<Result<(), LoadError>>,
     /// The start time of the last load that reached the end of the source, or else the start time of the loader.
     at_end: Instant,
@@ -246,17 +248,21 @@ impl SharedLoader {
 
             // The outcome is recorded before the requests are answered, because their senders then ask for the status.
             self.note(began, loaded.clone().map(drop));
-            // After any other error, the requests stay for the next attempt.
-            if let Ok(_) | Err(LoadError::Refused(_)) = loaded {
+            // A success or a refusal answers the requests. After any other error, they stay for the next attempt.
+            let is_final = matches!(loaded, Ok(_) | Err(LoadError::Refused(_)));
+            if is_final {
                 for (_, sender) in requests.extract_if(.., |(requested, _)| mode.includes(*requested)) {
                     let _ = sender.send(loaded.clone());
                 }
             }
 
-            let pause = match &loaded {
-                _ if self.check.is_zero() || !requests.is_empty() => TOPIC_INTERVAL,
-                Ok(_) | Err(LoadError::Refused(_)) => self.check,
-                Err(_) => self.check.min(RETRY_INTERVAL),
+            let is_topic = self.check.is_zero();
+            let pause = if is_topic || !requests.is_empty() {
+                TOPIC_INTERVAL
+            } else if is_final {
+                self.check
+            } else {
+                self.check.min(RETRY_INTERVAL)
             };
             let minimum_pause =
                 pause.min(if ports.log.end() == end_before_load { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
@@ -301,8 +307,9 @@ fn with_loader<T>(
     outcome
 }
 
-/// Whether the stored position may refer to other records. In the embedded log, a table reads the partitions of a
-/// *holder* source, which can change with the definitions, and a position does not name its holder.
+/// Whether the stored position may refer to other records. In the embedded log, tables of one topic read the partitions
+/// of one source, the topic's *holder* (unrelated to erasure holds). The holder can change with the definitions, and a
+/// position does not name it.
 fn may_have_read_other_records(ports: &NodePorts<'_>, table: &ViewPlan) -> Result<bool, LoadError> {
     if ports.services.log.local().is_none() || ports.plan.source_of(table).files().is_some() {
         return Ok(false);

@@ -26,6 +26,7 @@ pub(super) struct LoggedRows<'a> {
     pub(super) log: &'a SegmentLog,
     pub(super) partition: PartitionId,
     pub(super) is_cancelled: &'a AtomicBool,
+    /// Receives each record.
     pub(super) take: &'a mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
     /// A decoder that recognizes erased records. It uses the loader's plan, which has all erasures.
     pub(super) erasures: RecordDecoder,
@@ -53,21 +54,22 @@ impl LoggedRows<'_> {
     /// Passes on the records of a segment, and returns its end. Like the history and backfills, this skips records
     /// without a usable time under the plan in force at their offset.
     fn read_segment(&mut self, TableSegment { head, records, .. }: TableSegment) -> Result<Offset, LoadError> {
-        let history = self.services.plans.history();
+        let plans = self.services.plans.history();
         let mut decoder: Option<RecordDecoder> = None;
         for (offset, record) in (head.first..).zip(records) {
-            let plan = history.plan_at(self.partition, offset);
+            let plan = plans.plan_at(self.partition, offset);
             if decoder.as_ref().is_some_and(|decoder| decoder.plan().index != plan.index) {
                 decoder = None;
             }
 
-            let new = || RecordDecoder::without_views(Arc::clone(plan), self.partition, PartitionPosition::start(0));
+            let new_decoder =
+                || RecordDecoder::without_views(Arc::clone(plan), self.partition, PartitionPosition::start(0));
             let raw = RawRecord { offset, log_timestamp: head.load_time, ..(&record).into() };
             if is_erased(&mut self.erasures, &raw) {
                 continue;
             }
 
-            let outcome = decoder.get_or_insert_with(new).record(&raw);
+            let outcome = decoder.get_or_insert_with(new_decoder).record(&raw);
             if outcome.is_some_and(RecordOutcome::is_accepted) {
                 (self.take)(record)?;
             }

@@ -38,7 +38,7 @@ use super::logged_rows::LoggedRows;
 use crate::routing::ReadRouter;
 use crate::services::NodeServices;
 
-/// Bounds the time in which a waiting loader misses the end of its grant.
+/// The interval at which a waiting loader retries, and checks its grant.
 const PAUSE: Duration = Duration::from_millis(50);
 /// After this time, a wait is shown in the status of the table.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
@@ -49,6 +49,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct LoaderGrant {
     range: RangeId,
     epoch: Epoch,
+    /// The version of the plan for which the grant was made.
     pub(super) index: ControlIndex,
     has_ended: AtomicBool,
     /// What the current load is waiting for, if anything.
@@ -114,10 +115,12 @@ impl<'a> NodePorts<'a> {
     fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, LoadError> {
         let began = Instant::now();
         let result = loop {
-            match self.grant.check(self.services).map(|()| attempt()) {
-                Ok(Ok(done)) => break Ok(done),
-                Ok(Err(why)) => *self.grant.waiting_for.lock() = (began.elapsed() >= REPORT_AFTER).then_some(why),
-                Err(ended) => break Err(ended),
+            if let Err(ended) = self.grant.check(self.services) {
+                break Err(ended);
+            }
+            match attempt() {
+                Ok(done) => break Ok(done),
+                Err(why) => *self.grant.waiting_for.lock() = (began.elapsed() >= REPORT_AFTER).then_some(why),
             }
             std::thread::park_timeout(PAUSE);
         };
@@ -145,8 +148,8 @@ impl<'a> NodePorts<'a> {
     }
 
     fn with_files<T>(&self, call: impl FnOnce(&FileSource) -> Result<T, LoadError>) -> Result<T, LoadError> {
-        let files = self.source_plan().files();
-        let open = || FileSource::open(&self.services.table_sources, files.ok_or(LoadError::Interrupted)?);
+        let definition = self.source_plan().files();
+        let open = || FileSource::open(&self.services.table_sources, definition.ok_or(LoadError::Interrupted)?);
         let files = self.files.take().map_or_else(open, Ok)?;
         call(self.files.borrow_mut().insert(files))
     }

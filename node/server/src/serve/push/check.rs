@@ -59,6 +59,7 @@ fn reads(source: &SourcePlan, part: RecordPart) -> bool {
 }
 
 pub(super) struct CheckedEvent {
+    /// The rows that the event yields for the views.
     pub(super) chunk: DecodedChunk,
     /// The event times of the oldest and the newest row.
     pub(super) times: Option<(Timestamp, Timestamp)>,
@@ -133,10 +134,10 @@ impl EventChecker {
         if let Some(RecordOutcome::Dead(reason)) = outcome {
             return Err(format!("it would become a dead letter ({}): {}", reason.name(), warning.unwrap_or_default()));
         }
-        // The decoder remembers the last event time. That time is this record's only if the record has one, or is the
-        // first.
-        if let Some(why) =
-            decoder.explainer().explain_implausible_time().filter(|_| times.is_some() || record.offset == 0)
+        // The check looks at the last event time that the decoder saw, which must not be that of an earlier record.
+        let is_first_record = record.offset == 0;
+        if (times.is_some() || is_first_record)
+            && let Some(why) = decoder.explainer().explain_implausible_time()
         {
             return Err(why);
         }

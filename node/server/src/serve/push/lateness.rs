@@ -28,6 +28,7 @@ pub(super) enum PushLateness {
 
 pub(super) struct AppendedEvent {
     pub(super) at: Position,
+    /// The event times of the record's oldest and newest row.
     pub(super) oldest: Timestamp,
     pub(super) newest: Timestamp,
     /// The log timestamp of the record; `None` if the event bypasses the lateness check.
@@ -45,7 +46,7 @@ pub(super) async fn positions(node: &Node, at_least: &OffsetVector, deadline: In
 
 impl PushLateness {
     /// Returns `BeforeImport` if an import keeps the event from being counted. `plan` is the plan in force at the
-    /// event.
+    /// event, and `is_admitted` means that the event bypasses the lateness check.
     pub(super) fn of_import(plan: &Plan, at: Position, oldest: Timestamp, is_admitted: bool) -> Option<Self> {
         let Position { partition, offset } = at;
         let is_stored = !is_admitted && plan.imports().arrives_after_import(partition, offset, oldest);
@@ -65,31 +66,27 @@ impl PushLateness {
     ) -> Self {
         let is_behind = |clock: Timestamp| oldest < clock - source.allowed_lateness;
         let [before, after] = [before, after].map(|positions| positions.get(&at.partition));
-        let none_was_late =
-            |after: &PartitionPosition| before.is_some_and(|before| before.counters.late == after.counters.late);
 
-        match after {
-            // Events that were already late when `allowed_lateness` was raised stay late.
-            _ if oldest < source.stays_late_before(at.partition) => Self::Late,
-            _ if source.lateness_clock == LatenessClock::AppendTime => {
-                if is_behind(logged) {
-                    Self::Late
-                } else {
-                    Self::InTime
-                }
-            }
-            _ if before.is_some_and(|before| is_behind(before.max)) => Self::Late,
-            // The maximum has moved too far since `before`, and some record was late. If this event is the last record,
-            // the maximum moved before it. Otherwise a later record may have moved it.
-            Some(after) if is_behind(after.max) && !none_was_late(after) => {
-                if after.next == at.offset + 1 {
-                    Self::Late
-                } else {
-                    Self::Unknown
-                }
-            }
-            _ => Self::InTime,
+        // Events that were already late when `allowed_lateness` was raised stay late.
+        if oldest < source.stays_late_before(at.partition) {
+            return Self::Late;
         }
+        if source.lateness_clock == LatenessClock::AppendTime {
+            return if is_behind(logged) { Self::Late } else { Self::InTime };
+        }
+        if before.is_some_and(|before| is_behind(before.max)) {
+            return Self::Late;
+        }
+
+        let Some(after) = after else { return Self::InTime };
+        let none_was_late = before.is_some_and(|before| before.counters.late == after.counters.late);
+        if !is_behind(after.max) || none_was_late {
+            return Self::InTime;
+        }
+
+        // The maximum has moved too far since `before`, and some record was late. If this event is the last record, the
+        // maximum moved before it. Otherwise a later record may have moved it.
+        if after.next == at.offset + 1 { Self::Late } else { Self::Unknown }
     }
 
     /// Judges a batch, taking into account that each event follows the earlier events of the batch in its partition. An

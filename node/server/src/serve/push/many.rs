@@ -25,7 +25,9 @@ const CHECKS_PER_TURN: u32 = 64;
 
 /// What is needed of an event after its append.
 struct ValidEvent {
+    /// The event's position in the request.
     index: u32,
+    /// The event times of the record's oldest and newest row.
     oldest: Timestamp,
     newest: Timestamp,
     /// The log timestamp, or `None` if the event bypasses the lateness check.
@@ -96,17 +98,17 @@ async fn push_in_stages(
 
     let history = node.plans.history();
     let appended = events.iter().zip(positions).map(|(&ValidEvent { oldest, newest, logged, .. }, at)| {
-        let plan = history.plan_at(at.partition, at.offset);
-        let by_import = PushLateness::of_import(plan, at, oldest, logged.is_none());
+        let plan_at_event = history.plan_at(at.partition, at.offset);
+        let by_import = PushLateness::of_import(plan_at_event, at, oldest, /* is_admitted */ logged.is_none());
         AppendedEvent { at, oldest, newest, logged, by_import }
     });
-    let source = &plan.sources[source];
-    let verdicts = PushLateness::of_batch(source, &appended.collect::<Vec<_>>(), before, &after);
+    let source_plan = &plan.sources[source];
+    let verdicts = PushLateness::of_batch(source_plan, &appended.collect::<Vec<_>>(), before, &after);
     for (event, verdict) in events.iter().zip(verdicts) {
+        // An event that was in time has no warning.
+        let Some(message) = verdict.warning(source_plan) else { continue };
         let list = if verdict == PushLateness::Unknown { &mut reply.maybe_late } else { &mut reply.late };
-        if let Some(message) = verdict.warning(source) {
-            list.push(v1::EventProblem { index: event.index, message });
-        }
+        list.push(v1::EventProblem { index: event.index, message });
     }
 
     Ok(v1::PushManyResponse { appended: events.len() as u32, token: Some(encode::token(&token)), ..reply })

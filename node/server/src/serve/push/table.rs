@@ -29,17 +29,16 @@ pub(super) async fn push(
         return Err(Status::not_found(format!("the definitions in force have no table `{name}`")));
     }
 
-    let problem = if source.topic.is_empty() {
-        format!("table `{name}` has the rows of {}; change those files", source.origin())
-    } else if !request.views.is_empty() || !request.service.is_empty() {
-        format!("a row counts when it is loaded; read its features after `featuregrid tables sync {name}`")
-    } else if request.delete && (request.key.is_none() || !request.payload.is_empty()) {
-        "a deletion has a key and no payload".to_owned()
-    } else {
-        String::new()
-    };
-    if !problem.is_empty() {
-        return Err(Status::invalid_argument(problem));
+    if source.topic.is_empty() {
+        let why = format!("table `{name}` has the rows of {}; change those files", source.origin());
+        return Err(Status::invalid_argument(why));
+    }
+    if !request.views.is_empty() || !request.service.is_empty() {
+        let why = format!("a row counts when it is loaded; read its features after `featuregrid tables sync {name}`");
+        return Err(Status::invalid_argument(why));
+    }
+    if request.delete && (request.key.is_none() || !request.payload.is_empty()) {
+        return Err(Status::invalid_argument("a deletion has a key and no payload"));
     }
 
     let timestamp = clock::wall();
@@ -54,8 +53,8 @@ pub(super) async fn push(
     let decoded = decode_event(node, plan, &mut record, deadline).await?;
 
     let producer = node.table_sources.producer(plan, table);
-    let (log, source) = producer.map_err(ClassifiedError::from)?;
-    let at = stage.append(log, NewRecord { source, ..record }, deadline).await?;
+    let (log, id_in_log) = producer.map_err(ClassifiedError::from)?;
+    let at = stage.append(log, NewRecord { source: id_in_log, ..record }, deadline).await?;
     Ok(v1::PushResponse {
         partition: at.partition.number(),
         offset: at.offset,

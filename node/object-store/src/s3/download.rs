@@ -24,6 +24,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// A file is read in pieces, so that a retry repeats little.
 const PIECE_BYTES: u64 = 8 << 20;
 
+/// A failed bucket operation. The fields are the URL and the cause.
 #[derive(Debug, Error)]
 pub enum DownloadError {
     #[error(transparent)]
@@ -83,7 +84,11 @@ impl UserBucket {
         if is_folder {
             return Err(listing_error);
         }
+        self.find_object(key, listing_error).await
+    }
 
+    /// Looks for the single object `key`, after listing it as a folder has ended in `listing_error`.
+    async fn find_object(&self, key: &str, listing_error: DownloadError) -> Result<Vec<BucketFile>, DownloadError> {
         let head = || async {
             self.0.client.head_object().bucket(&self.0.bucket).key(key).send().await.map_err(S3Failure::from)
         };

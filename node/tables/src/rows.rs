@@ -35,7 +35,9 @@ pub struct RowConverter<'a> {
 
 /// Where a member of the payload comes from.
 enum MemberSource<'a> {
+    /// A partition column, which has the same value in all rows.
     Constant(&'a TableCell<'a>),
+    /// The file's column at index `at`. `dimension` is set if its vectors stay binary.
     Column { at: usize, is_time: bool, dimension: Option<u16> },
 }
 
@@ -195,8 +197,15 @@ impl<'a> RowConverter<'a> {
     /// directly, without a nested path or an encoding.
     fn of_all_fields<T>(&self, column: &str, property: impl Fn(&FieldPlan) -> Option<T>) -> Option<T> {
         let fields = self.source.column_fields().filter(|(name, _)| *name == column);
-        let is_plain = |field: &FieldPlan| field.path.len() == 1 && field.rules.encoding.is_none();
-        fields.map(|(_, field)| property(field).filter(|_| is_plain(field))).reduce(Option::and)?
+        let mut last = None;
+        for (_, field) in fields {
+            let is_plain = field.path.len() == 1 && field.rules.encoding.is_none();
+            if !is_plain {
+                return None;
+            }
+            last = Some(property(field)?);
+        }
+        last
     }
 
     /// How the cells of a column are interpreted, or `None` if they must stay as they are written.

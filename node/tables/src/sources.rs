@@ -1,5 +1,6 @@
-//! Reads the sources of tables: a Kafka `topic`, or `files` below the URL of a connection. Without Kafka, `local` finds
-//! a topic's records in the embedded log. All functions are blocking, and must be called within a tokio runtime.
+//! Reads the sources of tables. The module `topic` reads a Kafka topic, and `files` reads the files below the URL of a
+//! connection. Without Kafka, `local` finds a topic's records in the embedded log. All functions are blocking, and must
+//! be called within a tokio runtime.
 
 mod files;
 mod local;

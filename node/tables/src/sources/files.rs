@@ -109,6 +109,7 @@ impl FileSource {
         take: &mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
     ) -> Result<FileShape, LoadError> {
         let shown = path_below(&source.origin(), &file.name);
+        // `_download` deletes the temporary folder when this function returns.
         let (path, _download) = match &self.place {
             FilePlace::Disk(path) => (DiskTree::new(path.clone()).path_of(&file.name), None),
             FilePlace::Bucket(tree) => {
@@ -128,7 +129,7 @@ impl FileSource {
         converter.has_binary_vectors = source.level >= FormatLevel::BINARY_VECTORS;
         let read = || converter.read(converter.open()?, &TableNotation::default(), &mut |_, row| Ok(take(row)?));
         // The Parquet library panics on some damaged files.
-        let read = catch_unwind(AssertUnwindSafe(read))
+        let outcome = catch_unwind(AssertUnwindSafe(read))
             .unwrap_or_else(|_| Err(anyhow::anyhow!("{shown}: the file is damaged")));
 
         let classify = |error: anyhow::Error| {
@@ -143,6 +144,6 @@ impl FileSource {
             LoadError::Refused(QuotingMessage::new(&shown, &rest.into()))
         };
         // An error from `take` is already a `LoadError`.
-        read.map_err(|error| error.downcast().unwrap_or_else(classify))
+        outcome.map_err(|error| error.downcast().unwrap_or_else(classify))
     }
 }

@@ -59,10 +59,10 @@ impl LocalTopics {
     /// Whether a table that now reads the records of `holder` may have read others under an earlier plan.
     #[must_use]
     pub fn may_have_had_another_holder(&self, earlier: &Plan, table: SourceId, holder: SourceId) -> bool {
-        let topic = |source: SourceId| earlier.source(source).map(|source| &source.topic);
-        let is_other = |other: &SourceId| *other != holder && topic(*other) == topic(table);
-        // A table that is its own holder now may have shared other records until its first own push.
-        topic(table).is_some() && self.filled.iter().any(is_other)
+        let topic_of = |source: SourceId| earlier.source(source).map(|declared| &declared.topic);
+        let Some(topic) = topic_of(table) else { return false };
+        // Any other source of that topic which has records may have been the holder.
+        self.filled.iter().any(|other| *other != holder && topic_of(*other) == Some(topic))
     }
 
     /// Groups the tables with a topic by their holder.

@@ -15,7 +15,9 @@ use super::{TableSources, waiting};
 
 /// A poll ends with the first record, so this only bounds how late its loop sees a deadline or a stop.
 const POLL_WAIT: Duration = Duration::from_millis(50);
+/// A read fails if no record arrives for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the topic's retention settings are cached.
 const SETTINGS_AGE_MAX: Duration = Duration::from_secs(300);
 
 /// An open topic. Reopen it after an error, because its clients cache the id of the topic.
@@ -107,6 +109,7 @@ impl TopicSource {
         check: impl Fn() -> Result<(), LoadError>,
         take: &mut dyn FnMut(u32, &RawRecord<'_>) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
+        // The end offsets of the partitions that still have records to read.
         let mut unfinished = until.clone();
         unfinished.retain(|number, end| from.get(number).is_some_and(|next| next < end));
         if unfinished.is_empty() {
@@ -116,13 +119,15 @@ impl TopicSource {
         // Unlike `RwLock::read`, this does not queue behind a compaction that waits for the long load of another table.
         let _reading = self.reading.read_recursive();
         let place = |(number, next): (&u32, &u64)| Some((PartitionId::of(self.source, *number)?, *next));
-        let from: Vec<_> = from.iter().filter_map(place).collect();
-        let last = last.iter().filter_map(|(number, last)| Some((PartitionId::of(self.source, *number)?, *last)));
+        let starts: Vec<_> = from.iter().filter_map(place).collect();
+        let fingerprints = last
+            .iter()
+            .filter_map(|(number, fingerprint)| Some((PartitionId::of(self.source, *number)?, *fingerprint)));
         let consumer = match &mut self.consumer {
             Some(consumer) => consumer,
             none => none.insert(self.log.open(&[]).map_err(failed)?),
         };
-        consumer.assign_after(&from, &last.collect()).map_err(failed)?;
+        consumer.assign_after(&starts, &fingerprints.collect()).map_err(failed)?;
 
         let mut progressed = Instant::now();
         // The first error of `take`, which the poll callback cannot return.
@@ -141,19 +146,21 @@ impl TopicSource {
                     }
                     LogEvent::End(partition, end) => (partition, end),
                 };
-                unfinished.retain(|number, end| *number != partition.number() || next < *end);
+                if unfinished.get(&partition.number()).is_some_and(|end| next >= *end) {
+                    unfinished.remove(&partition.number());
+                }
             });
 
             let is_stalled = progressed.elapsed() >= STALL_TIMEOUT;
-            match polled {
+            if let Err(error) = polled {
                 // Errors that the consumer retries are tolerated, so that a leader change does not restart a long load.
-                Err(error) if error.halted().is_some() || is_stalled || !consumer.is_retrying() => {
+                let is_tolerated = error.halted().is_none() && !is_stalled && consumer.is_retrying();
+                if !is_tolerated {
                     return Err(failed(error));
                 }
-                _ if is_stalled => {
-                    return Err(waiting("the topic delivers no records, although it has more; check the brokers"));
-                }
-                _ => {}
+            }
+            if is_stalled {
+                return Err(waiting("the topic delivers no records, although it has more; check the brokers"));
             }
         }
         taken

@@ -1,4 +1,5 @@
-//! Computes the lookups of a derived source for past events (PROTOCOLS L R12 and R14).
+//! Computes the lookups of a derived source for past events (`docs/internals/protocols.md`, section L, rules R12 and
+//! R14).
 //!
 //! A derived source extends the events of its parent with values that are looked up in tables or views. For past
 //! events, each lookup is a point-in-time read at the event's time, in the mode "as happened".

@@ -33,25 +33,29 @@ impl TableLoads {
         let (store, runtime) = reader.store();
         for (local_id, source) in plan.sources.with_ids().filter(|(id, _)| !replaced.contains(id)) {
             let name = &source.name;
-            // The cluster may have added its sources in another order.
-            let Some((served, id)) = served.and_then(|served| Some((served, served.sources.id_of(name)?))) else {
-                let lacks_control_log = served.is_none() && source.has_row_key();
+            let Some(served) = served else {
                 ensure!(
-                    !lacks_control_log,
+                    !source.has_row_key(),
                     "{} has no control log, which the history of `{name}` needs; pass its folder as --events {name}=PATH",
                     reader.place()
                 );
                 continue;
             };
+            // The cluster may have added its sources in another order.
+            let Some(cluster_id) = served.sources.id_of(name) else { continue };
 
-            // The id is a hash of `row_key` and `delete_if`.
-            let [declared, logged] = [Some(source), served.source(id)].map(|source| Some(source?.row_key()?.id));
+            // The id of a row key is a hash of `row_key` and `delete_if`.
+            let declared = source.row_key().map(|row_key| row_key.id);
+            let logged = served.source(cluster_id).and_then(|in_cluster| Some(in_cluster.row_key()?.id));
             ensure!(
                 declared == logged,
                 "the history of `{name}` was written with another `row_key` or `delete_if`; use those of the cluster, or add --events {name}=PATH"
             );
             if plan.table_of(local_id).is_some() {
-                cursors.insert(local_id, runtime.block_on(SegmentLog::new(Arc::clone(store), id).refresh())?.cursor);
+                cursors.insert(
+                    local_id,
+                    runtime.block_on(SegmentLog::new(Arc::clone(store), cluster_id).refresh())?.cursor,
+                );
             }
         }
         Ok(Self(cursors))
@@ -65,8 +69,12 @@ impl TableLoads {
     /// The time from which the history has all versions of the rows of a source with `row_key`. `Timestamp::MAX` until
     /// its first load has ended, and `Timestamp::MIN` for other sources.
     pub(crate) fn versions_from(&self, plan: &Plan, source: SourceId) -> Timestamp {
-        let cursor = self.0.get(&source).filter(|_| plan.sources.has_row_key(source));
-        cursor.map_or(Timestamp::MIN, |cursor| cursor.first_load.map_or(Timestamp::MAX, |load| load.time))
+        match self.0.get(&source) {
+            Some(cursor) if plan.sources.has_row_key(source) => {
+                cursor.first_load.map_or(Timestamp::MAX, |load| load.time)
+            }
+            _ => Timestamp::MIN,
+        }
     }
 
     pub(crate) fn expired_until(&self, table: SourceId) -> Option<Timestamp> {

@@ -40,6 +40,7 @@ const WARNING_EVENTS_MIN: usize = 100;
 pub(super) struct PastAnswers<'a> {
     sources: LookupSources<'a>,
     source: SourceId,
+    /// The rows of the looked-up sources; `None` before the first batch.
     decoded: Option<DecodedSources>,
     /// The number of events that have been answered.
     events: usize,
@@ -96,12 +97,12 @@ impl<'a> PastAnswers<'a> {
     /// Answers all lookups of a batch of events.
     pub(super) fn complete(&mut self, evaluator: &LookupEvaluator, events: &mut [EventLookups]) -> anyhow::Result<()> {
         let Some(oldest) = events.iter().map(EventLookups::time).min() else { return Ok(()) };
-        let filter = if self.decoded.is_none() { only_keys(evaluator, events) } else { None };
         let decoded = match self.decoded.take() {
             Some(decoded) if decoded.has_all_keys && decoded.facts.from <= oldest => decoded,
-            // Decode everything this time. With unordered events, each batch could otherwise need another decoding.
+            // The decoded rows do not cover this batch. Decode everything now, because with unordered events each batch
+            // could otherwise need another decoding.
             Some(_) => self.decode(evaluator.readable(), Timestamp::MIN, None)?,
-            None => self.decode(evaluator.readable(), oldest - MARGIN, filter)?,
+            None => self.decode(evaluator.readable(), oldest - MARGIN, only_keys(evaluator, events))?,
         };
         let DecodedSources { rows, facts, .. } = &*self.decoded.insert(decoded);
 
@@ -252,8 +253,8 @@ impl LookedUpFacts {
         crate::replay(&TrainingReplay::new(&queries, rows, threads), threads, std::iter::repeat(handler)).map(drop)
     }
 
-    /// Finalizes answered events. A value inherits the inexactness of the view that it was read from. If no looked-up
-    /// event awaits a repair, a repair could not improve the value, so its mark is changed to need none.
+    /// Finalizes answered events. A value is marked for repair if the view that it was read from is approximate. A
+    /// repair can only help if some looked-up event is itself marked, so otherwise these values are set to need none.
     pub(crate) fn settle(&self, events: &mut [EventLookups]) {
         if !self.totals.facts.has_marked_events() {
             for event in events {

@@ -53,15 +53,18 @@ impl FillJob<'_> {
 
         // A refill with `allow_gap` is the remedy for a damaged fill, so it must not read that fill's objects.
         let starts_over = request.fill.allow_gap && request.fill.refill.contains(&target.name);
-        let last = served.source(source).and_then(|source| source.past.derived.fill).filter(|_| !starts_over);
-        let mut earlier = reader.fills(&target.name).open(last)?;
+        let previous_fill =
+            if starts_over { None } else { served.source(source).and_then(|declared| declared.past.derived.fill) };
+        let mut earlier = reader.fills(&target.name).open(previous_fill)?;
 
         // Reuse the previous blocks, except those of imports that no longer exist, and end at the backfill's offsets.
-        // `settled` has the offsets at which the previous fill ended.
-        let FillIndex { mut blocks, ends: settled, has_inherited, .. } = std::mem::take(&mut earlier.index);
+        let FillIndex { mut blocks, ends: previous_ends, has_inherited, .. } = std::mem::take(&mut earlier.index);
         let imports: BTreeSet<_> =
             target.past.import.iter().flat_map(ImportedPast::intervals).map(|interval| interval.id).collect();
-        blocks.retain(|place, _| !matches!(place.sequence, RecordSequence::Import(id) if !imports.contains(&id)));
+        blocks.retain(|place, _| {
+            let RecordSequence::Import(id) = place.sequence else { return true };
+            imports.contains(&id)
+        });
         let source_ends = backfill.at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
         let ends = source_ends.map(|(partition, end)| (partition.number(), *end)).collect();
         earlier.index = FillIndex { blocks, ends, ..FillIndex::default() };
@@ -79,21 +82,22 @@ impl FillJob<'_> {
         }
         let plan = &Arc::new(plan);
 
-        // The new plan may number its sources differently: `id` is for that plan, and `source` for the cluster's.
-        let (id, reader) =
-            plan.sources.id_of(&target.name).zip(histories(inputs).next()).context("the source is gone")?;
+        // The new plan may number its sources differently: `local_id` is for that plan, and `source` for the cluster's.
+        let local_id = plan.sources.id_of(&target.name).context("the source is gone")?;
+        // Borrow the reader that was moved into `inputs`.
+        let reader = histories(inputs).next().context("the source is gone")?;
         let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;
         // Values that were inherited from an inexact view may need a repair anywhere, so all times are read then.
         let times = if has_inherited { Some(Timestamp::MIN..Timestamp::MAX) } else { fill.times() };
-        let groups = events::list_unfilled(plan, reader, id, times.as_ref(), &settled)?;
+        let groups = events::list_unfilled(plan, reader, local_id, times.as_ref(), &previous_ends)?;
 
         let notation = TableNotation::default();
         let options =
             &TrainingOptions { known: TrainingMode::AsHappened, order: None, memory, threads, registry, notation };
         let mut prepared = PreparedLookups::default();
-        LookupPass::new(LookupSources { plan, inputs, options, progress }, id, earlier, Some(fill))?
+        LookupPass::new(LookupSources { plan, inputs, options, progress }, local_id, earlier, Some(fill))?
             .run(&groups, &mut prepared)?;
-        let index = prepared.sources.remove(&id).map(|filled| filled.index).unwrap_or_default();
+        let index = prepared.sources.remove(&local_id).map(|filled| filled.index).unwrap_or_default();
         Ok(FillIndex { warnings: prepared.warnings.into_keys().collect(), ..index })
     }
 }

@@ -86,13 +86,14 @@ impl UndecidedEvent {
 
 impl BatchRecord {
     fn is_erased(&self, decoder: &mut RecordDecoder, lookups: &RecordLookups) -> bool {
-        let mut rows = self.undecided.iter().zip(&lookups.0);
-        self.events == 0
-            || rows.any(|(event, values)| {
-                let UndecidedEvent { log_timestamp, event_time, ref fields } = *event;
-                let event = ParsedRecord { offset: self.offset, log_timestamp, admit: true, event_time, fields };
-                decoder.erasure_matcher().is_erased_with(&event, values)
-            })
+        if self.events == 0 {
+            return true;
+        }
+        self.undecided.iter().zip(&lookups.0).any(|(undecided, values)| {
+            let UndecidedEvent { log_timestamp, event_time, ref fields } = *undecided;
+            let event = ParsedRecord { offset: self.offset, log_timestamp, admit: true, event_time, fields };
+            decoder.erasure_matcher().is_erased_with(&event, values)
+        })
     }
 }
 
@@ -172,6 +173,7 @@ impl<'a> LookupPass<'a> {
         offset: Offset,
         decode: impl FnOnce(&mut RecordDecoder, &mut dyn FnMut(&ParsedRecord<'_>)) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
+        // A fill reads the log only up to the backfill's offsets. Imports are read to their end.
         let end = || self.filled.index.ends.get(&partition.number()).copied().unwrap_or(0);
         if self.fill.is_some() && !partition.is_import() && offset >= end() {
             return Ok(());
@@ -202,9 +204,10 @@ impl<'a> LookupPass<'a> {
         if let Some(fill) = self.fill {
             let recorded = decoder.take_lookups();
             // Newly imported rows reuse no values: the same rows may have been imported before, among other events.
-            let imported = fill.imported.as_ref().filter(|_| partition.is_import());
+            let imported_times = if partition.is_import() { fill.imported.as_ref() } else { None };
             for (row, event) in events.iter_mut().enumerate() {
-                if imported.is_none_or(|times| !times.contains(&event.time())) {
+                let is_newly_imported = imported_times.is_some_and(|times| times.contains(&event.time()));
+                if !is_newly_imported {
                     event.recall(recorded.of_row(row), fill);
                 }
             }

@@ -1,6 +1,6 @@
-//! The stored format of a table log (PROTOCOLS T R1). A loader copies the rows of a table from a topic or from files
-//! into this log in the object store. The log is a chain of segments, each with records and the loader's position after
-//! them.
+//! The stored format of a table log (`docs/internals/protocols.md`, section T, rule R1). A loader copies the rows of a
+//! table from a topic or from files into this log in the object store. The log is a chain of segments, each with
+//! records and the loader's position after them.
 //!
 //! ```text
 //! segment   length of the head, head in the envelope of the codec, records compressed with zstd
@@ -84,7 +84,7 @@ pub struct LoaderCursor {
     /// Whether the log has a deletion. Until then, the first load backdates its rows, so that they also answer reads of
     /// the past.
     pub has_deletion: bool,
-    /// In a dated table, the latest expiry time of the rows that had already expired when they were found.
+    /// In a dated table, some rows have already expired when the loader finds them. This is their latest expiry time.
     pub expired_until: Option<Timestamp>,
     /// The number of rows that the table retained although the topic lacks them. Set if the last comparison found that
     /// retention had removed records.
@@ -176,7 +176,10 @@ fn put_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
 }
 
 fn take_bytes(input: &mut ByteReader<'_>) -> Result<Option<Vec<u8>>, CorruptState> {
-    input.small::<usize>()?.checked_sub(1).map(|length| input.take(length).map(<[u8]>::to_vec)).transpose()
+    match input.small::<usize>()? {
+        0 => Ok(None),
+        length_plus_one => Ok(Some(input.take(length_plus_one - 1)?.to_vec())),
+    }
 }
 
 fn take_head(input: &mut ByteReader<'_>) -> Result<SealedHead, CodecError> {

@@ -152,10 +152,11 @@ pub fn lost_coverage<'p>(
     new: &'p Plan,
     clock: impl Fn(&ViewPlan) -> Timestamp,
 ) -> Vec<LostCoverage<'p>> {
-    let rows = |view: &ViewPlan| (view.source, view.measures.first().map(|measure| measure.id));
+    let selected_events = |view: &ViewPlan| (view.source, view.measures.first().map(|measure| measure.id));
     let mut lost = Vec::new();
     for view in &new.views {
-        let was_renamed = |before: &&ViewPlan| new.view(&before.name).is_none() && rows(before) == rows(view);
+        let was_renamed =
+            |before: &&ViewPlan| new.view(&before.name).is_none() && selected_events(before) == selected_events(view);
         let Some(before) = old.view(&view.name).or_else(|| old.views.iter().find(was_renamed)) else { continue };
         let renamed_from = Some(before.name.as_str()).filter(|name| *name != view.name);
 
@@ -247,8 +248,8 @@ impl ChangeCollector {
 
     /// Compares two versions of a view. `new_state_effect` is the effect on results that cannot reuse existing state.
     fn view(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex, new_state_effect: ChangeEffect) {
-        let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
-        if before.id != now.id || rows(before) != rows(now) {
+        let selected_events = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
+        if before.id != now.id || selected_events(before) != selected_events(now) {
             // Different keys or a different filter change the meaning of all results.
             self.add(ChangeKind::Changed, format!("view {}", now.name), new_state_effect);
             return;
@@ -282,8 +283,8 @@ impl ChangeCollector {
         for (place, (name, _)) in old.iter().enumerate().filter(|(_, (name, _))| now.result_index(name).is_none()) {
             // Nothing is deleted for a derived result, which has no state, or if the feature's measure is still stored.
             let is_retained = before.features.get(place).is_none_or(|feature| {
-                let column = before.measures[before.ladders[feature.ladder].columns[feature.column].measure].id;
-                has_column(now, column)
+                let column = before.ladders[feature.ladder].columns[feature.column];
+                has_column(now, before.measures[column.measure].id)
             });
             let effect = if is_retained { ChangeEffect::Immediate } else { ChangeEffect::StateDeleted };
             self.add(ChangeKind::Removed, format!("feature {}:{name}", now.name), effect);
@@ -369,20 +370,19 @@ impl ChangeCollector {
             };
 
             let [old_source, new_source] = [old.source_of(before), new.source_of(table)];
-            // In order: the same rows are loaded in another way; the state is rebuilt; or only other settings change.
-            let effect =
-                if before.measures == table.measures && old_source.loading_rules() != new_source.loading_rules() {
-                    ChangeEffect::Load
-                } else if before.ladders != table.ladders {
-                    ChangeEffect::Backfill(Timestamp::MIN)
-                } else if old_source.format != new_source.format
-                    || (old_source.table() != new_source.table() && !table.is_row_view())
-                    || !before.results().eq(table.results())
-                {
-                    ChangeEffect::Immediate
-                } else {
-                    continue;
-                };
+            let loads_same_rows_differently =
+                before.measures == table.measures && old_source.loading_rules() != new_source.loading_rules();
+            let has_other_settings = old_source.format != new_source.format
+                || (old_source.table() != new_source.table() && !table.is_row_view());
+            let effect = if loads_same_rows_differently {
+                ChangeEffect::Load
+            } else if before.ladders != table.ladders {
+                ChangeEffect::Backfill(Timestamp::MIN)
+            } else if has_other_settings || !before.results().eq(table.results()) {
+                ChangeEffect::Immediate
+            } else {
+                continue;
+            };
             self.add(ChangeKind::Changed, subject, effect);
         }
     }

@@ -59,14 +59,15 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
     // Reports an error if the object is removed or changed, or if any of its results or their inputs is redefined.
     let mut check = |subject: String, object: ObjectReference<'_>, is_changed: bool, results: Vec<ServiceResult>| {
         let cause = old.lineage().with_inputs(results).intersection(&redefined).next().copied();
-        let (what, place) = match cause {
-            _ if objects::find(root, object).is_none() => ("removes it".to_owned(), object),
-            Some(result) => {
-                let view = ObjectReference { kind: ObjectKind::View, name: old.reads().readable(result.view).name() };
-                (format!("removes or redefines `{}`", old.reads().feature_reference(result)), view)
-            }
-            None if is_changed => ("redefines it".to_owned(), object),
-            None => return,
+        let (what, place) = if objects::find(root, object).is_none() {
+            ("removes it".to_owned(), object)
+        } else if let Some(result) = cause {
+            let view = ObjectReference { kind: ObjectKind::View, name: old.reads().readable(result.view).name() };
+            (format!("removes or redefines `{}`", old.reads().feature_reference(result)), view)
+        } else if is_changed {
+            ("redefines it".to_owned(), object)
+        } else {
+            return;
         };
         errors.add(
             objects::find(root, place).map_or(TextLocation::START, |object| object.name.at),
@@ -75,10 +76,11 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
     };
 
     for kind in ObjectKind::ALL {
-        // A table is both a source and a view, and is checked only as a view.
-        for (name, metadata) in
-            old.metadata.of_kind(kind).iter().filter(|(name, _)| kind != ObjectKind::Source || !old.has_table(name))
-        {
+        for (name, metadata) in old.metadata.of_kind(kind) {
+            // A table is both a source and a view, and is checked only as a view.
+            if kind == ObjectKind::Source && old.has_table(name) {
+                continue;
+            }
             let object = ObjectReference { kind, name };
             let results = results_of(old, object);
             if metadata.own.is_protected {

@@ -49,7 +49,7 @@ pub(super) fn check_new_sources(
 }
 
 /// Whether a source with `row_key` must be reloaded. A new column would otherwise subtract replaced rows that it never
-/// added (trace U8).
+/// added (trace U8 in `docs/internals/protocols.md`).
 fn needs_rows(served: &Plan, plan: &Plan, source: SourceId) -> bool {
     let ladders = plan.served_views().filter(|view| view.source == source).flat_map(|view| &view.ladders);
     let has_new_column = ladders.flat_map(|ladder| &ladder.columns).any(|column| column.since == plan.index);
@@ -59,8 +59,12 @@ fn needs_rows(served: &Plan, plan: &Plan, source: SourceId) -> bool {
 
 /// Whether a derived source looks up a value (an input) that it does not look up in `served`.
 fn has_new_lookups(served: &Plan, plan: &Plan, source: SourceId) -> bool {
+    let Some(proposed) = plan.sources.derived(source) else { return false };
     // A removed source stays in `sources`, but not in `derived_sources`.
-    let before = served.sources.derived(source).filter(|_| served.derivations().derived_sources().contains(&source));
-    let mut inputs = plan.sources.derived(source).into_iter().flat_map(|derived| &derived.inputs);
-    inputs.any(|input| before.is_none_or(|before| !before.has_input(input.id)))
+    match served.sources.derived(source) {
+        Some(before) if served.derivations().derived_sources().contains(&source) => {
+            proposed.inputs.iter().any(|input| !before.has_input(input.id))
+        }
+        _ => !proposed.inputs.is_empty(),
+    }
 }

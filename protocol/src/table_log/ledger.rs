@@ -25,6 +25,7 @@ pub struct TableLedger {
     pub warnings: Vec<String>,
     /// Set in the segments that were written for a backfill.
     pub stage: Option<StagedLoad>,
+    /// The source files that have been loaded.
     pub files: BTreeMap<PathHash, LoadedFile>,
     /// During a staged load, the value that `files` had before it.
     pub served_files: BTreeMap<PathHash, LoadedFile>,
@@ -45,7 +46,8 @@ impl TableLedger {
     }
 }
 
-/// An erasure for which rows of a source with `row_key` were deleted (PROTOCOLS X R7).
+/// An erasure for which rows of a source with `row_key` were deleted (`docs/internals/protocols.md`, section X, rule
+/// R7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedErasure {
     /// The time of the erasure's request.
@@ -71,7 +73,7 @@ pub struct LoadReport {
     pub incomplete: u64,
 }
 
-/// The load of a table under definitions that are not served yet (PROTOCOLS T R11).
+/// The load of a table under definitions that are not served yet (`docs/internals/protocols.md`, section T, rule R11).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedLoad {
     /// The entry that began the backfill.
@@ -97,6 +99,7 @@ pub struct LoadedFile {
     pub folder: Option<PathHash>,
     /// A hash of the file's metadata in a listing; `None` if the file must be compared with the table again.
     pub version: Option<u64>,
+    /// Whether the file has disappeared from the source.
     pub is_gone: bool,
     /// The end of the table log when the file got its current rows, or when it disappeared.
     pub since: Offset,
@@ -143,6 +146,7 @@ pub struct LoggedVersions {
     pub newest_before: BTreeMap<Offset, Timestamp>,
     /// The time of the newest version. Also set for an undated table, unless that version has the time of a load.
     pub newest: Option<Timestamp>,
+    /// The time of the newest version that was withdrawn.
     pub newest_withdrawn: Option<Timestamp>,
     /// The number of versions whose file is not in the ledger, because it disappeared long ago or was loaded below
     /// level 4.

@@ -1,6 +1,6 @@
-//! Stored format of one version of a row in a source with `row_key` (PROTOCOLS U R1 and R2). The hidden row view stores
-//! the current version. A record that replaces it carries the old version in a header, so that the old row can be
-//! subtracted from aggregates.
+//! Stored format of one version of a row in a source with `row_key` (`docs/internals/protocols.md`, section U, rules R1
+//! and R2). The hidden row view stores the current version. A record that replaces it carries the old version in a
+//! header, so that the old row can be subtracted from aggregates.
 //!
 //! ```text
 //! version   0, or 1 and the load time (signed); record

@@ -44,12 +44,13 @@ pub(super) const TABLE: SectionKeys = SectionKeys {
 };
 pub(super) const FILES: SectionKeys = SectionKeys { known: &["connection", "path", "check"], unsupported: &[] };
 
+/// The keys that need format level 4, a version of the cluster's stored formats.
 const LEVEL_FOUR_KEYS: [&str; 5] = ["created_timestamp", "decimal_mark", "date_order", "max_missing", "max_rejected"];
 
 /// The default interval between two listings of a table's files.
 const CHECK: Span = Span::seconds(60);
-/// The default of `keep`, which is how far back a read may look. Sources have a shorter limit (`slack`), so a sink
-/// finds the rows for all events that it can evaluate.
+/// The default of `keep`, which is how far back a read of a table may look. Reads of an event source may look back less
+/// far (`slack`). So if a sink can still evaluate an event, the table still has the rows of that time.
 const KEEP: Span = Span::seconds(6 * 3600);
 /// How far the timestamp of a row may be after its load time, below format level 4.
 const MAX_SKEW: Span = Span::seconds(86_400);
@@ -230,7 +231,8 @@ pub(super) fn place_fields(table: &mut SourceDraft, has_files: bool, is_dated: b
     }
 }
 
-/// Rejects a `from` that the rows of a table do not have, and normalizes column names as the loader does.
+/// Checks `from`, the part of a record that the field reads: no table has `record`, and files have only the payload.
+/// Also normalizes the column names of files as the loader does.
 fn place_field(at: TextLocation, field: &mut FieldPlan, has_files: bool, errors: &mut ErrorCollector) {
     if field.from == RecordPart::Record || (has_files && field.from != RecordPart::Payload) {
         let rows = if has_files { "the rows of files" } else { "the rows of a table or of a source with `row_key`" };

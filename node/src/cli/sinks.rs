@@ -123,6 +123,7 @@ async fn resend(client: &mut Client, address: &str, name: &str, wait: Duration) 
         ensure!(has_time_left, "the resend has not finished, and continues; see `featuregrid sinks`");
     }
 }
+
 fn answer<T>(reply: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
     Ok(reply.map_err(needing("sinks"))?.into_inner())
 }

@@ -297,6 +297,7 @@ fn store_url(given: &str) -> anyhow::Result<Option<String>> {
     }
     Ok(None)
 }
+
 fn print(
     format: ReportFormat,
     report: &TrainingReport,

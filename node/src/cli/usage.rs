@@ -45,6 +45,7 @@ pub(super) async fn run(UsageArguments { view, unread, address, output }: UsageA
     if unread {
         usage.retain(|entry| entry.recent_readers(clock::wall()).is_empty());
     }
+
     match output {
         OutputFormat::Json => say!("{}", json!({ "usage": as_json(&usage), "warnings": warnings })),
         OutputFormat::Table => {

@@ -63,6 +63,7 @@ pub struct HistoryFindings {
     /// The additional passes for rows whose imports were replaced. Always empty in a distributed run.
     #[serde(skip)]
     pub passes: Vec<ImportPass>,
+    /// The rows that are older than the loaded data of a table.
     tables: TableFindings,
 }
 
@@ -95,22 +96,23 @@ impl HistoryChecks {
         events: &[EventInput],
         mode: TrainingMode,
     ) -> anyhow::Result<HistoryFindings> {
-        // Tables that are given as files replace their history. Each is one of the inputs.
+        // Tables that are given as files replace their history.
         let replaced = replaced_tables(plan, events);
+        // Most checks are only valid if one history supplies everything except these tables.
+        let is_only_event_input = events.len() == replaced.len() + 1;
+
         let mut findings = HistoryFindings::default();
         for reader in histories(events) {
-            let is_only_event_input = events.len() == replaced.len() + 1;
             if is_only_event_input {
                 findings.incomplete =
                     Some(self.wait_for(CompletenessCheck::new(plan, spine, mode, reader, &replaced))?);
                 findings.other_definitions = rows_of_other_definitions(plan, spine, reader)?;
                 if mode == TrainingMode::AsKnown {
-                    let ServedImports { passes, other_imports } =
-                        ServedImports::find(plan, spine, reader, self.passes_max)?;
-                    let served_partial = rows_served_partial(plan, spine, reader)?;
-                    let served_while_staged = rows_served_while_staged(plan, spine, reader)?;
-                    findings =
-                        HistoryFindings { other_imports, served_partial, served_while_staged, passes, ..findings };
+                    let imports = ServedImports::find(plan, spine, reader, self.passes_max)?;
+                    findings.passes = imports.passes;
+                    findings.other_imports = imports.other_imports;
+                    findings.served_partial = rows_served_partial(plan, spine, reader)?;
+                    findings.served_while_staged = rows_served_while_staged(plan, spine, reader)?;
                 }
             }
             findings.tables.add(TableLoads::read(plan, reader, &replaced)?.find(plan, spine, mode));

@@ -14,6 +14,7 @@ use crate::TrainingSet;
 /// The maximum number of differences shown.
 const SHOWN: usize = 10;
 
+/// One line of the file: the served values, statuses and flags of a row, by feature name.
 #[derive(Deserialize)]
 struct Line<'a> {
     #[serde(borrow)]
@@ -54,7 +55,7 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingCompari
             // The mark is the value's status and flags. There is no status if the row does not read the column's view.
             let mark = column.mark(row);
             let Some(status) = mark.status() else { continue };
-            // This column's view is an input of a joined view, whose reply does not include the features of its inputs.
+            // A joined view combines other views, and its reply omits their features. So such a feature may be absent.
             if column.is_joined && !want.features.contains_key(name) {
                 continue;
             }
@@ -63,10 +64,10 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingCompari
             let wanted_status =
                 want.status.get(name).with_context(|| format!("{}: the status of `{name}` is missing", place()))?;
             let got = to_json(&column.value(row));
-            let has_same_flags = want.flags.as_ref().is_none_or(|flags| {
-                let wanted = flags.get(name).map_or(&[][..], Vec::as_slice);
-                mark.flags().eq(wanted.iter().map(String::as_str))
-            });
+            let has_same_flags = match &want.flags {
+                Some(flags) => mark.flags().eq(flags.get(name).into_iter().flatten().map(String::as_str)),
+                None => true,
+            };
 
             found.compared += 1;
             if got.get() != value.get() || status.name() != wanted_status || !has_same_flags {

@@ -109,10 +109,9 @@ impl<'a> CompletenessCheck<'a> {
     pub(crate) fn run(&mut self) -> anyhow::Result<IncompleteRows> {
         self.coverage.merge(&self.reader.coverage()?);
         let incomplete = self.compare()?;
-        // The files are not inspected if only times are uncovered and the record lists all sources concerned.
-        if incomplete.by_token == 0
-            && incomplete.sources.keys().all(|source| self.coverage.sources.contains_key(source))
-        {
+        // The history files can only add offsets, or a source that the coverage record lacks.
+        let lacks_source = incomplete.sources.keys().any(|source| !self.coverage.sources.contains_key(source));
+        if incomplete.by_token == 0 && !lacks_source {
             return Ok(incomplete);
         }
 
@@ -136,15 +135,11 @@ impl<'a> CompletenessCheck<'a> {
         Ok(())
     }
 
-    fn compare(&self) -> anyhow::Result<IncompleteRows> {
-        // Fails if the spine has the join keys of no view.
-        self.spine.views(self.plan)?;
-        // Maps each read that a row makes, directly or for a join, to its view.
-        let mut reads = self.spine.reads(self.plan);
-        reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
-
-        // Map each source to the source whose history is read for it. A derived source extends the events of a parent
-        // with looked-up values. Unless the cluster has recorded these values, the parent's history is read.
+    /// Maps each source to the source whose history is read for it, which is usually the source itself.
+    ///
+    /// A derived source extends the events of a parent with looked-up values. Unless the cluster has recorded these
+    /// values, the parent's history is read.
+    fn stored_sources(&self) -> anyhow::Result<Vec<SourceId>> {
         let mut stored: Vec<SourceId> = self.plan.sources.ids().collect();
         for id in self.plan.derivations().derived_sources() {
             let uses_recorded = self.replaced.is_empty()
@@ -153,6 +148,17 @@ impl<'a> CompletenessCheck<'a> {
                 stored[id] = self.plan.sources.root_source(id);
             }
         }
+        Ok(stored)
+    }
+
+    /// Counts the rows that lie beyond `self.coverage`.
+    fn compare(&self) -> anyhow::Result<IncompleteRows> {
+        // Fails if the spine has the join keys of no view.
+        self.spine.views(self.plan)?;
+        // Maps each read that a row makes, directly or for a join, to its view.
+        let mut reads = self.spine.reads(self.plan);
+        reads.retain(|_, view| !self.replaced.contains(&self.plan.views[*view].source));
+        let stored = self.stored_sources()?;
 
         let mut incomplete = IncompleteRows::default();
         for (number, row) in self.spine.rows.iter().enumerate() {
@@ -164,18 +170,17 @@ impl<'a> CompletenessCheck<'a> {
                 let coverage = self.coverage.sources.get(source);
                 let complete_until = coverage.and_then(|coverage| coverage.complete_until);
 
-                // As happened, a row needs all events before `as_of`; as known, those that had arrived by its cutoff.
-                // An unknown `complete_until` is less than any time.
+                let covers_token = |token: &OffsetVector| {
+                    let Some(coverage) = coverage else { return false };
+                    covers(coverage, view.source, &self.plan.sources.token_of(view.source, token))
+                };
+                let covers_time = |time: Timestamp| complete_until.is_some_and(|until| time <= until);
                 let gap = match (cutoff, self.mode) {
-                    (VisibilityCutoff::Token(token), _)
-                        if !coverage.is_some_and(|coverage| {
-                            covers(coverage, view.source, &self.plan.sources.token_of(view.source, token))
-                        }) =>
-                    {
-                        Gap::Token
-                    }
-                    (_, TrainingMode::AsHappened) if complete_until < Some(as_of) => Gap::Time,
-                    (VisibilityCutoff::At(at), TrainingMode::AsKnown) if complete_until < Some(*at) => Gap::Time,
+                    (VisibilityCutoff::Token(token), _) if !covers_token(token) => Gap::Token,
+                    // The row needs all events that had happened before `as_of`.
+                    (_, TrainingMode::AsHappened) if !covers_time(as_of) => Gap::Time,
+                    // The row needs the events that had arrived by the time `at`.
+                    (VisibilityCutoff::At(at), TrainingMode::AsKnown) if !covers_time(*at) => Gap::Time,
                     _ => continue,
                 };
                 worst = worst.max(Some(gap));
@@ -206,15 +211,20 @@ fn covers(coverage: &SourceCoverage, source: SourceId, token: &OffsetVector) -> 
     token.0.iter().all(|(partition, next)| partition.source() != source || *next <= coverage.end(partition.number()))
 }
 
-/// Whether a cluster with the plan `served` has recorded all lookups that `plan` declares for a source (trace L15).
+/// Whether a cluster with the plan `served` has recorded all lookups that `plan` declares for a source. See trace L15
+/// in docs/internals/protocols.md.
 pub(crate) fn is_recorded(plan: &Plan, id: SourceId, served: &Plan) -> bool {
     let source = &plan.sources[id];
-    // The cluster must serve a source of this name, which splits and dates its records in the same way.
-    let known =
-        served.sources.id_of(&source.name).and_then(|id| served.source(id)).filter(|known| !known.past.is_pending);
-    let known =
-        known.filter(|known| known.event_timestamp == source.event_timestamp && known.explode == source.explode);
-    source.derived().zip(known.and_then(|known| known.derived())).is_some_and(|(wanted, known)| {
-        wanted.parent_name == known.parent_name && wanted.inputs.iter().all(|input| known.has_input(input.id))
-    })
+    let Some(served_id) = served.sources.id_of(&source.name) else { return false };
+    let Some(served_source) = served.source(served_id) else { return false };
+    let yields_same_events =
+        served_source.event_timestamp == source.event_timestamp && served_source.explode == source.explode;
+    // A pending source is not part of the definitions in force.
+    if served_source.past.is_pending || !yields_same_events {
+        return false;
+    }
+
+    let Some(wanted) = source.derived() else { return false };
+    let Some(recorded) = served_source.derived() else { return false };
+    wanted.parent_name == recorded.parent_name && wanted.inputs.iter().all(|input| recorded.has_input(input.id))
 }

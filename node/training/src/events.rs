@@ -116,14 +116,14 @@ pub(crate) fn split<'p>(
         send,
     };
 
-    for groups in groups.chunk_by(|one, other| one.input == other.input) {
-        let events = &inputs[groups[0].input];
+    for groups_of_input in groups.chunk_by(|one, other| one.input == other.input) {
+        let events = &inputs[groups_of_input[0].input];
         // Reading a table changes the order, so reset it for each input.
         feed.order = options.order;
         if let EventInput::History(reader) = events {
             feed.schemas = schemas(Some(Arc::clone(reader.store().0)));
         }
-        for group in groups {
+        for group in groups_of_input {
             group.read(events, feed)?;
         }
     }
@@ -132,6 +132,7 @@ pub(crate) fn split<'p>(
 
 /// Parses an `--events` argument, PATH or SOURCE=PATH.
 fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'a Path)> {
+    // A derived source gets its events from another source, so no file can be given for it.
     let underived = plan.sources.iter().filter(|source| !source.is_derived());
     let available = Vec::from_iter(underived.map(|source| source.name.as_str())).join(", ");
 
@@ -140,6 +141,7 @@ fn source_of<'a>(plan: &Plan, argument: &'a str) -> anyhow::Result<(SourceId, &'
             plan.sources[source].require_own_events().map_err(|why| anyhow!("--events {argument}: {why}"))?;
             return Ok((source, Path::new(path)));
         }
+        // Tell a misspelled source name from a path that contains `=`.
         if Path::new(path).exists() && !Path::new(argument).exists() {
             bail!("--events {argument}: there is no source `{name}`; available: {available}");
         }

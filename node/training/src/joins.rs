@@ -48,9 +48,12 @@ impl<'a> SpineJoins<'a> {
     /// second pass over the events. Otherwise returns the rest.
     pub(crate) fn keyed(&self, waits: bool) -> Vec<KeyedJoin> {
         let mut found = Vec::new();
-        for (joined, view) in self.views.iter().map(|(_, evaluator)| evaluator.view).enumerate() {
-            let joins = view.keyed_joins().filter(|(_, join)| view.waits_for_joins(join) == waits);
-            found.extend(joins.map(|(at, join)| KeyedJoin { joined, join: at, read: join.read, view: join.view }));
+        for (joined, (_, evaluator)) in self.views.iter().enumerate() {
+            for (at, join) in evaluator.view.keyed_joins() {
+                if evaluator.view.waits_for_joins(join) == waits {
+                    found.push(KeyedJoin { joined, join: at, read: join.read, view: join.view });
+                }
+            }
         }
         found
     }
@@ -64,7 +67,7 @@ impl<'a> SpineJoins<'a> {
         results: &TrainingResults,
     ) -> anyhow::Result<Option<Vec<u8>>> {
         let (read, evaluator) = &self.views[keyed.joined];
-        Ok(self.with_row(*read, row, results, |row| evaluator.key(keyed.join, row))?.flatten())
+        Ok(self.with_row(*read, row, results, |inputs| evaluator.key(keyed.join, inputs))?.flatten())
     }
 
     /// Computes all joined views. A row gets no results if it lacks a join key, or if it records a served read (in the
@@ -75,13 +78,10 @@ impl<'a> SpineJoins<'a> {
                 let has_all_joins = evaluator.view.joins.iter().all(|join| match join.key {
                     // The key may be null, so it suffices that the row requests the join.
                     Some(_) => row.query(join.read).is_some(),
-                    // A column has a status only in the rows that have read its view.
-                    None => {
-                        results.of_view(join.read).first().is_none_or(|column| column.mark(number).status().is_some())
-                    }
+                    None => has_results(results, join.read, number),
                 });
                 if has_all_joins
-                    && let Some(readings) = self.with_row(*read, number, results, |row| evaluator.results(row))?
+                    && let Some(readings) = self.with_row(*read, number, results, |inputs| evaluator.results(inputs))?
                 {
                     results.put(number, *read, &readings, EdgePrecision::Exact);
                 }
@@ -104,7 +104,14 @@ impl<'a> SpineJoins<'a> {
     ) -> anyhow::Result<Option<T>> {
         let Some((as_of, _)) = self.spine.rows[row].query(read) else { return Ok(None) };
         let sent = self.spine.request_values(self.plan, read, row)?;
-        let reading = |read, result| Some(results.reading(row, read, result)?.map(Cow::Owned));
+        let reading = |join_read, result| Some(results.reading(row, join_read, result)?.map(Cow::Owned));
         Ok(Some(compute(JoinedRow { as_of, sent: sent.row(0), reading: &reading, tally: &EvaluationTally::default() })))
     }
+}
+
+/// Whether the results with the read index `read` were computed for `row`.
+fn has_results(results: &TrainingResults, read: usize, row: usize) -> bool {
+    let Some(column) = results.of_view(read).first() else { return true };
+    // A column has a status only in the rows that have read its view.
+    column.mark(row).status().is_some()
 }

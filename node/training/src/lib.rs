@@ -172,7 +172,7 @@ impl TrainingJob<'_> {
         for round in &rounds {
             // The present plan comes first, so that the report describes its events.
             for (at, plan) in plans.iter().enumerate().rev() {
-                let has_row = &|row: usize| plan_of_row.get(row).is_none_or(|assigned| *assigned == at);
+                let has_row = &|row: usize| self.earlier.is_empty() || plan_of_row[row] == at;
                 let pass = EventPass { number, is_first_of_round: at + 1 == plans.len(), plan, has_row };
                 let mut pass_totals = self.evaluate_pass(round, &pass, memory, &mut answers)?;
                 if self.counts_all_keys {
@@ -195,16 +195,20 @@ impl TrainingJob<'_> {
     /// Returns the plans that are needed, with the present one last, and the index of each row's plan. The indexes are
     /// omitted if there are no earlier plans.
     fn assign_plans(&self, spine: &Spine) -> (Vec<&Arc<Plan>>, Vec<usize>) {
+        if self.earlier.is_empty() {
+            return (vec![self.plan], Vec::new());
+        }
+
         let mut plans: Vec<&Arc<Plan>> = self.earlier.iter().map(|earlier| &earlier.plan).collect();
         let present = plans.len();
-        let mut plan_of_row = vec![present; if plans.is_empty() { 0 } else { spine.rows.len() }];
+        let mut plan_of_row = vec![present; spine.rows.len()];
         for (index, earlier) in self.earlier.iter().enumerate() {
             for row in &earlier.rows {
                 plan_of_row[*row] = index;
             }
         }
 
-        if plans.is_empty() || plan_of_row.contains(&present) {
+        if plan_of_row.contains(&present) {
             plans.push(self.plan);
         }
         (plans, plan_of_row)
@@ -236,9 +240,9 @@ impl TrainingJob<'_> {
         // Decode the events. Meanwhile, `clocks` finds the newest event time that each query can see.
         let mut clocks = queries.clocks();
         let file = Arc::new(TemporaryFile::default());
-        let rows = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks));
+        let buckets = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks));
         let filter = (!self.counts_all_keys).then(|| queries.filter());
-        let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, rows);
+        let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, buckets);
         let groups = events::list(plan, self.events, queries.scope(), u64::MAX)?;
         let lookup_sources = LookupSources {
             plan,
@@ -253,8 +257,8 @@ impl TrainingJob<'_> {
         });
         events::read(plan, self.events, &groups, &self.options, &mut sink)?;
 
-        let (rows, events) = sink.finish()?;
-        let EventTotals { facts, .. } = &events;
+        let (rows, event_totals) = sink.finish()?;
+        let EventTotals { facts, .. } = &event_totals;
         queries.scope().check(plan, facts)?;
         queries.resolve(clocks.finish(), facts);
 
@@ -271,12 +275,17 @@ impl TrainingJob<'_> {
             results,
             progress,
         });
-        let replay = replay(&TrainingReplay::new(&queries, &rows, threads), threads, handlers)?;
+        let counts = replay(&TrainingReplay::new(&queries, &rows, threads), threads, handlers)?;
 
         if pass.is_first_of_round {
             summary.add_reads(plan, spine, &round.reads().collect::<Vec<_>>(), known, facts);
         }
-        Ok(TrainingTotals { events: [(number, events)].into(), replay, summary, spilled_bytes: file.len() })
+        Ok(TrainingTotals {
+            events: [(number, event_totals)].into(),
+            replay: counts,
+            summary,
+            spilled_bytes: file.len(),
+        })
     }
 }
 

@@ -22,9 +22,9 @@ pub(crate) fn map<T, R: Send, W: FnMut(T) -> R>(
     let mut results = std::thread::scope(|scope| {
         // If no thread can be spawned, the calling thread does all the work.
         let spawn = |_| std::thread::Builder::new().name("training".to_owned()).spawn_scoped(scope, run).ok();
-        let threads: Vec<_> = (1..threads).filter_map(spawn).collect();
+        let helpers: Vec<_> = (1..threads).filter_map(spawn).collect();
         let mut results = run();
-        for thread in threads {
+        for thread in helpers {
             results.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
         }
         results
@@ -45,22 +45,23 @@ pub(crate) fn pipeline<T: Send, R: Send, W: FnMut(T) -> R>(
     new_worker: impl Fn() -> W + Sync,
     mut consume: impl FnMut(R) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    // Each item has a one-shot channel for its result. Queueing the receivers in `pending` preserves the order.
-    let (pending, results) = sync_channel(2 * workers);
-    // The job queue is never full, because each job is pending or being consumed.
-    let (jobs, queue) = sync_channel::<(T, SyncSender<R>)>(2 * workers + 1);
-    let queue = Mutex::new(queue);
+    // Each item has a one-shot channel for its result. The sending half goes to a worker, together with the item. The
+    // receiving half goes to the consumer through this queue, which preserves the order of the items.
+    let (to_consumer, result_receivers) = sync_channel(2 * workers);
+    // This queue never blocks: it has room for all items of the queue above, and for the one being consumed.
+    let (to_workers, jobs) = sync_channel::<(T, SyncSender<R>)>(2 * workers + 1);
+    let jobs = Mutex::new(jobs);
 
     let work = || {
         let mut transform = new_worker();
-        for (item, done) in std::iter::from_fn(|| queue.lock().recv().ok()) {
-            let _ = done.send(transform(item));
+        for (item, result_sender) in std::iter::from_fn(|| jobs.lock().recv().ok()) {
+            let _ = result_sender.send(transform(item));
         }
     };
-    let produce = move || {
+    let run_producer = move || {
         produce(&mut |item| {
-            let (done, result) = sync_channel(1);
-            let is_queued = pending.send(result).is_ok() && jobs.send((item, done)).is_ok();
+            let (result_sender, result_receiver) = sync_channel(1);
+            let is_queued = to_consumer.send(result_receiver).is_ok() && to_workers.send((item, result_sender)).is_ok();
             ensure!(is_queued, "the consumer has stopped");
             Ok(())
         })
@@ -71,10 +72,10 @@ pub(crate) fn pipeline<T: Send, R: Send, W: FnMut(T) -> R>(
         for _ in 0..workers {
             thread("training").spawn_scoped(scope, work).context("cannot start a thread")?;
         }
-        let producer = thread("training-input").spawn_scoped(scope, produce).context("cannot start a thread")?;
+        let producer = thread("training-input").spawn_scoped(scope, run_producer).context("cannot start a thread")?;
 
-        // An error drops the receiver, which ends the producer and with it the workers.
-        let consumed = results.into_iter().try_for_each(|result| consume(result.recv()?));
+        // An error drops `result_receivers`, which ends the producer and with it the workers.
+        let consumed = result_receivers.into_iter().try_for_each(|receiver| consume(receiver.recv()?));
         consumed.and(producer.join().unwrap_or_else(|panic| resume_unwind(panic)))
     })
 }

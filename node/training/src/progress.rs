@@ -1,4 +1,6 @@
 //! Counters through which another thread can follow the building of a training set.
+//!
+//! A round reads the events and then evaluates queries. A join whose key is a feature needs a second round.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

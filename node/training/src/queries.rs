@@ -3,6 +3,8 @@
 //!
 //! Queries are evaluated in rounds, each of which reads the events. A second round is only needed for joins whose keys
 //! depend on results of the first.
+//!
+//! A *read* is a view, or a join that reads a view with a computed `key`. Reads are numbered by their *read index*.
 
 use anyhow::bail;
 use featuregrid_actors::training::VisibilityCutoff;

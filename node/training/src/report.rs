@@ -78,10 +78,10 @@ impl TrainingTotals {
         lines.extend(warnings::about_counts(&counters));
         lines.extend(warnings::about_erasures(plan, &facts));
         lines.extend_from_slice(&self.summary.warnings);
-        let (summary, causes) = self.summary.finish(plan, known, &facts, &self.replay);
-        // `causes` explain missing values, which needs no explanation if there were no records at all.
+        let (summary, missing_value_causes) = self.summary.finish(plan, known, &facts, &self.replay);
+        // Without any records, the cause of missing values is obvious.
         if counters.records > 0 {
-            lines.extend(causes);
+            lines.extend(missing_value_causes);
         }
 
         Ok(TrainingReport {

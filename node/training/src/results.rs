@@ -208,7 +208,11 @@ impl TrainingResults {
 
     /// One result of a row, or `None` if the row has no such read or its columns are not in spine order yet.
     pub(crate) fn reading(&self, row: usize, read: usize, result: usize) -> Option<FeatureReading> {
-        let requested = self.views.get(&read).filter(|requested| requested.rows.is_none())?;
+        let requested = self.views.get(&read)?;
+        let is_arranged = requested.rows.is_none();
+        if !is_arranged {
+            return None;
+        }
         let column = &self.columns[requested.columns.start + result];
         let mark = column.mark(row);
         Some(FeatureReading {
@@ -392,10 +396,10 @@ impl TrainingValues {
 fn heap_bytes(result_type: plan::ResultType) -> usize {
     match result_type {
         plan::ResultType::Vector(_) => result_type.vector_bytes(),
-        // Long lists are among those that were introduced with format level 4.
+        // A list that needs format level 4 may be long, so its size is computed from its maximum length.
         plan::ResultType::List(list) if list.needs_level_four() => {
-            usize::from(list.max)
-                * (size_of::<Value>() + if list.item == ValueType::Text { TEXT_ITEM_BYTES } else { 0 })
+            let text_bytes = if list.item == ValueType::Text { TEXT_ITEM_BYTES } else { 0 };
+            usize::from(list.max) * (size_of::<Value>() + text_bytes)
         }
         _ => HEAP_VALUE_BYTES,
     }

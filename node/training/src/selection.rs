@@ -1,4 +1,6 @@
 //! Resolves the views, service or features that the user has selected for a training set.
+//!
+//! The spine is the input table of entity keys and times.
 
 use anyhow::{bail, ensure};
 use featuregrid_protocol::plan::{Plan, ServiceResult};

@@ -98,11 +98,11 @@ impl ServedImports {
 
     /// Groups the rows by the earlier imports that they need, and counts the rows for which these are unknown.
     fn group_rows(&mut self, plan: &Plan, spine: &Spine, history: &ActivationHistory) -> Vec<ImportPass> {
-        // The stages of a source tell which import it had at each control index. The default means that it never had
-        // one.
-        let stages: Vec<ImportStages> =
+        // The stages of a source tell which import it had at each control index.
+        let stages_by_source: Vec<ImportStages> =
             plan.sources.iter().map(|source| ImportStages::of(history, source.import_name())).collect();
-        if stages.iter().all(|stages| *stages == ImportStages::default()) {
+        let never_imported = stages_by_source.iter().all(|stages| *stages == ImportStages::default());
+        if never_imported {
             return Vec::new();
         }
 
@@ -112,7 +112,7 @@ impl ServedImports {
             let mut tokens = reads.iter().filter_map(|(read, view)| {
                 let (_, VisibilityCutoff::Token(token)) = row.query(*read)? else { return None };
                 let source = plan.views[*view].source;
-                Some((source, &stages[usize::from(source.0)], token))
+                Some((source, &stages_by_source[usize::from(source.0)], token))
             });
             let Some(index) = index.filter(|index| history.plan(*index).is_some()) else {
                 // Without a known index, only the offsets can show that the last import may have come after the read.
@@ -122,12 +122,12 @@ impl ServedImports {
                 continue;
             };
 
-            // An import takes effect with the entry that ends its backfill, so the entry before has the earlier one.
-            let before = |replaced_at| history.iter().rev().map(|entry| entry.index).find(|index| *index < replaced_at);
-            // Select the sources whose import at the time of the read has been replaced since.
-            let entries =
-                tokens.filter_map(|(source, stages, _)| Some((source, before(stages.served_at(index)?.replaced_at?)?)));
-            let entries: BTreeMap<SourceId, ControlIndex> = entries.collect();
+            let mut entries = BTreeMap::new();
+            for (source, stages, _) in tokens {
+                if let Some(entry) = last_entry_with_import(history, stages, index) {
+                    entries.insert(source, entry);
+                }
+            }
             if !entries.is_empty() {
                 groups.entry(entries).or_default().push(number);
             }
@@ -138,6 +138,17 @@ impl ServedImports {
     fn count(&mut self, cause: OtherImportCause, rows: usize) {
         *self.other_imports.entry(cause).or_default() += rows;
     }
+}
+
+/// The last control entry that still has the import which was served at `served_at`. `None` unless that import has been
+/// replaced.
+fn last_entry_with_import(
+    history: &ActivationHistory,
+    stages: &ImportStages,
+    served_at: ControlIndex,
+) -> Option<ControlIndex> {
+    let replaced_at = stages.served_at(served_at)?.replaced_at?;
+    history.iter().rev().map(|entry| entry.index).find(|index| *index < replaced_at)
 }
 
 impl ImportPass {
@@ -163,13 +174,15 @@ impl ImportPass {
 
             // A derived source uses the import of its parent, which `import_name` names.
             let imported = earlier.sources.id_of(source.import_name()).and_then(|id| earlier.source(id));
-            match imported.map(|source| runtime.block_on(open_import(&**store, source))) {
-                Some(Err(PastError::Damaged(_))) => return Ok(false),
-                Some(Err(error)) => return Err(error),
-                Some(Ok(Some(import))) if !import.index.files.iter().all(|file| stored.contains(&import.key(file))) => {
-                    return Ok(false);
-                }
-                Some(Ok(_)) | None => {}
+            let Some(imported) = imported else { continue };
+            let import = match runtime.block_on(open_import(&**store, imported)) {
+                Ok(Some(import)) => import,
+                Ok(None) => continue,
+                Err(PastError::Damaged(_)) => return Ok(false),
+                Err(error) => return Err(error),
+            };
+            if !import.index.files.iter().all(|file| stored.contains(&import.key(file))) {
+                return Ok(false);
             }
         }
         Ok(true)

@@ -31,13 +31,19 @@ impl TemporaryFile {
         self.len.load(Ordering::Relaxed)
     }
 
+    fn get_or_create(&self) -> io::Result<Arc<File>> {
+        let mut slot = self.file.lock();
+        if let Some(file) = &*slot {
+            return Ok(Arc::clone(file));
+        }
+        let file = Arc::new(tempfile::tempfile()?);
+        *slot = Some(Arc::clone(&file));
+        Ok(file)
+    }
+
     /// Calls `act` with the file, which is created if necessary, and adds advice to any error.
     fn access(&self, act: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
-        let opened = match &mut *self.file.lock() {
-            Some(file) => Ok(Arc::clone(file)),
-            none => tempfile::tempfile().map(|file| Arc::clone(none.insert(Arc::new(file)))),
-        };
-        opened.and_then(|file| act(&file)).map_err(|error| {
+        self.get_or_create().and_then(|file| act(&file)).map_err(|error| {
             let folder = std::env::temp_dir();
             io::Error::other(format!(
                 "the events do not fit into memory, and a file for them in {} failed: {error}; set TMPDIR to a folder with space, or increase --memory",

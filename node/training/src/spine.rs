@@ -145,8 +145,8 @@ impl Spine {
         has_cutoffs: bool,
     ) -> anyhow::Result<Self> {
         let mut budget = Budget { path, left: memory, given: memory };
-        let time = notation.as_of_column.as_deref().unwrap_or(AS_OF);
-        let (origin, columns) = load::load(plan, &mut budget, notation, time)?;
+        let requested_time = notation.as_of_column.as_deref().unwrap_or(AS_OF);
+        let (origin, columns) = load::load(plan, &mut budget, notation, requested_time)?;
         let count = origin.rows;
         if u32::try_from(count).is_err() {
             bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
@@ -169,59 +169,76 @@ impl Spine {
         }
 
         // The rows may be saved replies of `get -o json`.
-        let is_reply = time == AS_OF && spine.column(AS_OF).is_none() && spine.column(EFFECTIVE_INSTANT).is_some();
-        let time = if is_reply { EFFECTIVE_INSTANT } else { time };
+        let is_reply =
+            requested_time == AS_OF && spine.column(AS_OF).is_none() && spine.column(EFFECTIVE_INSTANT).is_some();
+        let time = if is_reply { EFFECTIVE_INSTANT } else { requested_time };
         if is_reply {
             for column in spine.columns.iter_mut().filter(|column| SERVED_RESULTS.contains(&&*column.name)) {
                 column.name.insert_str(0, "served_");
             }
         }
 
-        let as_of_column = spine.time_column(time)?;
+        spine.rows = spine.parse_rows(plan, time, has_cutoffs, &mut budget)?;
+        let declared = plan.reads().readable_views().flat_map(ReadableView::request);
+        spine.local_times = declared.filter(|value| spine.has_local_times(value)).cloned().collect();
+        spine.bytes = budget.given - budget.left;
+        Ok(spine)
+    }
+
+    /// Parses the evaluation time of each row from the column named `time`, and the row's cutoff.
+    fn parse_rows(
+        &self,
+        plan: &Plan,
+        time: &str,
+        has_cutoffs: bool,
+        budget: &mut Budget<'_>,
+    ) -> anyhow::Result<Vec<SpineRow>> {
+        let as_of_column = self.time_column(time)?;
+        let cutoff_column = |name: &str| if has_cutoffs { self.column(name) } else { None };
         // Names usually match loosely. But if `as_of` is spelled exactly, the token columns must be too, and a column
         // such as `Token` is only passed through.
-        let is_exact = spine.columns[as_of_column].name == time;
-        let cutoff =
-            |name| spine.column(name).filter(|at| has_cutoffs && (!is_exact || spine.columns[*at].name == name));
-        let token_column = cutoff(TOKEN);
-        let tokens_column = cutoff(tokens::TOKENS);
-        let known_at_column = spine.column(KNOWN_AT).filter(|_| has_cutoffs);
+        let needs_exact_name = self.columns[as_of_column].name == time;
+        let find_token_column = |name: &str| {
+            let at = cutoff_column(name)?;
+            if needs_exact_name && self.columns[at].name != name { None } else { Some(at) }
+        };
+        let token_column = find_token_column(TOKEN);
+        let tokens_column = find_token_column(tokens::TOKENS);
+        let known_at_column = cutoff_column(KNOWN_AT);
 
+        let count = self.origin.rows;
         let mut rows = Vec::with_capacity(count);
         for row in 0..count {
             let timestamp = |column: usize| {
-                let place = || format!("{}, column `{}`", spine.location(row), spine.columns[column].name);
-                spine.columns[column].cells.timestamp(row, notation.zone.as_deref()).with_context(place)
+                let place = || format!("{}, column `{}`", self.location(row), self.columns[column].name);
+                self.columns[column].cells.timestamp(row, self.zone.as_deref()).with_context(place)
             };
             let as_of =
-                timestamp(as_of_column)?.with_context(|| format!("{}: `{time}` is missing", spine.location(row)))?;
+                timestamp(as_of_column)?.with_context(|| format!("{}: `{time}` is missing", self.location(row)))?;
             let (served, bytes) =
-                tokens::parse(plan, tokens_column.and_then(|column| spine.columns[column].cells.json(row)))
-                    .with_context(|| format!("{}, column `{}`", spine.location(row), tokens::TOKENS))?;
+                tokens::parse(plan, tokens_column.and_then(|column| self.columns[column].cells.json(row)))
+                    .with_context(|| format!("{}, column `{}`", self.location(row), tokens::TOKENS))?;
             budget.take(bytes)?;
 
             // `tokens` takes precedence over `token`, and `token` over `known_at`.
-            let token =
-                token_column.filter(|_| served.is_empty()).and_then(|column| spine.columns[column].cells.json(row));
+            let token = match token_column {
+                Some(column) if served.is_empty() => self.columns[column].cells.json(row),
+                _ => None,
+            };
             let known_at = known_at_column.map(timestamp).transpose()?.flatten();
             let knowledge = match (token, known_at) {
                 (Some(token), _) => {
-                    let place = || format!("{}, column `{TOKEN}`", spine.location(row));
+                    let place = || format!("{}, column `{TOKEN}`", self.location(row));
                     let token = parse_token(plan, &token).with_context(place)?;
                     budget.take(token.0.len() * OFFSET_BYTES)?;
                     VisibilityCutoff::Token(token)
                 }
-                (None, Some(timestamp)) => VisibilityCutoff::At(timestamp),
+                (None, Some(known_at)) => VisibilityCutoff::At(known_at),
                 (None, None) => VisibilityCutoff::At(as_of),
             };
             rows.push(SpineRow { as_of, knowledge, served });
         }
-
-        let declared = plan.reads().readable_views().flat_map(ReadableView::request);
-        spine.local_times = declared.filter(|value| spine.has_local_times(value)).cloned().collect();
-        spine.bytes = budget.given - budget.left;
-        spine.rows = rows;
-        Ok(spine)
+        Ok(rows)
     }
 
     /// Restricts the training set to some features, and adds a warning for those that are deprecated.
@@ -360,7 +377,10 @@ impl Spine {
     pub(crate) fn request_values(&self, plan: &Plan, read: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
         let sent = request::of_row(plan, read, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
             .with_context(|| self.location(row))?;
-        let Some(zone) = self.zone.as_deref().filter(|_| !self.local_times.is_empty()) else { return Ok(sent) };
+        let Some(zone) = self.zone.as_deref() else { return Ok(sent) };
+        if self.local_times.is_empty() {
+            return Ok(sent);
+        }
 
         let values = plan.reads().readable(read).request().iter().enumerate().map(|(at, declared)| {
             let value = sent.row(0).get(at).clone();
@@ -417,8 +437,8 @@ fn parse_token(plan: &Plan, token: &Json) -> anyhow::Result<OffsetVector> {
         let id = plan.sources.id_of(source);
         let id = id.with_context(|| format!("there is no source `{source}`; available: {}", plan.sources.names()))?;
         for (number, next) in partitions.as_object().context(FORM)? {
-            let number = number.parse().ok().and_then(|number| PartitionId::of(id, number));
-            vector.0.insert(number.context(FORM)?, next.as_u64().context(FORM)?);
+            let partition = number.parse().ok().and_then(|number| PartitionId::of(id, number));
+            vector.0.insert(partition.context(FORM)?, next.as_u64().context(FORM)?);
         }
     }
     Ok(vector)

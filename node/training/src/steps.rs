@@ -104,7 +104,8 @@ impl StepTask<'_> {
         let inbox = StepInbox::open(inbox)?;
         let Some(past) = inbox.past.clone() else { return self.run_with(step, inbox, outbox) };
 
-        // The step `plan` reads the cluster's imports and erasures (`past`). Every later task applies them.
+        // `past` contains the cluster's imports and erasures. The step `plan` has read them from the store, and every
+        // later task applies them to its spine and its definitions.
         let read_spine = self.spine;
         let spine = |plan: &Plan| {
             let mut spine = read_spine(plan)?;

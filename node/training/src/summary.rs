@@ -72,6 +72,7 @@ struct ReadCounts {
     view: Option<usize>,
     rows: usize,
     not_found: usize,
+    /// The rows that precede the first `applied_at` of the view's source.
     before_first_applied: usize,
     /// The rows that precede the topic's first `applied_at`, although the topic may have events from before their time.
     before_topic: usize,
@@ -112,35 +113,25 @@ impl SummaryBuilder {
         known: TrainingMode,
         facts: &HistoryFacts,
     ) {
-        let counts = |(read, view): (usize, usize)| {
-            let first_applied = first_applied(&plan.views[view], known, facts);
-            let before_first_applied = first_applied.map_or(0, |first| rows_known_before(spine, read, first).count());
-            let unknown = unknown_topic(plan, view, known, facts);
-            let before_topic = unknown.map_or(0, |unknown| {
-                rows_known_before(spine, read, unknown.first_applied).filter(|as_of| *as_of > unknown.from).count()
-            });
-            let sample_key = sample_key(plan, spine, read);
-            let after_events = last_event(plan, view, facts).map_or(0, |last| {
+        let mut of_round = BTreeMap::new();
+        for (read, view) in spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read)) {
+            let mut counts =
+                ReadCounts { view: Some(view), sample_key: sample_key(plan, spine, read), ..ReadCounts::default() };
+            if let Some(first) = first_applied(&plan.views[view], known, facts) {
+                counts.before_first_applied = rows_known_before(spine, read, first).count();
+            }
+            if let Some(period) = unknown_topic(plan, view, known, facts) {
+                counts.before_topic =
+                    rows_known_before(spine, read, period.first_applied).filter(|as_of| *as_of > period.from).count();
+            }
+            if let Some(last) = last_event(plan, view, facts) {
                 let queries = spine.rows.iter().filter_map(|row| row.query(read));
-                queries
-                    .filter(|(as_of, cutoff)| matches!(cutoff, VisibilityCutoff::At(_)) && *as_of > last + QUIET_MAX)
-                    .count()
-            });
-            (
-                read,
-                ReadCounts {
-                    view: Some(view),
-                    before_first_applied,
-                    before_topic,
-                    after_events,
-                    sample_key,
-                    ..ReadCounts::default()
-                },
-            )
-        };
-
-        let of_round = spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read));
-        self.add(Self { reads: of_round.map(counts).collect(), ..Self::default() });
+                let without_token = queries.filter(|(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(_)));
+                counts.after_events = without_token.filter(|(as_of, _)| *as_of > last + QUIET_MAX).count();
+            }
+            of_round.insert(read, counts);
+        }
+        self.add(Self { reads: of_round, ..Self::default() });
     }
 
     /// Adds the spine or a part of it.
@@ -158,8 +149,10 @@ impl SummaryBuilder {
 
     pub(crate) fn add(&mut self, other: Self) {
         self.rows += other.rows;
-        self.times =
-            self.times.into_iter().chain(other.times).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+        if let Some((other_oldest, other_newest)) = other.times {
+            let (oldest, newest) = self.times.unwrap_or((other_oldest, other_newest));
+            self.times = Some((oldest.min(other_oldest), newest.max(other_newest)));
+        }
         // These two are the same for all parts of the spine, so the first part sets them.
         if self.results == 0 {
             self.results = other.results;
@@ -170,15 +163,15 @@ impl SummaryBuilder {
             self.warnings = other.warnings;
         }
 
-        for (read, other) in other.reads {
+        for (read, added) in other.reads {
             let counts = self.reads.entry(read).or_default();
-            counts.view = counts.view.or(other.view);
-            counts.rows += other.rows;
-            counts.not_found += other.not_found;
-            counts.before_first_applied += other.before_first_applied;
-            counts.before_topic += other.before_topic;
-            counts.after_events += other.after_events;
-            counts.sample_key = counts.sample_key.take().or(other.sample_key);
+            counts.view = counts.view.or(added.view);
+            counts.rows += added.rows;
+            counts.not_found += added.not_found;
+            counts.before_first_applied += added.before_first_applied;
+            counts.before_topic += added.before_topic;
+            counts.after_events += added.after_events;
+            counts.sample_key = counts.sample_key.take().or(added.sample_key);
         }
     }
 
@@ -211,19 +204,22 @@ impl SummaryBuilder {
             // Explain a view that has no value in any row.
             let found_nothing = counts.rows == counts.not_found;
             if found_nothing && let Some((spine_start, spine_end)) = spine_times {
-                let cause = match first_applied(view, known, facts).filter(|_| entry.before_first_applied > 0) {
-                    _ if counts.rows == 0 => format!(
-                        "`{}` is null in all of them",
-                        view.keys.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join("` or `")
-                    ),
-                    _ if !replay.matched_views.contains(&(at as u16)) => {
-                        other_keys(&entry.name, counts.sample_key, &events)
-                    }
-                    Some(first) if entry.event_times.is_none_or(|(oldest, _)| oldest < spine_end) => format!(
+                let events_begin_too_late = entry.event_times.is_some_and(|(oldest, _)| oldest >= spine_end);
+                let cause = if counts.rows == 0 {
+                    let keys: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
+                    format!("`{}` is null in all of them", keys.join("` or `"))
+                } else if !replay.matched_views.contains(&(at as u16)) {
+                    other_keys(&entry.name, counts.sample_key, &events)
+                } else if entry.before_first_applied > 0
+                    && !events_begin_too_late
+                    && let Some(first) = first_applied(view, known, facts)
+                {
+                    format!(
                         "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
                         entry.before_first_applied
-                    ),
-                    _ => other_times(view, spine_start, spine_end, entry.event_times),
+                    )
+                } else {
+                    other_times(view, spine_start, spine_end, entry.event_times)
                 };
                 let state = if view.missing == MissingPolicy::Empty { "has no events" } else { "is NOT_FOUND" };
                 warnings.push(format!("`{}` {state} in all {rows} rows: {cause}", entry.name));
@@ -314,10 +310,17 @@ fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFac
 /// The first non-null key that the spine has for a read. `None` for a join with a `key`.
 fn sample_key(plan: &Plan, spine: &Spine, read: usize) -> Option<Vec<String>> {
     let (view, columns) = spine.views(plan).into_iter().flatten().find(|(view, _)| *view == read)?;
-    let part = |row, (part, at): (usize, &usize)| {
-        spine.with_key(plan, &plan.views[view], part, *at, row, str::to_owned).ok()?
+    let key_of_row = |row: usize| {
+        let mut key = Vec::new();
+        for (part, column) in columns.iter().enumerate() {
+            let Ok(Some(text)) = spine.with_key(plan, &plan.views[view], part, *column, row, str::to_owned) else {
+                return None;
+            };
+            key.push(text);
+        }
+        Some(key)
     };
-    (0..spine.rows.len()).find_map(|row| columns.iter().enumerate().map(|column| part(row, column)).collect())
+    (0..spine.rows.len()).find_map(key_of_row)
 }
 
 /// Explains that no keys match, with an example from each side, because they often differ only in spelling.

@@ -112,8 +112,9 @@ fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
         let same = served_view.features.iter().find(|other| other.name == feature.name)?;
         // Events that the source itself lacked are missing here too, because the import of that time is used.
         let lacked = served.source_of(served_view).newest_missing(Timestamp::MIN);
-        // From the time at which the feature is complete here to the time at which it became complete in the cluster.
-        Some(same.whole_after(lacked)..served.feature_coverage().whole_from(served_view, same))
+        let complete_here = same.whole_after(lacked);
+        let complete_in_cluster = served.feature_coverage().whole_from(served_view, same);
+        Some(complete_here..complete_in_cluster)
     };
     view.features.iter().filter_map(period).collect()
 }
@@ -206,7 +207,10 @@ impl StoredPast {
     pub fn apply(&self, plan: &Plan, events: &[EventInput]) -> anyhow::Result<Plan> {
         let mut plan = self.apply_without_erasures(plan);
         let Some(ErasingPlan { history, index }) = self.erasures else { return Ok(plan) };
-        let activations = histories(events).nth(history).map(HistoryReader::activations).transpose()?.flatten();
+        let activations = match histories(events).nth(history) {
+            Some(reader) => reader.activations()?,
+            None => None,
+        };
         let served = activations.and_then(|activations| activations.plan(index));
         plan.adopt_erasures(served.context("the control log with the erasures is gone")?);
 
@@ -259,13 +263,15 @@ impl StoredPast {
     /// Limits each row with a token and a control index to the imported rows that were visible when it was served. If
     /// that import has been replaced, the limit applies only to rows in one of the `passes`.
     pub fn limit_tokens(&self, spine: &mut Spine, passes: &[ImportPass]) {
+        let Some(latest) = self.latest else { return };
         let indexes: Vec<Option<ControlIndex>> = spine.control_indexes().collect();
         for (number, (row, index)) in spine.rows.iter_mut().zip(indexes).enumerate() {
-            let Some(index) = index.filter(|index| Some(*index) <= self.latest) else { continue };
+            let Some(index) = index.filter(|index| *index <= latest) else { continue };
             let pass = passes.iter().find(|pass| pass.rows.binary_search(&number).is_ok());
             for (source, stages) in &self.imports {
                 let has_pass = pass.is_some_and(|pass| pass.entries.contains_key(source));
-                if let Some(served) = stages.served_at(index).filter(|stage| stage.replaced_at.is_none() || has_pass) {
+                let Some(served) = stages.served_at(index) else { continue };
+                if served.replaced_at.is_none() || has_pass {
                     row.see_imported_rows(*source, served.rows);
                 }
             }
@@ -303,7 +309,10 @@ impl EarlierPlan {
 
 /// Where the cluster has stored the looked-up values of a derived source. Empty if they do not match `plan`.
 fn recorded_past(plan: &Plan, id: SourceId, served: &Plan) -> DerivedPast {
-    let known = served.sources.id_of(&plan.sources[id].name).and_then(|id| served.source(id));
-    let known = known.filter(|_| is_recorded(plan, id, served));
-    known.map(|known| DerivedPast { is_recorded: true, ..known.past.derived.clone() }).unwrap_or_default()
+    match served.sources.id_of(&plan.sources[id].name).and_then(|served_id| served.source(served_id)) {
+        Some(source) if is_recorded(plan, id, served) => {
+            DerivedPast { is_recorded: true, ..source.past.derived.clone() }
+        }
+        _ => DerivedPast::default(),
+    }
 }

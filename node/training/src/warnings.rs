@@ -7,6 +7,7 @@ use featuregrid_protocol::time::epoch;
 
 use crate::spine::Spine;
 
+/// Warns if there are no records, or if more than 1 % of them are late.
 pub(crate) fn about_counts(counters: &PartitionCounters) -> Option<String> {
     let PartitionCounters { records, late, .. } = *counters;
     if records == 0 {
@@ -24,14 +25,21 @@ pub(crate) fn about_erasures(plan: &Plan, facts: &HistoryFacts) -> impl Iterator
     })
 }
 
+/// Warns if the spine, the input table of keys and times, is empty or has an implausible time.
 pub(crate) fn about_spine(spine: &Spine) -> Option<String> {
     if spine.rows.is_empty() {
         return Some(format!("{}: the spine has no rows", spine.path().display()));
     }
 
     // An implausible time is almost always a number with another meaning, such as the date 20260305.
-    let (row, when) =
-        spine.rows.iter().enumerate().find_map(|(at, row)| Some((at, epoch::implausibility(row.as_of)?)))?;
-    let as_of = spine.rows[row].as_of;
-    Some(format!("{}: `as_of` is read as {as_of}, {when}; write it as 2026-01-01T12:00:00Z", spine.location(row)))
+    for (number, row) in spine.rows.iter().enumerate() {
+        let as_of = row.as_of;
+        if let Some(when) = epoch::implausibility(as_of) {
+            return Some(format!(
+                "{}: `as_of` is read as {as_of}, {when}; write it as 2026-01-01T12:00:00Z",
+                spine.location(number)
+            ));
+        }
+    }
+    None
 }

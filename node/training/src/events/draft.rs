@@ -23,8 +23,9 @@ struct DraftDecoder<'a> {
 }
 
 impl RecordVisitor for DraftDecoder<'_> {
-    fn record(&mut self, default: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
-        let (partition, raw) = record.to_raw(self.plan, record.source(self.plan, default)?, |_| 0)?;
+    fn record(&mut self, default_source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+        // A record without an offset gets the placeholder 0, because the preceding records are not counted yet.
+        let (partition, raw) = record.to_raw(self.plan, record.source(self.plan, default_source)?, |_| 0)?;
         if let Some(decoder) = self.drafter.decoder_mut(partition) {
             self.schemas.prepare(decoder, record, &raw)?;
         }

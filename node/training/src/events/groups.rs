@@ -73,33 +73,14 @@ pub(crate) fn list(
 
         let (store, runtime) = reader.store();
         for (id, source) in plan.sources.with_ids() {
-            // A derived source whose lookups were not recorded is fed with the records of its parent.
-            let gets_records = |view: &&ViewPlan| {
-                let feeding_source = if plan.source_of(view).repeats_parent() {
-                    plan.sources.root_source(view.source)
-                } else {
-                    view.source
-                };
-                id == feeding_source
-            };
-            // Find the earliest event time that a view needs from this source. `Timestamp::MIN` means that all events
-            // are needed, and `Timestamp::MAX` that none is.
-            let earliest_times = plan
-                .views
-                .iter()
-                .filter(gets_records)
-                .map(|view| scope.earliest_needed(view.source).unwrap_or(Timestamp::MIN));
-            // Tokens may name a parent that has no views.
-            let is_parent =
-                plan.derivations().derived_sources().iter().any(|derived| plan.sources.root_source(*derived) == id);
-            let unread = is_parent.then_some(Timestamp::MAX);
-            let Some(from) = earliest_times.chain(unread).min() else { continue };
+            let Some(from) = earliest_needed(plan, scope, id) else { continue };
+            let needs_events = from < Timestamp::MAX;
             if replaced.contains(&id) {
                 continue;
             }
 
             let history = reader.catalog(plan, &source.name)?;
-            if from < Timestamp::MAX && history.partitions().len() == 0 {
+            if needs_events && history.partitions().len() == 0 {
                 bail!("{} has no event history of `{}`; {NO_HISTORY_ADVICE}", reader.place(), source.name);
             }
 
@@ -114,7 +95,7 @@ pub(crate) fn list(
                 }
             }
 
-            if from == Timestamp::MAX {
+            if !needs_events {
                 for partition in partition_ids(id, &history)? {
                     add(GroupFiles::Unread(partition));
                 }
@@ -127,6 +108,26 @@ pub(crate) fn list(
         }
     }
     Ok(groups)
+}
+
+/// The earliest event time that the queries need from the source `id`.
+///
+/// - `Timestamp::MIN`: all events are needed.
+/// - `Timestamp::MAX`: no event is needed, but tokens may still name the source's partitions.
+/// - `None`: the source is not used at all.
+fn earliest_needed(plan: &Plan, scope: &QueryScope, id: SourceId) -> Option<Timestamp> {
+    // A derived source whose lookups were not recorded is fed with the records of its parent.
+    let feeding_source = |view: &ViewPlan| {
+        if plan.source_of(view).repeats_parent() { plan.sources.root_source(view.source) } else { view.source }
+    };
+    let views = plan.views.iter().filter(|view| feeding_source(view) == id);
+    let earliest = views.map(|view| scope.earliest_needed(view.source).unwrap_or(Timestamp::MIN)).min();
+    if earliest.is_some() {
+        return earliest;
+    }
+
+    let is_parent = plan.derivations().derived_sources().iter().any(|derived| plan.sources.root_source(*derived) == id);
+    is_parent.then_some(Timestamp::MAX)
 }
 
 fn partition_ids(source: SourceId, history: &SourceHistory) -> anyhow::Result<Vec<PartitionId>> {
@@ -147,12 +148,15 @@ async fn history_groups(
 
     let mut groups = Vec::new();
     for batch in partitions.chunks(LISTINGS_MAX) {
-        let searches = batch.iter().map(|(partition, history)| NeededFiles::find(history, source, needed(*partition)));
-        for (&(partition, history), found) in batch.iter().zip(try_join_all(searches).await?) {
+        let searches = batch
+            .iter()
+            .map(|(partition, partition_history)| NeededFiles::find(partition_history, source, needed(*partition)));
+        for (&(partition, partition_history), found) in batch.iter().zip(try_join_all(searches).await?) {
             // A partition without needed files gets an empty group, because tokens may still name it.
             let no_files = found.files.is_empty().then_some(0..0);
             for files in runs(0..found.files.len(), records, |at| found.files[at].name.from).chain(no_files) {
-                let group = HistoryGroup::new(partition, &history.extent, &found, files, needed(partition).from);
+                let group =
+                    HistoryGroup::new(partition, &partition_history.extent, &found, files, needed(partition).from);
                 groups.push(GroupFiles::History(Box::new(group)));
             }
         }
@@ -176,14 +180,15 @@ pub(crate) fn list_unfilled(
     if let Some(times) = times
         && let Some(import) = runtime.block_on(open_import_from(&**store, source, times.start))?
     {
-        // For each bound, the index of the first file that reaches it.
-        let [first, last] = [times.start, times.end].map(|time| import.index.split_at(time).0.len());
+        let file_count = import.index.files.len();
+        let first_file_reaching = |time| import.index.split_at(time).0.len();
         // If one record yields rows with different times, any later file may still have a row within `times`.
-        let last = if source.rows_have_own_times() { import.index.files.len() } else { last };
+        let end =
+            if source.rows_have_own_times() { file_count } else { file_count.min(first_file_reaching(times.end) + 1) };
         groups.push(GroupFiles::Import {
             source: id,
             from: times.start,
-            files: first..import.index.files.len().min(last + 1),
+            files: first_file_reaching(times.start)..end,
             continues: false,
         });
     }
@@ -217,9 +222,10 @@ impl FileGroup {
     /// source.
     pub(crate) fn may_have(&self, plan: &Plan, inputs: &[EventInput], source: SourceId) -> bool {
         match &self.files {
-            GroupFiles::Path => {
-                inputs[self.input].source(plan).is_none_or(|default| !plan.sources.has_table_log(default))
-            }
+            GroupFiles::Path => match inputs[self.input].source(plan) {
+                Some(default_source) => !plan.sources.has_table_log(default_source),
+                None => true,
+            },
             GroupFiles::Import { source: imported, .. } => *imported == source,
             GroupFiles::History(group) => group.partition.source() == source,
             GroupFiles::Unread(_) => false,

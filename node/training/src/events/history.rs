@@ -57,11 +57,12 @@ impl HistoryGroup {
         files: Range<usize>,
         needed_from: Timestamp,
     ) -> Self {
+        let is_first_group = files.start == 0;
         Self {
             partition,
             extent: extent.clone(),
-            previous: needed.previous.clone().filter(|_| files.start == 0),
-            first_offset: (files.start > 0).then(|| needed.files[0].name.from),
+            previous: if is_first_group { needed.previous.clone() } else { None },
+            first_offset: if is_first_group { None } else { Some(needed.files[0].name.from) },
             end: match needed.files.get(files.end) {
                 Some(next) => GroupEnd::NextFile(next.clone()),
                 None if needed.reaches_end => GroupEnd::EndOfHistory,
@@ -74,41 +75,45 @@ impl HistoryGroup {
 
     pub(super) fn read(&self, reader: &HistoryReader, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
         let Self { partition, first_offset, .. } = *self;
-        if first_offset.is_none() {
+        let is_first_group = first_offset.is_none();
+        if is_first_group {
             feed.register_partition(partition)?;
         }
 
         let (store, runtime) = reader.store();
         let files = ReadAhead::new(store, runtime, self.files.iter().cloned());
-        let mut before = self.previous.as_ref().map(|file| reader.footer(file)).transpose()?.map(|footer| footer.to);
+        let mut previous_end = match &self.previous {
+            Some(file) => Some(reader.footer(file)?.to),
+            None => None,
+        };
         for (at, (listed, found)) in files.enumerate() {
             let file = listed.check_found(&**store, found?)?;
             let footer = file.footer;
             // A later group continues from its first footer. The previous group has checked for a gap before it.
-            if at == 0 && first_offset.is_some() {
+            if at == 0 && !is_first_group {
                 let cursor = LogCursor { next: footer.from.next, max: footer.from.max };
                 feed.start_partition(partition, PartitionStart { cursor, first_offset })?;
             } else {
-                self.check_gap(reader, before.as_ref(), Some(&footer.from), feed)?;
+                self.check_gap(reader, previous_end.as_ref(), Some(&footer.from), feed)?;
             }
             // The file is a placeholder for records that never reached the history.
             if footer.is_missing {
                 let cause = "the topic deleted records before they were written to the event history";
                 self.report_missing(Path::new(&file.location), footer.to.next, footer.to.max, cause, feed)?;
             }
-            before = Some(footer.to);
+            previous_end = Some(footer.to);
             file.send(partition.source(), feed)?;
         }
 
         // A file name contains the first offset, so the next group's file is only fetched if there is a gap to
         // describe.
-        let after = match &self.end {
-            GroupEnd::NextFile(next) if before.is_some_and(|before| before.next == next.name.from) => return Ok(()),
-            GroupEnd::NextFile(next) => Some(reader.footer(next)?.from),
+        let next_start = match &self.end {
+            GroupEnd::NextFile(file) if previous_end.is_some_and(|end| end.next == file.name.from) => return Ok(()),
+            GroupEnd::NextFile(file) => Some(reader.footer(file)?.from),
             GroupEnd::EndOfHistory => None,
             GroupEnd::InvisibleFiles => return Ok(()),
         };
-        self.check_gap(reader, before.as_ref(), after.as_ref(), feed)
+        self.check_gap(reader, previous_end.as_ref(), next_start.as_ref(), feed)
     }
 
     /// Reports the records that are missing between two links. `None` stands for the start or the end of the history.
@@ -150,8 +155,8 @@ impl HistoryGroup {
         let lacking = self.lacking(source, end, newest_event);
         feed.missing(self.partition.source(), lacking)?;
 
-        // `newest_missing(Timestamp::MIN)` is the newest event that the source lacks even without this gap.
-        if newest_event < self.needed_from || lacking <= source.newest_missing(Timestamp::MIN) {
+        let lacking_without_gap = source.newest_missing(Timestamp::MIN);
+        if newest_event < self.needed_from || lacking <= lacking_without_gap {
             return Ok(());
         }
         let name = &source.name;

@@ -58,11 +58,15 @@ impl NeededFiles {
             found.extend_for_event_ids(store, &mut older, source).await?;
         }
         if let Some(offset) = needed.from_offset {
-            while found.previous.is_some() && found.files.front().is_none_or(|first| first.name.from > offset) {
+            while found.previous.is_some() && !found.reaches_back_to(offset) {
                 found.add_older(&mut older, 1).await?;
             }
         }
         Ok(found)
+    }
+
+    fn reaches_back_to(&self, offset: Offset) -> bool {
+        self.files.front().is_some_and(|first| first.name.from <= offset)
     }
 
     /// Adds later files until a footer shows that no query can see the rest. To save requests, footers are checked at
@@ -96,7 +100,10 @@ impl NeededFiles {
         older: &mut FileCursor<'_>,
         source: &SourcePlan,
     ) -> Result<(), PastError> {
-        let Some(first) = self.files.front().filter(|_| self.previous.is_some()) else { return Ok(()) };
+        if self.previous.is_none() {
+            return Ok(());
+        }
+        let Some(first) = self.files.front() else { return Ok(()) };
         let ids_expired_before = first.footer(store).await?.from.max - source.id_retention();
 
         let mut step = 1;

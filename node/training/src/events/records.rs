@@ -89,7 +89,8 @@ impl RecordVisitor for RecordSampler<'_> {
         let source = record.source(self.plan, default)?;
         let decoder = self.decoders.entry(source).or_insert_with(|| decoder_of(self.plan, source));
         let source_plan = decoder.source_plan();
-        if record.is_json && !source_plan.format.is_json() && source_plan.files().is_none() {
+        let expects_json = source_plan.format.is_json() || source_plan.files().is_some();
+        if record.is_json && !expects_json {
             bail!(
                 "it is JSON, but the topic of `{}` has another format; take files of the event history",
                 source_plan.name
@@ -122,6 +123,7 @@ impl RecordVisitor for RecordSampler<'_> {
             chunks.extend(derived.cut());
         }
 
+        let is_accepted = outcome.is_some_and(|outcome| outcome.is_accepted());
         let rows =
             chunks.iter().flat_map(|chunk| chunk.rows.iter()).map(|row| (usize::from(row.head.view), row.key.to_vec()));
         (self.take)(AppendableRecord {
@@ -135,7 +137,7 @@ impl RecordVisitor for RecordSampler<'_> {
                 // Only a record with an offset has a partition of its own.
                 partition: record.offset.map(|_| record.partition),
             },
-            event_time: newest.filter(|_| outcome.is_some_and(|outcome| outcome.is_accepted())),
+            event_time: if is_accepted { newest } else { None },
             // Higher indexes belong to hidden views.
             rows: rows.filter(|(view, _)| *view < self.plan.views.len()).collect(),
         })

@@ -109,12 +109,11 @@ impl<'a> EventSink<'a> {
         match piece {
             InputPiece::Order(order) => self.history.set_order(order)?,
             InputPiece::Partition(partition, start) => {
-                for partition in
-                    self.receivers(partition.source()).into_iter().map(|source| partition.in_source(source))
-                {
+                for receiver in self.receivers(partition.source()) {
+                    let receiver_partition = partition.in_source(receiver);
                     match start {
-                        None => self.history.register_partition(partition)?,
-                        Some(start) => self.history.start_partition(partition, start)?,
+                        None => self.history.register_partition(receiver_partition)?,
+                        Some(start) => self.history.start_partition(receiver_partition, start)?,
                     }
                 }
             }
@@ -186,8 +185,11 @@ struct OrderedDecoder<'a> {
 impl OrderedDecoder<'_> {
     /// The source for which a record of `source` is decoded, or `None` if the record is skipped.
     fn receiver(&self, source: SourceId) -> Option<SourceId> {
-        self.derived
-            .map_or(Some(source), |derived| (self.plan.sources.root_source(derived) == source).then_some(derived))
+        match self.derived {
+            None => Some(source),
+            Some(derived) if self.plan.sources.root_source(derived) == source => Some(derived),
+            Some(_) => None,
+        }
     }
 
     /// Returns the partition's decoder, after giving it the lookups of the record at `offset`.

@@ -12,13 +12,13 @@ use featuregrid_tables::rows::RowConverter;
 
 pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -> anyhow::Result<()> {
     let plan = feed.plan;
-    let flags = feed.notation;
+    let notation = feed.notation;
     let mut check = SourceCheck::new(plan, table, DiskSort::new()?);
     let InputFolder { files, incompleteness } = input::list_folder(path)?;
     // `incompleteness` is a sign that an export has not finished. Only an undated table, whose rows have no timestamps,
     // needs a complete export.
-    let is_undated = plan.sources[table].table().is_some_and(|table| table.dated.is_none());
-    let mut incompleteness = incompleteness.filter(|_| is_undated);
+    let is_undated = plan.sources[table].table().is_some_and(|table_plan| table_plan.dated.is_none());
+    let mut pending_warning = if is_undated { incompleteness } else { None };
 
     for input in files {
         let file = EventFile::new(plan, table, input.clone());
@@ -29,12 +29,14 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
             continue;
         }
 
-        if let Some(why) = incompleteness.take() {
+        if let Some(why) = pending_warning.take() {
             feed.warn(path, format!("it may not be complete, so a cluster would not load it; {why}"))?;
         }
+
+        // Each converted row goes both to the training set (`sender`) and to the validation (`check_row`).
         let mut sender = PayloadSender::new(file, feed)?;
         check.read(input.path.display().to_string(), |check_row| {
-            RowConverter::new(&input, &plan.sources[table]).read(rows, flags, &mut |line, record| {
+            RowConverter::new(&input, &plan.sources[table]).read(rows, notation, &mut |line, record| {
                 sender.push(line, record.payload.as_deref().unwrap_or_default(), feed)?;
                 Ok(check_row(record)?)
             })
@@ -47,7 +49,8 @@ pub(super) fn read(table: SourceId, path: &Path, feed: &mut EventFeed<'_, '_>) -
         feed.warn(path, warning)?;
     }
 
-    // The last row of a key wins here. Where a loader would choose an earlier duplicate, send that row again.
+    // Among rows with the same key, a training set uses the last one, whereas a loader may choose an earlier one. Send
+    // these `earlier_winners` again, so that they come last.
     let folder = InputFile { path: path.to_owned(), ..InputFile::default() };
     let mut sender = PayloadSender::new(EventFile::new(plan, table, folder), feed)?;
     earlier_winners.finish(|_, payload| sender.push(0, payload, feed).map_err(|_| LoadError::Interrupted))?;

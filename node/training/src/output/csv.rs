@@ -9,10 +9,10 @@ use crate::TrainingSet;
 
 pub(super) fn write(set: &TrainingSet, file: &File, separator: u8, formulas: &mut FormulaGuard) -> anyhow::Result<()> {
     let mut out = csv::WriterBuilder::new().delimiter(separator).from_writer(file);
-    let labels = set.spine.columns.iter().map(|column| formulas.cell(&column.name).into_owned());
-    out.write_record(
-        labels.chain(super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()))),
-    )?;
+    // The header: the columns of the spine (the input table), followed by those of the results.
+    let spine_names = set.spine.columns.iter().map(|column| formulas.cell(&column.name).into_owned());
+    let result_names = set.answers.columns.iter().map(|column| column.name.clone());
+    out.write_record(spine_names.chain(super::added_columns(&set.spine, result_names)))?;
 
     let has_statuses = !set.spine.added.has_only_values;
     for row in 0..set.answers.rows() {

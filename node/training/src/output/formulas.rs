@@ -16,10 +16,11 @@ impl FormulaGuard {
 
     /// Returns the cell to write for `text`. A formula is either escaped, or counted for the warning.
     pub(super) fn cell<'t>(&mut self, text: &'t str) -> Cow<'t, str> {
-        match is_formula(text) {
-            true if self.escapes => return format!("'{text}").into(),
-            true => self.unescaped += 1,
-            false => {}
+        if is_formula(text) {
+            if self.escapes {
+                return format!("'{text}").into();
+            }
+            self.unescaped += 1;
         }
         text.into()
     }

@@ -46,10 +46,10 @@ impl<'a> OutputLine<'a> {
         labels: impl Iterator<Item = &'a SpineColumn>,
         results: impl Iterator<Item = (&'a String, &'a TrainingColumn)>,
     ) -> serde_json::Result<Self> {
-        let label = |column: &SpineColumn| RawValue::from_string(column.cells.cell(row).into_json().into());
-        let labels = labels.map(|column| Ok((column.name.as_str(), label(column)?)));
+        let to_cell = |column: &SpineColumn| RawValue::from_string(column.cells.cell(row).into_json().into());
+        let cells = labels.map(|column| Ok((column.name.as_str(), to_cell(column)?)));
         let mut line = Self {
-            spine: OrderedObject(labels.collect::<serde_json::Result<_>>()?),
+            spine: OrderedObject(cells.collect::<serde_json::Result<_>>()?),
             features: OrderedObject(Vec::new()),
             status: has_statuses.then(|| OrderedObject(Vec::new())),
             flags: OrderedObject(Vec::new()),
@@ -78,9 +78,10 @@ pub(super) fn write(set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
     Ok(out.flush()?)
 }
 
-/// Writes the output of `eval`, in which each line is independent of the other rows. A line has only the spine members
-/// of its own row, sorted by name. Result names get a view prefix only if the row's views, or the selected features,
-/// need one.
+/// Writes the output of `featuregrid eval`. Unlike in `write`, the shape of a line depends only on its own row:
+///
+/// - Spine columns that the row lacks are omitted, and the others are sorted by name.
+/// - A result name gets a view prefix only if the row's views, or the selected features, need one.
 pub fn print(plan: &Plan, set: &TrainingSet, out: impl Write) -> anyhow::Result<()> {
     let mut out = BufWriter::new(out);
     let mut labels: Vec<&SpineColumn> = set.spine.columns.iter().collect();

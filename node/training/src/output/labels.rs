@@ -43,8 +43,8 @@ fn fits_float(json: &str) -> bool {
 
 /// The cells of `rows` as an array of type `kind`. The array is shorter than `rows` if a stored batch ends first.
 pub(super) fn array(cells: &SpineCells, kind: &DataType, rows: Range<usize>) -> ArrayRef {
-    let cells = match cells {
-        SpineCells::Json(cells) => cells[rows].iter().map(|json| json.as_deref().filter(|json| *json != "null")),
+    let json_cells = match cells {
+        SpineCells::Json(all) => all[rows].iter().map(|json| json.as_deref().filter(|json| *json != "null")),
         SpineCells::Arrow(_, batches) => {
             // Each batch comes with the number of its first row. Find the batch that contains `rows.start`.
             let (first, array) = &batches[batches.partition_point(|(first, _)| *first <= rows.start) - 1];
@@ -54,11 +54,11 @@ pub(super) fn array(cells: &SpineCells, kind: &DataType, rows: Range<usize>) -> 
     };
 
     match kind {
-        DataType::Int64 => Arc::new(cells.map(|json| json?.parse::<i64>().ok()).collect::<Int64Array>()),
-        DataType::UInt64 => Arc::new(cells.map(|json| json?.parse::<u64>().ok()).collect::<UInt64Array>()),
-        DataType::Float64 => Arc::new(cells.map(|json| json?.parse::<f64>().ok()).collect::<Float64Array>()),
-        DataType::Boolean => Arc::new(cells.map(|json| json?.parse::<bool>().ok()).collect::<BooleanArray>()),
-        _ => Arc::new(cells.map(|json| Some(TableCell::of_json(json?).into_text())).collect::<StringArray>()),
+        DataType::Int64 => Arc::new(json_cells.map(|json| json?.parse::<i64>().ok()).collect::<Int64Array>()),
+        DataType::UInt64 => Arc::new(json_cells.map(|json| json?.parse::<u64>().ok()).collect::<UInt64Array>()),
+        DataType::Float64 => Arc::new(json_cells.map(|json| json?.parse::<f64>().ok()).collect::<Float64Array>()),
+        DataType::Boolean => Arc::new(json_cells.map(|json| json?.parse::<bool>().ok()).collect::<BooleanArray>()),
+        _ => Arc::new(json_cells.map(|json| Some(TableCell::of_json(json?).into_text())).collect::<StringArray>()),
     }
 }
 

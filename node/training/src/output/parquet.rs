@@ -47,47 +47,31 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
         fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
     }
 
-    let mut properties = WriterProperties::builder()
-        .set_compression(Compression::SNAPPY)
-        .set_statistics_enabled(EnabledStatistics::Chunk);
-    // Feature values and the times of a spine rarely repeat, so a dictionary costs more than it saves.
-    for column in &set.answers.columns {
-        properties = properties.set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false);
-    }
-    for field in fields.iter().filter(|field| matches!(field.data_type(), DataType::Timestamp(..))) {
-        properties = properties.set_column_dictionary_enabled(ColumnPath::from(field.name().clone()), false);
-    }
-
     let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
     let metadata: HashMap<String, String> = pandas.map(|notes| ("pandas".to_owned(), notes)).into_iter().collect();
     let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));
-    let writer = ArrowWriter::try_new(file, schema, Some(properties.build()))?;
-    let (mut file, writers) = writer.into_serialized_writer()?;
-    let descriptors = file.schema_descr().columns().to_vec();
+    let arrow_writer = ArrowWriter::try_new(file, schema, Some(writer_properties(set, &fields)))?;
+    let (mut file_writer, writer_factory) = arrow_writer.into_serialized_writer()?;
+    let descriptors = file_writer.schema_descr().columns().to_vec();
 
     for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
         let until = (from + GROUP_ROWS).min(set.answers.rows());
-        let mut group = file.next_row_group()?;
-        let mut unused = writers.create_column_writers(number)?.into_iter();
+        let mut group = file_writer.next_row_group()?;
+        let mut unused = writer_factory.create_column_writers(number)?.into_iter();
         let mut jobs = Vec::new();
         for (field, column) in fields.iter().zip(&columns) {
             // A nested column has one writer for each of its leaves.
             let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
             // Writers and descriptors have the same order, so this describes the next unused writer.
             let descriptor = &descriptors[descriptors.len() - unused.len()];
-            jobs.push((field, *column, descriptor, unused.by_ref().take(leaves).collect::<Vec<_>>()));
+            let leaf_writers = unused.by_ref().take(leaves).collect();
+            jobs.push(ColumnJob { field, column: *column, descriptor, leaf_writers });
         }
 
         // Encoded columns stay in memory until they are appended in order, so only a few are encoded at a time.
         while !jobs.is_empty() {
             let wave = jobs.drain(..jobs.len().min(2 * set.threads));
-            let encode_job = |(field, column, descriptor, leaf_writers): (_, _, &ColumnDescPtr, _)| match column {
-                Column::Statuses(column) => Ok(EncodedColumn::Statuses(Box::new(statuses::encode(
-                    Arc::clone(descriptor),
-                    column.marks(from..until),
-                )?))),
-                _ => encode(set, field, column, from..until, leaf_writers).map(EncodedColumn::Leaves),
-            };
+            let encode_job = |job: ColumnJob<'_>| job.run(set, from..until);
             for encoded in parallel::map(set.threads, wave, || encode_job) {
                 match encoded? {
                     EncodedColumn::Leaves(chunks) => {
@@ -101,8 +85,40 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
         }
         group.close()?;
     }
-    file.close()?;
+    file_writer.close()?;
     Ok(())
+}
+
+fn writer_properties(set: &TrainingSet, fields: &[Field]) -> WriterProperties {
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::SNAPPY)
+        .set_statistics_enabled(EnabledStatistics::Chunk);
+    // Feature values and the times of a spine rarely repeat, so a dictionary costs more than it saves.
+    for column in &set.answers.columns {
+        properties = properties.set_column_dictionary_enabled(ColumnPath::from(column.name.clone()), false);
+    }
+    for field in fields.iter().filter(|field| matches!(field.data_type(), DataType::Timestamp(..))) {
+        properties = properties.set_column_dictionary_enabled(ColumnPath::from(field.name().clone()), false);
+    }
+    properties.build()
+}
+
+/// The encoding of one column of a row group.
+struct ColumnJob<'a> {
+    field: &'a Field,
+    column: Column<'a>,
+    descriptor: &'a ColumnDescPtr,
+    leaf_writers: Vec<ArrowColumnWriter>,
+}
+
+impl ColumnJob<'_> {
+    fn run(self, set: &TrainingSet, rows: Range<usize>) -> anyhow::Result<EncodedColumn> {
+        if let Column::Statuses(column) = self.column {
+            let chunk = statuses::encode(Arc::clone(self.descriptor), column.marks(rows))?;
+            return Ok(EncodedColumn::Statuses(Box::new(chunk)));
+        }
+        encode(set, self.field, self.column, rows, self.leaf_writers).map(EncodedColumn::Leaves)
+    }
 }
 
 fn encode(

@@ -84,13 +84,17 @@ impl SpineCells {
     /// Parses a cell that is a time as text, a timestamp, a date, or a Unix time whose unit is inferred from its
     /// magnitude. `zone` applies to times without a zone; for timestamps and dates it defaults to UTC.
     pub(super) fn timestamp(&self, row: usize, zone: Option<&str>) -> anyhow::Result<Option<Timestamp>> {
-        let has_zone =
-            matches!(self, Self::Arrow(field, _) if matches!(field.data_type(), DataType::Timestamp(_, Some(_))));
+        let column_has_zone = match self {
+            Self::Arrow(field, _) => matches!(field.data_type(), DataType::Timestamp(_, Some(_))),
+            Self::Json(_) => false,
+        };
         Ok(Some(match self.cell(row).with_whole_floats() {
             TableCell::Null => return Ok(None),
-            TableCell::Time(time) | TableCell::Date(time) => match zone.filter(|_| !has_zone) {
-                Some(zone) => civil::as_local(time, zone).with_context(|| format!("{time} is not a time"))?,
-                None => time,
+            TableCell::Time(time) | TableCell::Date(time) => match zone {
+                Some(zone) if !column_has_zone => {
+                    civil::as_local(time, zone).with_context(|| format!("{time} is not a time"))?
+                }
+                _ => time,
             },
             TableCell::Text(text) if !is_number(&text) => parse_time(text.trim(), zone)?,
             other => {

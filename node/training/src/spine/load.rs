@@ -59,13 +59,13 @@ pub(super) fn load(
 ) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
     // These columns stay text even if their cells look like numbers.
     let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
-    let texts = plan
+    let text_values = plan
         .reads()
         .readable_views()
         .flat_map(ReadableView::request)
         .filter(|value| matches!(value.kind, FieldKind::Text | FieldKind::List(_) | FieldKind::Vector(_)));
-    let texts: Vec<String> = keys.chain(texts.map(|value| value.name.clone())).collect();
-    let known = [texts.as_slice(), &[as_of.to_owned()]].concat();
+    let text_columns: Vec<String> = keys.chain(text_values.map(|value| value.name.clone())).collect();
+    let known = [text_columns.as_slice(), &[as_of.to_owned()]].concat();
     let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
 
     let files = input::list_files(budget.path)?;
@@ -78,15 +78,15 @@ pub(super) fn load(
             FileRows::Json(rows) => loader.json(&file.path, rows)?,
             FileRows::Csv(mut table) => {
                 // Have the reader convert locale-specific numbers and dates.
-                table.rewrite(notations(plan, &table.names, &texts, as_of).into_iter(), notation);
+                table.rewrite(notations(plan, &table.names, &text_columns, as_of).into_iter(), notation);
                 loader.csv(&file.path, *table)?;
             }
             FileRows::Parquet(table) => loader.parquet(&file.path, *table)?,
         }
 
-        let lines = loader.origin.lines.len();
+        let has_text_rows = !loader.origin.lines.is_empty();
         let has_parquet = loader.columns.iter().any(|column| matches!(column.cells, SpineCells::Arrow(..)));
-        if lines > 0 && has_parquet {
+        if has_text_rows && has_parquet {
             bail!("{}: the folder mixes Parquet and text files; use one format", file.path.display());
         }
 
@@ -105,7 +105,7 @@ pub(super) fn load(
         let SpineCells::Json(cells) = &mut loader.columns[column].cells else { continue };
         loader.budget.take((loader.origin.rows - cells.len()) * size_of::<Option<Box<str>>>())?;
         cells.resize(loader.origin.rows, None);
-        if is_untyped && !texts.iter().any(|text| names::are_alike(text, &name)) {
+        if is_untyped && !text_columns.iter().any(|text| names::are_alike(text, &name)) {
             infer_type(cells);
         }
     }
@@ -222,15 +222,25 @@ impl SpineLoader<'_, '_> {
 }
 
 /// The CSV columns that must be parsed as numbers or times, by index. All others are copied as they are written.
-fn notations(plan: &Plan, columns: &[String], texts: &[String], as_of: &str) -> BTreeMap<usize, ColumnKind> {
-    let request =
-        plan.reads().readable_views().flat_map(ReadableView::request).filter(|value| !texts.contains(&value.name));
-    let request = request.filter_map(|value| match ValueType::from(value.kind) {
-        ValueType::Timestamp => Some((value.name.as_str(), ColumnKind::TimeWithoutZone { is_required: false })),
-        other => other.is_number().then_some((value.name.as_str(), ColumnKind::Number)),
-    });
-    let used = request.chain([as_of, KNOWN_AT].map(|name| (name, ColumnKind::Time)));
-    used.filter_map(|(name, kind)| Some((names::find(columns.iter(), name)?, kind))).collect()
+fn notations(plan: &Plan, columns: &[String], text_columns: &[String], as_of: &str) -> BTreeMap<usize, ColumnKind> {
+    let request_values = plan.reads().readable_views().flat_map(ReadableView::request);
+    let mut kinds = BTreeMap::new();
+    let mut set_kind = |name: &str, kind: ColumnKind| {
+        if let Some(column) = names::find(columns.iter(), name) {
+            kinds.insert(column, kind);
+        }
+    };
+
+    for value in request_values.filter(|value| !text_columns.contains(&value.name)) {
+        match ValueType::from(value.kind) {
+            ValueType::Timestamp => set_kind(&value.name, ColumnKind::TimeWithoutZone { is_required: false }),
+            other if other.is_number() => set_kind(&value.name, ColumnKind::Number),
+            _ => {}
+        }
+    }
+    set_kind(as_of, ColumnKind::Time);
+    set_kind(KNOWN_AT, ColumnKind::Time);
+    kinds
 }
 
 /// Removes the quotes if all texts are numbers, or all are booleans.

@@ -47,18 +47,19 @@ impl ProgressIndex {
         source: SourceId,
         cutoff_in: impl Fn(PartitionId) -> PartitionCutoff,
     ) -> (Timestamp, impl Iterator<Item = (u32, PartitionId, PartitionCutoff)>) {
-        // The last group whose first record is visible, which is the group that contains the cutoff.
-        let last_seen = |(partition, spans): (&PartitionId, &Vec<GroupSpan>)| {
+        // In each partition, the cutoff lies in the last group whose first record is visible.
+        let mut containing = Vec::new();
+        for (partition, spans) in self.0.iter().filter(|(partition, _)| partition.source() == source) {
             let cutoff = cutoff_in(*partition);
-            let seen = spans.partition_point(|span| cutoff.sees(span.first.0, span.first.1));
-            Some((spans[seen.checked_sub(1)?], *partition, cutoff))
-        };
-        let of_source = self.0.iter().filter(|(partition, _)| partition.source() == source);
-        let spans: Vec<_> = of_source.filter_map(last_seen).collect();
+            let visible = spans.partition_point(|span| cutoff.sees(span.first.0, span.first.1));
+            if let Some(span) = spans[..visible].last() {
+                containing.push((*span, *partition, cutoff));
+            }
+        }
 
-        let clock = spans.iter().map(|(span, ..)| span.max_before).fold(Timestamp::MIN, Ord::max);
-        let open = spans.into_iter().filter(move |(span, ..)| span.max_after > clock);
-        (clock, open.map(|(span, partition, cutoff)| (span.group, partition, cutoff)))
+        let lower_bound = containing.iter().map(|(span, ..)| span.max_before).fold(Timestamp::MIN, Ord::max);
+        let may_raise = containing.into_iter().filter(move |(span, ..)| span.max_after > lower_bound);
+        (lower_bound, may_raise.map(|(span, partition, cutoff)| (span.group, partition, cutoff)))
     }
 }
 

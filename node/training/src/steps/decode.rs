@@ -1,7 +1,8 @@
 //! The step `decode` of a distributed training set: decodes a group of files or a part of a data frame, and sends the
 //! rows of queried keys to their buckets.
 //!
-//! If the events need lookups that have no answers yet, the task only sends the reads, and is run again later.
+//! A derived source extends its events with *lookups*: values that it reads from other views. Other tasks answer these
+//! reads. If answers are missing, this task only sends the reads, and is run again later.
 //!
 //! A bucket is the task that evaluates a share of the keys. Messages are addressed by step name and task number.
 
@@ -24,6 +25,7 @@ const FRAME_PART_RECORDS: u64 = 1 << 32;
 struct DecodeMessages {
     /// The sources and times that the queries need.
     scope: QueryScope,
+    /// The queried keys. Without a filter, the rows of all keys are sent.
     filter: Option<KeyFilter>,
     /// The files to decode, or `None` if the events are a part of a frame.
     group: Option<GroupTask>,
@@ -77,27 +79,30 @@ impl StepTask<'_> {
 
         // Apply the answers received so far to the lookups, and send the reads that are still open.
         let first_offset = |partition| history.next(partition);
-        let events = LookupSources { plan: &self.plan, inputs: self.events, options: &options, progress: &progress };
+        let lookup_sources =
+            LookupSources { plan: &self.plan, inputs: self.events, options: &options, progress: &progress };
         let mut is_complete = true;
-        let mut lookups = events.prepare_with(&scope, std::slice::from_ref(&files), |mut pass, groups, prepared| {
-            let mut sender = ReadSender::new(pass.id, number, buckets);
-            let facts = looked_up.iter().find(|facts| facts.source == pass.id);
-            pass.first_offset = &first_offset;
-            pass.run_with(groups, prepared, &mut |evaluator, events| {
-                for event in events.iter_mut() {
-                    sender.advance(evaluator, event, &mut answers, outbox)?;
-                }
-                if let Some(facts) = facts {
-                    facts.settle(events);
+        // The outer callback runs for each derived source (`pass.id`), and the inner one for each batch of its events.
+        let mut lookups =
+            lookup_sources.prepare_with(&scope, std::slice::from_ref(&files), |mut pass, groups, prepared| {
+                let mut sender = ReadSender::new(pass.id, number, buckets);
+                let facts = looked_up.iter().find(|facts| facts.source == pass.id);
+                pass.first_offset = &first_offset;
+                pass.run_with(groups, prepared, &mut |evaluator, events| {
+                    for event in events.iter_mut() {
+                        sender.advance(evaluator, event, &mut answers, outbox)?;
+                    }
+                    if let Some(facts) = facts {
+                        facts.settle(events);
+                    }
+                    Ok(())
+                })?;
+                let has_all_answers = sender.finish(outbox)?;
+                if !has_all_answers {
+                    is_complete = false;
                 }
                 Ok(())
             })?;
-            let has_all_answers = sender.finish(outbox)?;
-            if !has_all_answers {
-                is_complete = false;
-            }
-            Ok(())
-        })?;
         if !is_complete {
             return Ok(());
         }

@@ -57,7 +57,10 @@ impl StepTask<'_> {
         }
 
         // All rounds and tasks must use the same imports and erasures, even if the cluster changes them meanwhile.
-        let past = inbox.past.map_or_else(|| StoredPast::read(&self.plan, self.events), Ok)?;
+        let past = match inbox.past {
+            Some(past) => past,
+            None => StoredPast::read(&self.plan, self.events)?,
+        };
         outbox.send(("link", None), &StepMessage::Scope(scope.clone()))?;
         self.send_groups(past, None, scope, outbox)?;
         outbox.send(("decode", None), &StepMessage::Filter(filter))?;
@@ -192,10 +195,12 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
             for (&partition, span) in &decoded.facts.partitions {
                 // The group's first record in the partition, and the time at which it became visible to reads.
                 let Some((offset, applied_at)) = span.first else { continue };
-                let start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
-                let end = ends.entry(partition).or_insert(start);
+                let partition_start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
+                let end = ends.entry(partition).or_insert(partition_start);
                 starts.insert(partition, *end);
-                if span.start.max != end.cursor.max || span.start.next < end.cursor.next {
+                let assumed_wrong_max = span.start.max != end.cursor.max;
+                let overlaps_previous = span.start.next < end.cursor.next;
+                if assumed_wrong_max || overlaps_previous {
                     has_right_starts = false;
                 }
 
@@ -203,15 +208,9 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
                     all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |earlier| earlier.last_applied_at);
                 // For records from before the cluster's first start, `applied_at` is derived from the maximum event
                 // time. So the order can only be checked if all starts were right.
-                if applied_at < before && is_linked && has_right_starts {
-                    let is_recorded =
-                        plan.source(partition.source()).is_some_and(|source| source.past.derived.is_recorded);
-                    let partition = plan.sources.partition_name(partition);
-                    // The times of a derived source are raised to the last time of its parent, but only within a group.
-                    if is_recorded {
-                        bail!("{partition} cannot be split into groups at offset {offset}; increase `group_records`");
-                    }
-                    bail!(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before });
+                let can_check_order = is_linked && has_right_starts;
+                if can_check_order && applied_at < before {
+                    return Err(out_of_order(plan, partition, offset, applied_at, before));
                 }
 
                 // If the group has not raised the maximum, the value is only its assumption and must be ignored.
@@ -229,4 +228,16 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
         all.append(decoded);
     }
     Ok(is_linked.then_some(LinkedGroups { all, progress, spilled_bytes }))
+}
+
+/// The error for a group whose first record became visible at `applied_at`, earlier than the preceding record
+/// (`before`).
+fn out_of_order(plan: &Plan, id: PartitionId, offset: u64, applied_at: Timestamp, before: Timestamp) -> anyhow::Error {
+    let has_recorded_lookups = plan.source(id.source()).is_some_and(|source| source.past.derived.is_recorded);
+    let partition = plan.sources.partition_name(id);
+    // The times of a derived source are raised to the last time of its parent, but only within a group.
+    if has_recorded_lookups {
+        return anyhow::anyhow!("{partition} cannot be split into groups at offset {offset}; increase `group_records`");
+    }
+    anyhow::anyhow!(TrainingHistoryError::AppliedOutOfOrder { partition, offset, applied_at, before })
 }

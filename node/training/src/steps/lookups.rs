@@ -31,6 +31,7 @@ use crate::spill::TemporaryFile;
 const PAGE_EVENTS: u64 = 1 << 15;
 /// The approximate memory of a read with its query and its answer.
 const READ_BYTES: usize = 512;
+/// The name of the spilled data in error messages.
 const ANSWERS: &str = "answers to lookups";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,6 +45,7 @@ pub(super) struct ReadId {
     hash: u64,
 }
 
+/// A page: `PAGE_EVENTS` consecutive events of one source.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct PageId {
     source: SourceId,
@@ -67,6 +69,7 @@ pub(super) struct ReceivedAnswers {
     open: BTreeMap<ReadId, PastAnswer>,
 }
 
+/// The location of an encoded list of answers in the temporary file.
 struct SpilledList {
     position: u64,
     length: usize,
@@ -126,7 +129,8 @@ impl ReadSender {
                 let id = ReadId { hash: xxh3_64(&codec::encode_unbounded(&read, "read of a lookup")?), ..self.next };
                 let Some(PastAnswer { edge, readings }) = answers.take(id)? else {
                     self.oldest = Some(self.oldest.unwrap_or(Timestamp::MAX).min(event.time()));
-                    self.reads.push(outbox, self.buckets.of(KeyHash::of(&read.key)) as u32, (id, read))?;
+                    let bucket = self.buckets.of(KeyHash::of(&read.key)) as u32;
+                    self.reads.push(outbox, bucket, (id, read))?;
                     break;
                 };
                 evaluator.accept(event, lookup, edge, readings);

@@ -53,15 +53,21 @@ pub(super) enum StepMessage {
     Keys(Vec<u64>),
     /// The sources and times that the queries need.
     Scope(QueryScope),
+    /// The result of checking the spine against the event history.
     Findings(HistoryFindings),
+    /// The queried keys, whose rows `decode` retains.
     Filter(KeyFilter),
+    /// The files for one `decode` task.
     Group(GroupTask),
+    /// Decoded events, for the bucket of their keys.
     Rows(EventChunk),
     /// The records that have raised the maximum event time of a partition.
     Advances(PartitionId, Vec<ClockAdvance>),
     /// The result of a `decode` task. The group is `None` for a part of a data frame.
     Decoded(Option<GroupTask>, Box<EventTotals>),
+    /// The maximum event time before and after each group.
     Progress(ProgressIndex),
+    /// Statistics of all decoded events.
     Facts(HistoryFacts),
     Queries(Vec<SentQuery>),
     Cutoffs(Vec<SentCutoff>),
@@ -71,7 +77,9 @@ pub(super) enum StepMessage {
     Totals(Box<TrainingTotals>),
     /// The time of the oldest event of a derived source that has sent reads.
     Oldest(SourceId, Timestamp),
+    /// What is known about the events that a derived source looks up.
     LookedUp(Box<LookedUpFacts>),
+    /// The reads that the lookups of a derived source need. `Answers` has their results.
     Reads(Vec<(ReadId, PastRead)>),
     Answers(Vec<(ReadId, PastAnswer)>),
 }
@@ -101,6 +109,8 @@ pub(super) struct SentQuery {
     pub(super) clock: Timestamp,
 }
 
+/// Asks for the newest event time that a query can see in one partition. `cutoff` is the offset or time up to which the
+/// query sees records, and `bucket` gets the reply.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SentCutoff {
     pub(super) id: QueryId,
@@ -141,6 +151,7 @@ impl StepInbox {
             messages.into_iter().flatten().chain(error)
         });
 
+        // A leading `Past` is stored in the fields. Any other first message is put back.
         Ok(match messages.next().transpose()? {
             Some(StepMessage::Past(past, lookups_of)) => {
                 Self { past: Some(past), lookups_of, messages: Box::new(messages) }
@@ -167,10 +178,17 @@ pub(super) fn misrouted() -> anyhow::Error {
 
 pub(super) struct StepOutbox {
     writer: StreamWriter<BufWriter<File>>,
-    /// The recipient, order and encoded data of each unwritten message.
-    pending: Vec<(StepRecipient, i64, Vec<u8>)>,
+    pending: Vec<PendingMessage>,
     pending_bytes: usize,
     order: i64,
+}
+
+/// An encoded message that is not written yet.
+struct PendingMessage {
+    step: &'static str,
+    task: Option<u32>,
+    order: i64,
+    data: Vec<u8>,
 }
 
 impl StepOutbox {
@@ -189,7 +207,8 @@ impl StepOutbox {
     pub(super) fn send(&mut self, to: StepRecipient, message: &StepMessage) -> anyhow::Result<()> {
         let data = codec::encode_unbounded(message, MESSAGE)?;
         self.pending_bytes += data.len();
-        self.pending.push((to, self.order, data));
+        let (step, task) = to;
+        self.pending.push(PendingMessage { step, task, order: self.order, data });
         self.order += 1;
         if self.pending_bytes >= BATCH_BYTES { self.flush() } else { Ok(()) }
     }
@@ -211,13 +230,13 @@ impl StepOutbox {
 
 const NO_SPACE: &str = "cannot write the messages of a step; set TMPDIR to a folder with space";
 
-fn batch(messages: &[(StepRecipient, i64, Vec<u8>)]) -> anyhow::Result<RecordBatch> {
-    let targets = messages.iter().map(|((_, target), ..)| target.map_or(-1, i64::from));
+fn batch(messages: &[PendingMessage]) -> anyhow::Result<RecordBatch> {
+    let targets = messages.iter().map(|message| message.task.map_or(-1, i64::from));
     let columns: [(&str, ArrayRef, bool); 4] = [
-        ("step", Arc::new(StringArray::from_iter_values(messages.iter().map(|((step, _), ..)| step))), true),
+        ("step", Arc::new(StringArray::from_iter_values(messages.iter().map(|message| message.step))), true),
         ("target", Arc::new(Int64Array::from_iter_values(targets)), true),
-        ("order", Arc::new(Int64Array::from_iter_values(messages.iter().map(|(_, order, _)| *order))), true),
-        ("data", Arc::new(BinaryArray::from_iter_values(messages.iter().map(|(.., data)| data))), true),
+        ("order", Arc::new(Int64Array::from_iter_values(messages.iter().map(|message| message.order))), true),
+        ("data", Arc::new(BinaryArray::from_iter_values(messages.iter().map(|message| &message.data))), true),
     ];
     Ok(RecordBatch::try_from_iter_with_nullable(columns)?)
 }

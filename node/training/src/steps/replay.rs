@@ -32,7 +32,7 @@ struct PendingQuery {
     sent: TypedRequestColumns,
 }
 
-/// Buffered results may use the memory divided by this, and so may the results that are being sent.
+/// Buffered results may use 1/16 of the memory, and the results that are being sent another 1/16.
 const RESULTS_DIVISOR: usize = 16;
 /// How much larger results are once they are unpacked.
 const UNPACKED_FACTOR: usize = size_of::<FeatureReading>().div_ceil(size_of::<PackedReading>());
@@ -109,7 +109,8 @@ impl StepTask<'_> {
                 _ => return Err(misrouted()),
             }
         }
-        queries.resolve((0..).zip(&pending).filter_map(|(at, query)| Some((at, *clocks.get(&query.id)?))), &facts);
+        let clocks_by_position = (0..).zip(&pending).filter_map(|(at, query)| Some((at, *clocks.get(&query.id)?)));
+        queries.resolve(clocks_by_position, &facts);
         drop(clocks);
 
         let mut totals = TrainingTotals::default();
@@ -131,7 +132,9 @@ impl StepTask<'_> {
             let replaying = thread
                 .spawn_scoped(scope, || crate::replay(&replay, threads, handlers))
                 .context("cannot start a thread")?;
-            self.send_results(receivers.into_iter().flatten().flatten(), &pending, &mut totals.summary, outbox)?;
+            // Drain one channel after the other. Each yields lists of batches.
+            let batches = receivers.into_iter().flatten().flatten();
+            self.send_results(batches, &pending, &mut totals.summary, outbox)?;
             replaying.join().unwrap_or_else(|panic| resume_unwind(panic))
         })?;
         totals.spilled_bytes = file.len();

@@ -92,14 +92,14 @@ impl StepTask<'_> {
                 let (lower_bound, open_groups) =
                     progress.locate(source, |partition| cutoff.in_partition(as_of, partition));
                 clock = lower_bound;
-                for (group, partition, cutoff) in open_groups {
-                    cutoffs.push(outbox, group, SentCutoff { id, bucket, partition, cutoff })?;
+                for (group, partition, partition_cutoff) in open_groups {
+                    cutoffs.push(outbox, group, SentCutoff { id, bucket, partition, cutoff: partition_cutoff })?;
                 }
             }
 
             let part = self.number;
-            let query = SentQuery { id, part, read, view, key: key.to_vec(), as_of, cutoff, sent, clock };
-            queries.push(outbox, bucket, query)
+            let message = SentQuery { id, part, read, view, key: key.to_vec(), as_of, cutoff, sent, clock };
+            queries.push(outbox, bucket, message)
         })?;
         queries.flush(outbox)?;
         cutoffs.flush(outbox)?;

@@ -27,7 +27,8 @@ pub(super) fn encode(column: ColumnDescPtr, marks: &[StatusAndFlags]) -> Result<
         let size = page.buffer().len();
         writer.write_page(CompressedPage::new(page, size))
     });
-    let data = dictionary.and(data)?;
+    dictionary?;
+    let data = data?;
     let bytes = Bytes::from(out.into_inner()?);
 
     let metadata = ColumnChunkMetaData::builder(column)
@@ -72,9 +73,12 @@ fn pages(marks: &[StatusAndFlags]) -> [Page; 2] {
         indexes.push(index);
     }
 
-    // A data page has the length of the definition levels, the levels (0 means null), the bit width and the indexes.
-    let levels = hybrid_run(&marks.iter().map(|mark| mark.status().is_some().into()).collect::<Vec<_>>(), 1);
+    // The definition level of a row is 1 if it has a status, and 0 if it is null.
+    let level_of_row: Vec<u8> = marks.iter().map(|mark| u8::from(mark.status().is_some())).collect();
+    let levels = hybrid_run(&level_of_row, 1);
+    // The bits of a dictionary index: at least one.
     let width = name_count.max(2).next_power_of_two().ilog2() as usize;
+    // A data page consists of the length of the levels, the levels, the bit width and the indexes.
     let data =
         [&(levels.len() as u32).to_le_bytes()[..], &levels, &[width as u8], &hybrid_run(&indexes, width)].concat();
     [
@@ -100,15 +104,16 @@ fn hybrid_run(values: &[u8], width: usize) -> Vec<u8> {
     let mut run = Vec::new();
     let Some((first, rest)) = values.split_first() else { return run };
 
-    // The lowest bit of the run's header is 0 for a repeated value, and 1 for bit-packed groups.
-    // A slice starts with its own tail only if each value equals the next.
+    // Comparing the slice with itself, shifted by one, checks that each value equals the next.
     let are_all_equal = values.starts_with(rest);
     if are_all_equal {
+        // The run's header has the number of repetitions, with 0 in the lowest bit.
         varint::put(&mut run, (values.len() as u128) << 1);
         run.push(*first);
         return run;
     }
 
+    // The run's header has the number of groups, with 1 in the lowest bit.
     varint::put(&mut run, (values.len().div_ceil(8) as u128) << 1 | 1);
     // Eight values of `width` bits fill `width` bytes, with the first value in the lowest bits.
     for group in values.chunks(8) {

@@ -26,9 +26,12 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         "featuregrid/v1/tables.proto",
         "featuregrid/peer/v1/peer.proto",
     ])?;
+
     let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     std::fs::write(out.join("featuregrid.bin"), compiler.encode_file_descriptor_set())?;
+
     let mut builder = tonic_prost_build::configure().codec_path("crate::wire::codec::SliceCodec");
+    // The messages that are also printed as JSON.
     for name in [
         "Description",
         "SourceDescription",
@@ -48,6 +51,8 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
     ] {
         builder = builder.type_attribute(format!(".featuregrid.v1.{name}"), "#[derive(serde::Serialize)]");
     }
+
+    // The fields that the JSON omits if they are empty.
     for name in ["TypedName.sequence", "SourceDescription.parent"] {
         let field = format!(".featuregrid.v1.{name}");
         builder = builder.field_attribute(field, r#"#[serde(skip_serializing_if = "String::is_empty")]"#);
@@ -64,6 +69,8 @@ fn wire() -> Result<(), Box<dyn std::error::Error>> {
         let field = format!(".featuregrid.v1.{name}");
         builder = builder.field_attribute(field, r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#);
     }
+
+    // The maps that are sorted by key.
     for map in
         ["GetStatusResponse.derived_sources", "Metadata.tags", "ApplyRequest.variables", "GetIdentityResponse.only"]
     {

@@ -1,4 +1,5 @@
-//! Stored formats of backfills in the control log (PROTOCOLS G).
+//! Stored formats of backfills in the control log, the cluster's log of definition changes. See section G of
+//! docs/internals/protocols.md.
 //!
 //! A backfill computes new features from past events. One control entry starts it, and all nodes then build hidden
 //! *prepared views*. A second entry ends it, usually with the *switch* that makes these views serve reads. For derived
@@ -37,7 +38,7 @@ pub struct BackfillRequest {
     pub fill: FillRequest,
 }
 
-/// The derived sources that get a fill although their definitions may be the same, by name.
+/// The names of the derived sources whose lookups are recomputed even if their definitions are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FillRequest {
     /// The sources whose lookups are all recomputed.

@@ -147,12 +147,15 @@ impl Client {
             is_closed: AtomicBool::new(false),
         });
 
-        let refreshed = Arc::downgrade(&shared);
+        let weak = Arc::downgrade(&shared);
         #[expect(clippy::disallowed_methods, reason = "the client does I/O: a task keeps its map up to date")]
         tokio::spawn(async move {
-            while let Some(shared) = refreshed.upgrade().filter(|shared| !shared.is_closed.load(Ordering::Relaxed)) {
-                shared.refresh().await;
-                drop(shared);
+            while let Some(state) = weak.upgrade()
+                && !state.is_closed.load(Ordering::Relaxed)
+            {
+                state.refresh().await;
+                // Do not keep the client alive during the sleep.
+                drop(state);
                 tokio::time::sleep(REFRESH_INTERVAL).await;
             }
         });
@@ -245,18 +248,20 @@ impl ClientState {
         count(&mut self.stats.lock());
     }
 
-    /// Sends a request, and starts over if the nodes were silent. A missed keep-alive ping closes a connection, which
-    /// makes its requests fail over. If no other node answers either, the read is repeated until the caller's deadline.
+    /// Sends a request, and repeats it if it may have failed because of a missed keep-alive ping, which closes the
+    /// connection. The caller's deadline ends the repetitions.
     #[expect(clippy::disallowed_methods, reason = "the client does I/O: it times its connections")]
     async fn send_while_silent(&self, request: &GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         let encoded = Bytes::from(request.encode_to_vec());
         loop {
             let began = std::time::Instant::now();
             let order = self.routes.load().order(request);
-            match self.send(order, encoded.clone()).await {
-                // Only a transport error has a `source`. After so long, it may come from a missed ping.
-                Err(status) if status.source().is_some() && began.elapsed() >= KEEP_ALIVE_INTERVAL => {}
-                answered => return answered,
+            let result = self.send(order, encoded.clone()).await;
+            // Only a transport error has a `source`.
+            let is_transport_error = result.as_ref().is_err_and(|status| status.source().is_some());
+            let may_be_missed_ping = is_transport_error && began.elapsed() >= KEEP_ALIVE_INTERVAL;
+            if !may_be_missed_ping {
+                return result;
             }
         }
     }

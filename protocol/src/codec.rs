@@ -64,7 +64,8 @@ pub type FingerprintList = Vec<Option<RecordFingerprint>>;
 
 /// Collects the fingerprints, or returns `None` if none of them is known.
 pub fn known_fingerprints(all: impl IntoIterator<Item = Option<RecordFingerprint>>) -> Option<FingerprintList> {
-    Some(FingerprintList::from_iter(all)).filter(|all| all.iter().any(Option::is_some))
+    let list = FingerprintList::from_iter(all);
+    list.iter().any(Option::is_some).then_some(list)
 }
 
 macro_rules! stored {
@@ -126,10 +127,13 @@ impl StoredRecord for Lease {
     }
 
     fn fingerprints(&self) -> Option<FingerprintList> {
-        // The mutation is a deliberate bug that only tests enable.
+        if self.renewal != LeaseRenewal::Read {
+            return None;
+        }
+        // The mutation is a deliberate bug that only tests enable: it omits the fingerprints.
         let lasts =
             self.record.positions().map(|position| position.last.filter(|_| !enabled(Mutation::A9LeaseLacksLast)));
-        (self.renewal == LeaseRenewal::Read).then(|| lasts.collect())
+        Some(lasts.collect())
     }
 
     fn fingerprint_slots(&mut self) -> Vec<&mut Option<RecordFingerprint>> {
@@ -250,13 +254,13 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
         return Err(CodecError::Damaged(T::NAME));
     }
 
-    let (mut record, rest): (T, _) = match T::IS_LARGE {
+    let (mut record, trailer): (T, _) = match T::IS_LARGE {
         // bincode's limit counts each variable-length integer at its full width, which is up to 16 bytes.
         true => decode_prefix::<_, { 16 * READ_MESSAGE_BYTES_MAX }>(body, T::NAME)?,
         false => decode_prefix::<_, OBJECT_BYTES_MAX>(body, T::NAME)?,
     };
-    if !rest.is_empty() {
-        let fingerprints: FingerprintList = decode_body(rest, T::NAME)?;
+    if !trailer.is_empty() {
+        let fingerprints: FingerprintList = decode_body(trailer, T::NAME)?;
         // A list is only valid if the header has a higher version than the record would have without it.
         let is_newer = version > record.version();
         let slots = record.fingerprint_slots();
@@ -279,7 +283,8 @@ pub fn encode_body(value: &impl Serialize, name: &'static str) -> Result<Vec<u8>
 }
 
 fn encode_within(value: &impl Serialize, limit: usize, name: &'static str) -> Result<Vec<u8>, CodecError> {
-    Some(encode_unbounded(value, name)?).filter(|body| body.len() <= limit).ok_or(CodecError::Body(name))
+    let body = encode_unbounded(value, name)?;
+    if body.len() <= limit { Ok(body) } else { Err(CodecError::Body(name)) }
 }
 
 /// The inverse of [`encode_body`].
@@ -304,8 +309,10 @@ pub fn encode_unbounded(value: &impl Serialize, name: &'static str) -> Result<Ve
 /// # Errors
 /// [`CodecError::Body`] unless `body` is exactly one value.
 pub fn decode_unbounded<T: DeserializeOwned>(body: &[u8], name: &'static str) -> Result<T, CodecError> {
-    let decoded = bincode::serde::decode_from_slice(body, config::standard()).ok();
-    decoded.filter(|(_, used)| *used == body.len()).map(|(value, _)| value).ok_or(CodecError::Body(name))
+    match bincode::serde::decode_from_slice(body, config::standard()) {
+        Ok((value, used)) if used == body.len() => Ok(value),
+        _ => Err(CodecError::Body(name)),
+    }
 }
 
 /// Decodes the first value, and returns it with the remaining bytes.

@@ -103,17 +103,19 @@ impl ControlChange {
         mut request: BackfillRequest,
     ) -> Self {
         // `request.import` and `request.fill` are not serialized with the request, so they move to other fields.
-        match request.import.take() {
-            import if !request.fill.is_empty() => {
-                let fill = Box::new(std::mem::take(&mut request.fill));
-                return Self::Fill {
-                    definitions,
-                    start_offsets,
-                    request: Box::new(request),
-                    fill,
-                    import: import.map(Box::new),
-                };
-            }
+        let import = request.import.take();
+        if !request.fill.is_empty() {
+            let fill = Box::new(std::mem::take(&mut request.fill));
+            return Self::Fill {
+                definitions,
+                start_offsets,
+                request: Box::new(request),
+                fill,
+                import: import.map(Box::new),
+            };
+        }
+
+        match import {
             Some(import) if level >= FormatLevel::IMPORT_INTERVALS => {
                 return Self::Import { definitions, request: Box::new(request), import: Box::new(import) };
             }

@@ -123,18 +123,21 @@ fn backfill_target(
         false => compile()?,
     };
 
-    for (source, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
+    for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
         // The newest event that the backfill cannot read, or `Timestamp::MIN` if none is missing.
-        let newest_missing = request.sources.get(&source).map_or(Timestamp::MIN, |source| source.newest_missing);
-        if served.source(source).is_none() {
+        let newest_missing = request.sources.get(&id).map_or(Timestamp::MIN, |backfill| backfill.newest_missing);
+        let is_new_source = served.source(id).is_none();
+        if is_new_source {
             past.newest_deleted = newest_missing;
         }
-        if let Some(import) = request.import.as_ref().filter(|import| import.source == source) {
+        if let Some(import) = &request.import
+            && import.source == id
+        {
             past.import = Some(import.apply(past.import.as_ref()));
             // The source's maximum event time never falls below its newest imported event.
             past.clock_floor = past.clock_floor.max(import.newest);
         }
-        plan.coverage.push(CoverageStart { since: index, source, newest_missing });
+        plan.coverage.push(CoverageStart { since: index, source: id, newest_missing });
     }
 
     // Derived sources take over the imports of their parents. A fill recomputes their lookups for past events.

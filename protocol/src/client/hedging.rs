@@ -41,8 +41,9 @@ pub async fn hedged<N: Clone + Ord, T, F: Future<Output = Option<T>>>(
         }
 
         // The hedge timer runs only if a request has just been sent and another node is left.
-        let waited = match next.filter(|_| untried.len() > 0) {
-            Some(node) => {
+        let has_untried = untried.len() > 0;
+        let waited = match next {
+            Some(node) if has_untried => {
                 // A slow node is only marked as unresponsive if its count of replies to any request has not grown
                 // meanwhile.
                 let replies = unresponsive.lock().replies(&node);
@@ -52,16 +53,18 @@ pub async fn hedged<N: Clone + Ord, T, F: Future<Output = Option<T>>>(
                 }
                 waited
             }
-            None => Ok(in_flight.next().await),
+            _ => Ok(in_flight.next().await),
         };
 
         let cause = match waited {
-            // A request has ended without a result.
+            Ok(Some(Some(result))) => return Some(result),
+            // A request has failed.
             Ok(Some(None)) => RetryCause::Failover,
-            // Either a request has succeeded, or none is left in flight.
-            Ok(result) => return result.flatten(),
+            // No request is left in flight.
+            Ok(None) => return None,
+            // The hedge timer has expired.
             Err(_) => RetryCause::Hedge,
         };
-        next = if untried.len() > 0 && may_retry(cause) { untried.next() } else { None };
+        next = if has_untried && may_retry(cause) { untried.next() } else { None };
     }
 }

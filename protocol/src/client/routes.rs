@@ -27,11 +27,12 @@ impl RoutingTable {
 
         // Leaving and suspected nodes are tried last.
         reachable.sort_by_key(|member| member.state != "alive");
-        let place = |name: &String| reachable.iter().position(|member| member.name == *name);
+        let index_of = |name: &String| reachable.iter().position(|member| member.name == *name);
         let holders = ranges.iter().map(|range| {
-            let mut places: Vec<usize> = std::iter::once(&range.owner).chain(&range.placed).filter_map(place).collect();
-            places.sort_by_key(|place| reachable[*place].state != "alive");
-            places
+            let mut nodes: Vec<usize> =
+                std::iter::once(&range.owner).chain(&range.placed).filter_map(index_of).collect();
+            nodes.sort_by_key(|node| reachable[*node].state != "alive");
+            nodes
         });
         Self { holders: holders.collect(), addresses: reachable.iter().map(|member| member.address.clone()).collect() }
     }
@@ -50,16 +51,16 @@ impl RoutingTable {
             // There are 2^bits ranges, and that many bits of the hash select one.
             let bits = RangeId::bits_of(self.holders.len());
             let holders = self.holders.get(RangeId::of(hash, bits).index()).map_or(&[][..], Vec::as_slice);
-            for (rank, place) in holders.iter().enumerate() {
-                scores[*place] += if rank == 0 { 2 } else { 1 };
+            for (rank, node) in holders.iter().enumerate() {
+                scores[*node] += if rank == 0 { 2 } else { 1 };
             }
         }
 
         let count = self.addresses.len().max(1);
         let mut order: Vec<usize> = (0..self.addresses.len()).collect();
         // Break ties by key hash to spread the load.
-        order.sort_by_key(|place| (std::cmp::Reverse(scores[*place]), (place + last_hash) % count));
-        order.into_iter().map(|place| self.addresses[place].clone()).collect()
+        order.sort_by_key(|node| (std::cmp::Reverse(scores[*node]), (node + last_hash) % count));
+        order.into_iter().map(|node| self.addresses[node].clone()).collect()
     }
 }
 

@@ -138,38 +138,9 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
         read.log_start = read.history_end;
     }
 
-    // New sources are added as pending: they are ingested, but not served before the switch.
     let mut plan = Plan { index, backfills: served.backfills.after_end(false), ..served.clone() };
-    let pending = |source: &SourcePlan| SourcePlan {
-        past: SourcePast { is_pending: true, ..source.past.clone() },
-        ..source.clone()
-    };
-    plan.sources.extend(target.sources.iter().skip(served.sources.len()).map(pending));
-    for source in target.derivations().derived_sources().into_iter().map(|id| usize::from(id.0)) {
-        if plan.sources[source].past.is_pending {
-            // The derived source's loader must decode records as the parent's active definition does.
-            let parent = &plan.sources[target.sources.root_source(SourceId(source as u16))];
-            plan.sources[source] = SourcePlan {
-                format: parent.format.clone(),
-                undated: parent.undated,
-                ..pending(&target.sources[source])
-            };
-            plan.sources[source].past.derived.fill = None;
-        }
-    }
-
-    // What is loaded into a table for this backfill stays hidden until the switch. A row view is the internal table of
-    // a source with `row_key`.
-    for table in views.iter().filter(|view| view.table.is_some()) {
-        let source = &mut plan.sources[table.source];
-        if table.is_row_view() {
-            // The source may be left from a cancelled attempt, and any of its settings may have changed since.
-            let keys = target.source_of(table).past.keys.clone();
-            *source =
-                SourcePlan { past: SourcePast { keys, ..source.past.clone() }, ..target.source_of(table).clone() };
-        }
-        source.past.unserved_stages.insert(index);
-    }
+    add_pending_sources(&mut plan, &target);
+    hide_table_loads(&mut plan, &target, &views);
 
     // Reserve an interval of virtual offsets for the backfill, large enough for its longest partition or import.
     let imported = target.sources.iter().filter_map(|source| source.past.import.as_ref()).map(ImportedPast::rows);
@@ -189,16 +160,47 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     plan
 }
 
+/// Adds the new sources of `target` to `plan` as pending: they are ingested, but not served before the switch.
+fn add_pending_sources(plan: &mut Plan, target: &Plan) {
+    let pending = |source: &SourcePlan| SourcePlan {
+        past: SourcePast { is_pending: true, ..source.past.clone() },
+        ..source.clone()
+    };
+    let existing = plan.sources.len();
+    plan.sources.extend(target.sources.iter().skip(existing).map(pending));
+
+    for id in target.derivations().derived_sources() {
+        if plan.sources[id].past.is_pending {
+            // The derived source's loader must decode records as the parent's active definition does.
+            let parent = &plan.sources[target.sources.root_source(id)];
+            plan.sources[id] =
+                SourcePlan { format: parent.format.clone(), undated: parent.undated, ..pending(&target.sources[id]) };
+            plan.sources[id].past.derived.fill = None;
+        }
+    }
+}
+
+/// Hides the rows that the backfill loads into the tables among `prepared_views`, until the switch.
+fn hide_table_loads(plan: &mut Plan, target: &Plan, prepared_views: &[ViewPlan]) {
+    for table in prepared_views.iter().filter(|view| view.table.is_some()) {
+        let source = &mut plan.sources[table.source];
+        // A row view is the internal table of a source with `row_key`.
+        if table.is_row_view() {
+            // The source may be left from a cancelled attempt, and any of its settings may have changed since.
+            let keys = target.source_of(table).past.keys.clone();
+            *source =
+                SourcePlan { past: SourcePast { keys, ..source.past.clone() }, ..target.source_of(table).clone() };
+        }
+        source.past.unserved_stages.insert(target.index);
+    }
+}
+
 /// Starts each derived source that has no loader yet at the offsets of its parent. Returns `at`, extended by the
 /// partitions of these sources.
 fn start_derived_sources(served: &Plan, target: &mut Plan, at: &ActivationPoint) -> ActivationPoint {
     let mut at = at.clone();
-    for source in target
-        .derivations()
-        .derived_sources()
-        .into_iter()
-        .filter(|id| served.derivations().declaring(*id).next().is_none())
-    {
+    let lacks_loader = |id: &SourceId| served.derivations().declaring(*id).next().is_none();
+    for source in target.derivations().derived_sources().into_iter().filter(lacks_loader) {
         at.raise_source(source, target.sources.root_source(source));
         let offsets = at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
         let start = offsets.map(|(partition, next)| {
@@ -241,22 +243,19 @@ fn prepared(
 /// Ends a backfill successfully: returns its target as the plan of entry `index`.
 fn switch(served: &Plan, backfill: &BackfillPlan, index: ControlIndex, at: &ActivationPoint) -> Plan {
     let mut plan = Plan { index, backfills: served.backfills.after_end(true), ..backfill.target.clone() };
-    // A new sink sends nothing for the events before the switch (trace G8).
+    // A new sink sends nothing for the events before the switch (trace G8 in docs/internals/protocols.md).
     for sink in plan.sinks.iter_mut().filter(|sink| sink.since == backfill.index) {
         Arc::make_mut(sink).since = index;
     }
 
     // Record in each view which offsets the backfill has read.
     for view in plan.views.iter_mut().filter(|view| view.is_backfilled_at(backfill.index)) {
-        let prepared = backfill.views.iter().find(|prepared| prepared.name == view.name);
-        let (Some(backfilled), Some(read)) =
-            (&mut view.backfilled, prepared.and_then(|hidden| hidden.backfilled.as_ref()))
-        else {
-            continue;
-        };
-        backfilled.intervals.extend(
-            read.intervals.iter().map(|(partition, read)| (*partition, read.start..at.offsets.get(*partition))),
-        );
+        let Some(hidden) = backfill.views.iter().find(|hidden| hidden.name == view.name) else { continue };
+        let Some(of_hidden) = &hidden.backfilled else { continue };
+        let Some(of_view) = &mut view.backfilled else { continue };
+        for (partition, interval) in &of_hidden.intervals {
+            of_view.intervals.push((*partition, interval.start..at.offsets.get(*partition)));
+        }
     }
     plan
 }

@@ -77,13 +77,13 @@ pub(super) fn plan(
         }
         resolved.push(resolved_view);
     }
+
     let origin = table::PlanOrigin { previous, index, backfill };
-    let tables = (0..)
-        .map(SourceId)
-        .zip(&sources)
-        .zip(&mut fields)
-        .filter_map(|((id, source), fields)| table::resolve(draft, id, (*source)?, fields, origin, errors));
-    let tables: Vec<_> = tables.collect();
+    let mut tables = Vec::new();
+    for (at, source) in sources.iter().enumerate() {
+        let Some(source) = *source else { continue };
+        tables.extend(table::resolve(draft, SourceId(at as u16), source, &mut fields[at], origin, errors));
+    }
 
     if let (Some(project), Some(previous)) = (&draft.project, previous) {
         unchanged::check(project, &sources, previous, errors);
@@ -107,6 +107,7 @@ pub(super) fn plan(
     if plans.iter().enumerate().any(|(at, plan)| plan.is_none() && !is_derived(at)) {
         return None;
     }
+
     let mut views = tables;
     for view in resolved {
         let slack = plans[view.source].as_ref()?.slack;
@@ -127,7 +128,7 @@ pub(super) fn plan(
         plans[at] = Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), ..source });
     }
 
-    let sources: Vec<SourcePlan> = plans.into_iter().collect::<Option<_>>()?;
+    let source_plans: Vec<SourcePlan> = plans.into_iter().collect::<Option<_>>()?;
     views.sort_by(|left, right| left.name.cmp(&right.name));
     let joined_views = joined::resolve_all(draft, &views, errors);
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
@@ -135,12 +136,12 @@ pub(super) fn plan(
     // New definitions cancel any running backfill.
     let backfills = previous.map(|previous| previous.backfills.after_end(false)).unwrap_or_default();
     let row_views =
-        (0..).map(SourceId).zip(&sources).filter_map(|(id, source)| table::row_view(&project, id, source, origin));
+        (0..).map(SourceId).zip(&source_plans).filter_map(|(id, source)| table::row_view(&project, id, source, origin));
     let mut plan = Plan {
         index,
         row_views: row_views.collect(),
         project,
-        sources: sources.into(),
+        sources: source_plans.into(),
         views: views.into(),
         joined_views: joined_views.into(),
         services: SharedVec::default(),

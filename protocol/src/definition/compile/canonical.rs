@@ -49,9 +49,11 @@ pub(super) fn column_id(
     Measure { filter, value, rank, exact_up_to, .. }: &Measure,
     fields: &FieldResolver<'_>,
 ) -> ColumnId {
-    let value =
-        value.as_ref().map_or_else(|| "none".to_owned(), |(value, of)| expression_text(value, fields) + &items(*of));
-    let rank = rank.as_ref().map_or_else(String::new, |rank| format!(" by {}", expression_text(rank, fields)));
+    let value = match value {
+        Some((expression, measure_type)) => expression_text(expression, fields) + &items(*measure_type),
+        None => "none".to_owned(),
+    };
+    let rank = rank.as_ref().map_or_else(String::new, |order| format!(" by {}", expression_text(order, fields)));
     let exact = exact_up_to.map_or_else(String::new, |most| format!(" exact up to {most}"));
     ColumnId(xxh3_64(
         format!("{rows} where {} value {value}{rank}{exact}", condition(filter.as_ref(), fields)).as_bytes(),
@@ -106,6 +108,7 @@ pub(super) fn lookup_id(
     LookupId(xxh3_64(format!("lookup {read} wait {} {} {request}", lookup.wait.0, text(meaning)).as_bytes()))
 }
 
+/// Prefixes a text with its length: `user` becomes `4:user`.
 fn text(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
@@ -133,10 +136,12 @@ fn path(slot: FieldSlot, fields: &FieldResolver<'_>) -> String {
 
 /// The type of a key field, where it affects the key.
 fn key_type(field: &FieldPlan) -> String {
+    // A declared type only affects keys if the source has the setting `reading: 2`.
+    let is_type_ignored = field.rules.reading == ReadingVersion::One || field.kind.is_none();
     match field.scale() {
-        // An encoded number depends on its scale. Otherwise the type only matters from `reading: 2` on.
+        // An encoded number always depends on its scale.
         Some(scale) if field.rules.encoding.is_some() => format!(" scale {scale};"),
-        _ if field.rules.reading == ReadingVersion::One || field.kind.is_none() => String::new(),
+        _ if is_type_ignored => String::new(),
         Some(_) => " number".to_owned(),
         None => " text".to_owned(),
     }

@@ -1,4 +1,6 @@
 //! Parses numeric constants in definitions. A constant that would need rounding is rejected.
+//!
+//! A *domain* is `int` or `decimal(scale)`. Values are *unscaled* integers: 12.5 in `decimal(2)` is 1250.
 
 use crate::number::{NumericDomain, ParsedNumber, SCALE_MAX};
 

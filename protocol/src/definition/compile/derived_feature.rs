@@ -109,8 +109,15 @@ impl<'d> DerivedResolver<'d> {
 
     /// The derived features in order of dependency, and their types.
     pub(super) fn resolve_all(mut self, errors: &mut ErrorCollector) -> Option<(Vec<DerivedFeature>, Vec<ResultType>)> {
-        let found: Vec<Option<()>> = (0..self.state.len()).map(|at| self.visit(at, &mut Vec::new(), errors)).collect();
-        found.into_iter().collect::<Option<()>>()?;
+        // Continue after a failure, so that all errors are reported.
+        let mut has_failed = false;
+        for at in 0..self.state.len() {
+            let visited = self.visit(at, &mut Vec::new(), errors);
+            has_failed |= visited.is_none();
+        }
+        if has_failed {
+            return None;
+        }
         Some((self.sorted, self.result_types.into_iter().skip(self.first).flatten().collect()))
     }
 
@@ -143,23 +150,23 @@ impl<'d> DerivedResolver<'d> {
 
     fn resolve_one(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
         let view = self.view;
-        let draft::DerivedDraft { name, formula, default: written } = &view.derived[at];
-        let formula = formula.as_ref()?;
-        if formula.names().is_empty() && !view.is_joined {
+        let draft::DerivedDraft { name, formula: syntax, default: written } = &view.derived[at];
+        let syntax = syntax.as_ref()?;
+        if syntax.names().is_empty() && !view.is_joined {
             let message = "the expression must use a result or a request value";
             return reject(errors, name.at, format!("derived {}: {message}", quoted(&name.value)));
         }
 
-        self.resolve_dependencies(formula, path, errors)?;
-        let (formula, result_type) = match &formula.shape {
+        self.resolve_dependencies(syntax, path, errors)?;
+        let (formula, result_type) = match &syntax.shape {
             // In a joined view, a bare name passes its input through, whatever the type.
-            SyntaxKind::Name(name) if view.is_joined && self.record_fields(name).is_empty() => {
-                let (input, result_type) = self.find(name)?;
+            SyntaxKind::Name(input_name) if view.is_joined && self.record_fields(input_name).is_empty() => {
+                let (input, result_type) = self.find(input_name)?;
                 (Expression::input(input, result_type.item()), result_type)
             }
             _ => {
-                let formula =
-                    expression::check_result(formula, (!view.is_joined).then_some(TypeClass::Number), self, errors)?;
+                let wanted = if view.is_joined { None } else { Some(TypeClass::Number) };
+                let formula = expression::check_result(syntax, wanted, self, errors)?;
                 let list = formula.length_max().map(|max| ResultType::List(ListType::native(formula.of, max)));
                 let result_type = list.unwrap_or(formula.of.into());
                 (formula, result_type)
@@ -250,13 +257,13 @@ impl<'d> DerivedResolver<'d> {
 
     /// The input index and type of a name.
     fn find(&self, name: &str) -> Option<(usize, ResultType)> {
-        match request_name(name) {
-            Some(name) => self.request_values.get(name).and_then(|(at, of)| Some((*at, (*of)?))),
-            None => {
-                let place = *self.result_indexes.get(name)?;
-                Some((place, self.result_types.get(place).copied().flatten()?))
-            }
+        if let Some(value_name) = request_name(name) {
+            let (index, result_type) = *self.request_values.get(value_name)?;
+            return Some((index, result_type?));
         }
+        let index = *self.result_indexes.get(name)?;
+        let result_type = *self.result_types.get(index)?;
+        Some((index, result_type?))
     }
 
     fn report_cycle(&self, cycle: &[usize], errors: &mut ErrorCollector) {

@@ -38,14 +38,7 @@ pub(super) fn in_order<'d>(
         ordered.push(remaining.remove(next));
     }
 
-    // Each remaining source waits for another remaining one. Following as many edges as there are sources therefore
-    // ends inside a cycle.
-    let step = |entry: &DerivedEntry<'d>| entry.waits_for(&remaining, views);
-    let cyclic = std::iter::successors(remaining.first().copied(), |entry| step(entry).map(|(_, next)| next))
-        .nth(remaining.len());
-    if let Some(entry) = cyclic
-        && let Some((LookupDraft { join, .. }, _)) = step(&entry)
-    {
+    if let Some((entry, LookupDraft { join, .. })) = find_cycle(&remaining, views) {
         let [name, lookup, view] = [entry.name, &join.name.value, &join.view.value].map(quoted);
         let advice = "look up a view of the parent, or move this lookup to a second derived source";
         errors.add(
@@ -54,6 +47,21 @@ pub(super) fn in_order<'d>(
         );
     }
     ordered
+}
+
+/// Finds a source on a dependency cycle, and the lookup by which it waits. `None` if no source is `blocked`.
+fn find_cycle<'d>(
+    blocked: &[DerivedEntry<'d>],
+    views: &[(usize, &ViewDraft)],
+) -> Option<(DerivedEntry<'d>, &'d LookupDraft)> {
+    // Each blocked source waits for a blocked one. So a path with as many steps as there are sources ends in a cycle.
+    let mut entry = *blocked.first()?;
+    for _ in 0..blocked.len() {
+        let (_, awaited) = entry.waits_for(blocked, views)?;
+        entry = awaited;
+    }
+    let (lookup, _) = entry.waits_for(blocked, views)?;
+    Some((entry, lookup))
 }
 
 impl<'d> DerivedEntry<'d> {

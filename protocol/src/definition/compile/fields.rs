@@ -39,7 +39,7 @@ impl<'d> FieldResolver<'d> {
         }
 
         let by_name = list.iter().enumerate().map(|(slot, (_, field))| (field.name.clone(), slot)).collect();
-        let list = all.map(|_| list);
+        let list = all.is_some().then_some(list);
         let mut fields = Self { list, by_name, computed: BTreeMap::new(), used: BTreeMap::new() };
 
         let names: Vec<&str> = computed.iter().map(|(name, _)| *name).collect();
@@ -164,6 +164,48 @@ impl<'d> FieldResolver<'d> {
         }
         Some(JoinKey::Field(slot))
     }
+
+    /// Infers the type of an undeclared field. The first use determines the type, and later uses must agree.
+    fn infer(
+        &mut self,
+        slot: FieldSlot,
+        word: &LocatedText,
+        wanted: Option<TypeClass>,
+        errors: &mut ErrorCollector,
+    ) -> Option<ValueType> {
+        if let Some(&(first_class, first_at)) = self.used.get(&slot) {
+            if let Some(wanted_class) = wanted
+                && wanted_class != first_class
+            {
+                let name = quoted(&word.value);
+                let first = first_class.name();
+                let class = wanted_class.name();
+                let line = errors.line_name(first_at);
+                let message =
+                    format!("{name} is used as {class} here and as {first} in {line}; declare the field with a `type`");
+                return reject(errors, word.at, message);
+            }
+            return Some(inferred_type(first_class));
+        }
+
+        let name = quoted(&word.value);
+        let Some(class) = wanted else {
+            let message = format!("the type of {name} is unknown here; declare the field with a `type`");
+            return reject(errors, word.at, message);
+        };
+        self.used.insert(slot, (class, word.at));
+
+        // If the source has the stricter setting `reading: 2`, a number must declare its type.
+        if class == TypeClass::Number
+            && let Some(field) = self.field(slot)
+            && field.rules.reading == ReadingVersion::Two
+        {
+            let line = typed_declaration(field, "decimal(2)");
+            let advice = format!("write {line} with the digits that it has after the point, or `type: int`");
+            errors.add(word.at, format!("{name} is used as a number and has no type; {advice}"));
+        }
+        Some(inferred_type(class))
+    }
 }
 
 /// The type inferred for an undeclared field from its use.
@@ -212,39 +254,7 @@ impl NameResolver for FieldResolver<'_> {
                 return reject(errors, word.at, format!("{name} is a {kind}; {advice}"));
             }
             DeclaredType::Kind(kind) => kind.into(),
-            DeclaredType::Undeclared => {
-                let known = self.used.get(&slot).copied();
-                let Some(class) = wanted.or(known.map(|(first, _)| first)) else {
-                    return reject(
-                        errors,
-                        word.at,
-                        format!("the type of {name} is unknown here; declare the field with a `type`"),
-                    );
-                };
-
-                let (first, at) = *self.used.entry(slot).or_insert((class, word.at));
-                if first != class {
-                    let first = first.name();
-                    let class = class.name();
-                    let line = errors.line_name(at);
-                    let message = format!(
-                        "{name} is used as {class} here and as {first} in {line}; declare the field with a `type`"
-                    );
-                    return reject(errors, word.at, message);
-                }
-
-                // If the source has the stricter setting `reading: 2`, a number must declare its type. Report this only
-                // at the first use.
-                if let Some(field) = self.field(slot).filter(|field| field.rules.reading == ReadingVersion::Two)
-                    && first == TypeClass::Number
-                    && known.is_none()
-                {
-                    let line = typed_declaration(field, "decimal(2)");
-                    let advice = format!("write {line} with the digits that it has after the point, or `type: int`");
-                    errors.add(word.at, format!("{name} is used as a number and has no type; {advice}"));
-                }
-                inferred_type(first)
-            }
+            DeclaredType::Undeclared => self.infer(slot, word, wanted, errors)?,
         };
 
         match wanted {

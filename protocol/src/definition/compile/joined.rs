@@ -55,8 +55,8 @@ fn resolve(
         are_results_known: true,
         is_joined: true,
     };
-    let types = inputs.iter().map(|(_, input)| Some(joined[input.join].result_type(input.result)));
-    let mut resolver = DerivedResolver::new(scope, inputs.iter().map(|(name, _)| name.as_str()), types.collect());
+    let input_types = inputs.iter().map(|(_, input)| Some(joined[input.join].result_type(input.result)));
+    let mut resolver = DerivedResolver::new(scope, inputs.iter().map(|(name, _)| name.as_str()), input_types.collect());
     let joins = draft.joins.iter().zip(found).map(|(join, view)| {
         let key = match &join.key {
             None => None,
@@ -129,7 +129,10 @@ fn find_inputs(
     let errors_before = errors.len();
     let mut inputs: Vec<(String, JoinInput)> = Vec::new();
     for LocatedText { at, value } in formulas.flat_map(SyntaxTree::names) {
-        let Some((name, result)) = value.split_once('.').filter(|_| request_name(&value).is_none()) else { continue };
+        if request_name(&value).is_some() {
+            continue;
+        }
+        let Some((name, result)) = value.split_once('.') else { continue };
         let Some(join) = draft.joins.iter().position(|join| join.name.value == name) else {
             let known = draft.joins.iter().map(|join| join.name.value.as_str());
             errors.add_unknown(at, format!("this view has no join {}", quoted(name)), name, known);
@@ -146,12 +149,12 @@ fn find_inputs(
         }
 
         for used in results {
-            let Some(result) = view.result_index(&used) else {
+            let Some(result_index) = view.result_index(&used) else {
                 let message = format!("there is no result {} in feature view {}", quoted(&used), quoted(&view.name));
                 errors.add_unknown(at, message, &used, view.results());
                 continue;
             };
-            let input = JoinInput { join, result };
+            let input = JoinInput { join, result: result_index };
             if inputs.iter().all(|(_, known)| *known != input) {
                 inputs.push((format!("{name}.{used}"), input));
             }
@@ -172,11 +175,15 @@ fn resolve_key(
     let owner = format!("join {}, `key`", quoted(&join.name.value));
     check_key_names(&owner, parts, view, errors)?;
 
+    // A key may only use request values, and the results (`JOIN.RESULT`) of joins without `key`.
     let is_available = |name: &str| {
-        let is_of = |join: &JoinDraft| name.split_once('.').is_some_and(|(prefix, _)| prefix == join.name.value);
-        request_name(name).is_some() || draft.joins.iter().any(|join| join.key.is_none() && is_of(join))
+        if request_name(name).is_some() {
+            return true;
+        }
+        let Some((join_name, _)) = name.split_once('.') else { return false };
+        draft.joins.iter().any(|other| other.key.is_none() && other.name.value == join_name)
     };
-    let part = |name: &str| {
+    let resolve_part = |name: &str| {
         let Some((_, formula)) = parts.iter().find(|(part, _)| part.value == name) else {
             let message = format!("{owner}: {} is missing, a join key of {}; add it", quoted(name), quoted(&view.name));
             return reject(errors, join.name.at, message);
@@ -190,7 +197,7 @@ fn resolve_key(
         Some(DerivedFeature { name: name.to_owned(), formula: checked, default: None })
     };
 
-    let key: Vec<_> = view.keys.iter().map(|(name, _)| name.as_str()).map(part).collect();
+    let key: Vec<_> = view.keys.iter().map(|(name, _)| name.as_str()).map(resolve_part).collect();
     key.into_iter().collect()
 }
 

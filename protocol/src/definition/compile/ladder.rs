@@ -2,6 +2,7 @@
 //!
 //! A ladder stores an entity's aggregates as tiles, each for one slice of time. Each level has tiles of one length, its
 //! hop, and keeps them for its span.
+//! For example, a level with a hop of 1m and a span of 1h covers the last hour with one tile per minute.
 //!
 //! Windows are processed from the finest hop to the coarsest. A window that existing levels cover needs no new level.
 //! The hop of a new level must be a multiple of the previous one, so that its tiles are merges of whole finer tiles.
@@ -38,6 +39,7 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
     let mut levels: Vec<LadderLevel> = Vec::new();
     // Evaluation times are rounded to the step, so the newest tiles must be at least as fine.
     match wanted.first() {
+        // The finest hop divides the step, so its own level is fine enough.
         Some(finest) if step.0 % finest.hop.0 == 0 => {}
         Some(finest) if finest.hop.0 % step.0 != 0 => {
             let message = format!(
@@ -64,8 +66,9 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
                 continue;
             }
             if window.hop.0 % last.hop.0 != 0 {
-                let at =
-                    window.hop_at.or(level_origin.and_then(|level_origin| level_origin.hop_at)).unwrap_or(window.at);
+                // Point at a hop that the user has written, if either window has one.
+                let earlier_hop_at = level_origin.and_then(|earlier| earlier.hop_at);
+                let at = window.hop_at.or(earlier_hop_at).unwrap_or(window.at);
                 let message = if window.noun == HOP {
                     format!(
                         "the hop {} of window {} is not a multiple of the hop {} of a shorter window of this view; use hops that divide each other, for example 5s, 1m, 30m",

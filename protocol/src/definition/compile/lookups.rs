@@ -69,11 +69,15 @@ impl LookupScope<'_> {
             errors.add(name.at, format!("the field {field} is inherited from {parent}; remove or rename this one"));
         }
         let uses = find_uses(lookups, computed, errors);
-        let views =
-            lookups.iter().map(|lookup| joined::find_view("lookup", &lookup.join, self.file, self.views, errors));
         // Collect in two steps, here and below, so that all errors are reported and not only the first.
-        let views: Option<Vec<usize>> = Vec::from_iter(views).into_iter().collect();
-        let views = views.filter(|_| errors.len() == errors_before)?;
+        let found: Vec<Option<usize>> = lookups
+            .iter()
+            .map(|lookup| joined::find_view("lookup", &lookup.join, self.file, self.views, errors))
+            .collect();
+        let views: Vec<usize> = found.into_iter().collect::<Option<_>>()?;
+        if errors.len() != errors_before {
+            return None;
+        }
 
         let derived = DerivedPlan {
             parent,
@@ -109,12 +113,14 @@ fn find_uses(lookups: &[LookupDraft], fields: &[ComputedFieldDraft], errors: &mu
     let known = || lookups.iter().map(|lookup| lookup.join.name.value.as_str());
     let mut uses: Vec<LocatedText> = Vec::new();
     for used in keys.chain(fields.iter().map(|field| &field.formula)).flat_map(SyntaxTree::names) {
-        match used.value.split_once('.').filter(|_| request_name(&used.value).is_none()) {
-            Some((name, _)) if known().all(|lookup| lookup != name) => {
-                errors.add_unknown(used.at, format!("this source has no lookup {}", quoted(name)), name, known());
-            }
-            Some(_) if uses.iter().all(|other| other.value != used.value) => uses.push(used),
-            _ => {}
+        if request_name(&used.value).is_some() {
+            continue;
+        }
+        let Some((name, _)) = used.value.split_once('.') else { continue };
+        if known().all(|lookup| lookup != name) {
+            errors.add_unknown(used.at, format!("this source has no lookup {}", quoted(name)), name, known());
+        } else if uses.iter().all(|other| other.value != used.value) {
+            uses.push(used);
         }
     }
     uses
@@ -127,16 +133,18 @@ impl LookupResolver<'_, '_> {
         declared.any(|other| other.value == name) && !self.fields.contains(name)
     }
 
+    fn is_ready(&self, field: &ComputedFieldDraft) -> bool {
+        field.formula.names().iter().all(|name| !self.is_later(&name.value))
+    }
+
     fn add_ready_fields(&mut self) {
-        while let Some(at) =
-            self.waiting.iter().position(|field| field.formula.names().iter().all(|name| !self.is_later(&name.value)))
-        {
+        while let Some(at) = self.waiting.iter().position(|field| self.is_ready(field)) {
             let ComputedFieldDraft { name, formula } = self.waiting.remove(at);
             let mut checked = expression::check(formula, None, self.fields, self.errors);
             let mut parts = 0;
             if let Some(checked) = &checked {
                 // Count the operations, which are the nodes that have arguments.
-                checked.visit(&mut |part| parts += part.arguments().len().min(1));
+                checked.visit(&mut |part| parts += usize::from(!part.arguments().is_empty()));
             }
             if parts > FIELD_PARTS_MAX {
                 let problem = format!("has more than {FIELD_PARTS_MAX} operations with the fields that it uses");
@@ -239,18 +247,22 @@ impl LookupResolver<'_, '_> {
         view: &ViewPlan,
     ) -> Option<()> {
         let (_, name) = used.value.split_once('.')?;
-        let result = view.result_index(name);
-        // A sequence (a list of records) has no result index, but is a known name. The next check rejects it.
-        if result.is_none() && view.sequence_fields(name).is_empty() {
+        let not_scalar = |of: &str| {
+            let advice = "a lookup gives single values, so compute one in its view, or read this in a joined view";
+            format!("{} is {of}; {advice}", quoted(&used.value))
+        };
+        let Some(result) = view.result_index(name) else {
+            // A sequence is a known name, but has no result index.
+            if !view.sequence_fields(name).is_empty() {
+                return reject(self.errors, used.at, not_scalar("a list of records"));
+            }
             let message = format!("there is no result {} in {}", quoted(name), quoted(&view.name));
             self.errors.add_unknown(used.at, message, name, view.results());
             return None;
-        }
-        let Some((result, ResultType::Scalar(of))) = result.map(|result| (result, view.result_type(result))) else {
-            let of =
-                result.map_or_else(|| "a list of records".to_owned(), |result| view.result_type(result).to_string());
-            let advice = "a lookup gives single values, so compute one in its view, or read this in a joined view";
-            return reject(self.errors, used.at, format!("{} is {of}; {advice}", quoted(&used.value)));
+        };
+        let of = match view.result_type(result) {
+            ResultType::Scalar(of) => of,
+            other => return reject(self.errors, used.at, not_scalar(&other.to_string())),
         };
 
         let request = self.request_values(used, lookup, view, result)?;

@@ -45,17 +45,7 @@ pub(super) fn plan(
     errors: &mut ErrorCollector,
 ) -> ViewPlan {
     let previous_view = previous.and_then(|plan| plan.views.iter().find(|before| before.id == view.id));
-    // Different keys or a different filter yield different rows, so the old state cannot be reused.
-    let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
-    let before = previous_view.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
-    let before = before.filter(|before| backfill.is_none_or(|request| !request.rebuild.contains(&before.name)));
-    // With `row_key`, a replaced row is subtracted again, so state is only reused if the measures are the same. Each
-    // measure can reject a row, which must then not be subtracted from any column (trace U8). The mutation is a
-    // deliberate bug that only tests enable.
-    let retracts =
-        previous.is_some_and(|plan| plan.sources.has_row_key(view.source)) && !enabled(Mutation::U8KeepsColumns);
-    let ids = |measures: &[Measure]| BTreeSet::from_iter(measures.iter().map(|measure| measure.id));
-    let before = before.filter(|before| !retracts || ids(&before.measures) == ids(&view.measures));
+    let before = previous_view.filter(|before| can_reuse_state(before, &view, previous, backfill));
 
     // Assign each result to an existing ladder, if one covers it.
     let mut candidates: Vec<CandidateLadder> = before.map_or(Vec::new(), CandidateLadder::all);
@@ -65,25 +55,12 @@ pub(super) fn plan(
         view.results.iter().map(|result| earlier.as_ref()?.choose(&candidates, &view, result)).collect();
     // If existing and new ladders together would exceed the limit, a backfill rebuilds all of them.
     // An existing ladder is identified by `Ok(index)`, and a new one by `Err(kind)`.
-    let ladders = view.results.iter().zip(&assignments).map(|(result, at)| at.ok_or(result.ladder_kind()));
-    if backfill.is_some() && count_distinct(ladders) > limits::LADDERS_PER_VIEW_MAX {
+    let needed_ladders = view.results.iter().zip(&assignments).map(|(result, at)| at.ok_or(result.ladder_kind()));
+    if backfill.is_some() && count_distinct(needed_ladders) > limits::LADDERS_PER_VIEW_MAX {
         assignments.fill(None);
     }
 
-    // Create one new ladder of each kind for the remaining results.
-    let mut kinds = [false, true].map(|exact| LadderKind { exact, quarters: None }).to_vec();
-    kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|kind| kind.quarters.is_some()));
-    for kind in kinds {
-        let results = view.results.iter().zip(&mut assignments);
-        let unassigned = results.filter(|(result, assignment)| assignment.is_none() && result.ladder_kind() == kind);
-        let (unassigned, assignments): (Vec<&ResolvedResult>, Vec<&mut Option<usize>>) = unassigned.unzip();
-        if let Some(added) = new_ladder(&unassigned, kind, errors) {
-            for assignment in assignments {
-                *assignment = Some(candidates.len());
-            }
-            candidates.push(added);
-        }
-    }
+    add_new_ladders(&view, &mut assignments, &mut candidates, errors);
 
     // Add the columns, and drop the ladders that no result uses.
     for (result, assignment) in view.results.iter().zip(&assignments) {
@@ -139,6 +116,56 @@ pub(super) fn plan(
         ladders,
         backfilled,
         table: None,
+    }
+}
+
+/// Whether `view` may keep the state of `before`, its version in the `previous` plan.
+fn can_reuse_state(
+    before: &ViewPlan,
+    view: &ResolvedView,
+    previous: Option<&Plan>,
+    backfill: Option<&BackfillRequest>,
+) -> bool {
+    // The id of measure 0 depends on the view's keys and filter, which determine the rows.
+    let rows_id = |measures: &[Measure]| measures.first().map(|measure| measure.id);
+    if rows_id(&before.measures) != rows_id(&view.measures) {
+        return false;
+    }
+    if backfill.is_some_and(|request| request.rebuild.contains(&before.name)) {
+        return false;
+    }
+
+    let has_row_key = previous.is_some_and(|plan| plan.sources.has_row_key(view.source));
+    // The mutation is a deliberate bug that only tests enable.
+    if !has_row_key || enabled(Mutation::U8KeepsColumns) {
+        return true;
+    }
+    // With `row_key`, a replaced row is subtracted from the state, unless a measure rejects the row. With other
+    // measures, the subtracted rows could differ from the added ones (trace U8 in docs/internals/protocols.md).
+    let ids = |measures: &[Measure]| BTreeSet::from_iter(measures.iter().map(|measure| measure.id));
+    ids(&before.measures) == ids(&view.measures)
+}
+
+/// Creates one new ladder of each kind for the unassigned results. `assignments` has each result's index in
+/// `candidates`.
+fn add_new_ladders(
+    view: &ResolvedView,
+    assignments: &mut [Option<usize>],
+    candidates: &mut Vec<CandidateLadder>,
+    errors: &mut ErrorCollector,
+) {
+    let mut kinds = [false, true].map(|exact| LadderKind { exact, quarters: None }).to_vec();
+    kinds.extend(view.results.iter().map(|result| result.ladder_kind()).filter(|kind| kind.quarters.is_some()));
+
+    for kind in kinds {
+        let needs_ladder = |at: &usize| assignments[*at].is_none() && view.results[*at].ladder_kind() == kind;
+        let indexes: Vec<usize> = (0..view.results.len()).filter(needs_ladder).collect();
+        let results: Vec<&ResolvedResult> = indexes.iter().map(|at| &view.results[*at]).collect();
+        let Some(added) = new_ladder(&results, kind, errors) else { continue };
+        for at in indexes {
+            assignments[at] = Some(candidates.len());
+        }
+        candidates.push(added);
     }
 }
 

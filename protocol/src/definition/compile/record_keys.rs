@@ -1,4 +1,4 @@
-//! Finds the fields by which an erasure recognizes the records of a key (PROTOCOLS X R4).
+//! Finds the fields by which an erasure recognizes the records of a key (docs/internals/protocols.md, section X, R4).
 //!
 //! An erasure names a join key and a value. For each source, the plan therefore lists how to extract each join key from
 //! a record. When such a definition changes, the old one remains as a fallback for older records.
@@ -59,6 +59,8 @@ fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
     changed.map(|key| FallbackKey { source: before.without_past(), key: key.clone() }).chain(older.cloned()).collect()
 }
 
+/// The keys in the records of `source`. A table has its own join keys. Any other source has the fields that are among
+/// `names`.
 fn keys_of(plan: &Plan, source: SourceId, fields: &FieldResolver<'_>, names: &BTreeSet<String>) -> Vec<NamedKey> {
     let named =
         |name: &String, value: &JoinKey| NamedKey { join_key: name.clone(), lookup: None, value: value.clone() };
@@ -67,7 +69,8 @@ fn keys_of(plan: &Plan, source: SourceId, fields: &FieldResolver<'_>, names: &BT
     }
 
     let mut keys = Vec::from_iter(names.iter().filter_map(|name| Some(named(name, &fields.possible_key(name)?))));
-    // A derived record contains values of the entities that it has looked up, so their keys count too (trace L16).
+    // A derived source extends its records with values of the entities that it looks up, so their keys are included too
+    // (trace L16 in docs/internals/protocols.md).
     for lookup in plan.sources.derived(source).into_iter().flat_map(|derived| &derived.lookups) {
         let of_view = plan.view(&lookup.view).into_iter().flat_map(|view| &view.keys);
         let parts = of_view.zip(&lookup.key).map(|((name, _), value)| named(name, value));

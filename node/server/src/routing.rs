@@ -147,6 +147,7 @@ struct PlacedEntity {
     /// The index in `RoutedRead::entities`.
     entity: usize,
 }
+
 /// The requirement that a read places on a shard's state.
 #[derive(Clone, Copy)]
 enum ReadConsistency {

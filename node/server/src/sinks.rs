@@ -160,7 +160,3 @@ fn unavailable(error: impl std::fmt::Display) -> SinkError {
 fn excerpt(text: &str) -> String {
     text.chars().take(300).map(|character| if character.is_control() { ' ' } else { character }).collect()
 }
-
-fn duration(span: Span) -> std::time::Duration {
-    span.to_duration()
-}

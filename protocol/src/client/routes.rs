@@ -59,7 +59,7 @@ impl RoutingTable {
         let count = self.addresses.len().max(1);
         let mut order: Vec<usize> = (0..self.addresses.len()).collect();
         // Break ties by key hash to spread the load.
-        order.sort_by_key(|node| (std::cmp::Reverse(scores[*node]), (node + last_hash) % count));
+        order.sort_by_key(|node| (std::cmp::Reverse(scores[*node]), (node + last_hash % count) % count));
         order.into_iter().map(|node| self.addresses[node].clone()).collect()
     }
 }

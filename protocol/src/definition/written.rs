@@ -93,6 +93,7 @@ impl<'a> FeatureMatch<'a> {
         members.into_iter().map(entry).collect::<Vec<_>>().join(", ")
     }
 }
+
 /// Strips the longest suffix `_FIELD` from a result name if the operator of `feature` has a list of fields, as in
 /// `last_n: [item, price]`. Returns `None` if none of those fields matches.
 fn without_field<'r>(result: &'r str, feature: &YamlNode) -> Option<&'r str> {

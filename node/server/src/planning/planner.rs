@@ -278,6 +278,7 @@ fn corrected_views(served: &Plan, target: &Plan, past: &PastEvents<'_>) -> BTree
     });
     corrected.map(|view| view.name.clone()).collect()
 }
+
 fn check_refill(target: &Plan, fill: &FillRequest) -> Result<(), ClassifiedError> {
     let known: Vec<&str> = target.derivations().derived_sources().iter().map(|id| &*target.sources[*id].name).collect();
     let Some(name) = fill.refill.iter().find(|name| !known.contains(&name.as_str())) else { return Ok(()) };

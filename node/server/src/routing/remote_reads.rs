@@ -56,6 +56,7 @@ pub trait RemoteReads: Send + Sync {
     fn placed(&self, _range: RangeId) -> Vec<NodeId> {
         Vec::new()
     }
+
     /// Resolves at the next heartbeat of any node, including this one. It may change [`Self::holders`], and shows that
     /// its sender is reachable.
     fn next_heartbeat(&self) -> Notified<'_>;
@@ -183,6 +184,7 @@ fn message_bytes_per_row(plan: &Plan, read: &RoutedRead) -> usize {
     let request_bytes: usize = read.sent.iter().map(|sent| sent.row_bytes_max()).sum();
     reply_bytes.max(request_bytes).max(1)
 }
+
 impl ReadRouter {
     /// Reads local and remote keys concurrently. Ranges may be moving, so a read that finds no replica is repeated
     /// when a heartbeat arrives or the replica table changes, until the deadline.

@@ -40,6 +40,7 @@ enum ReplySource<T, F> {
     /// The pending request to another node.
     Peer(F),
 }
+
 impl NodeServices {
     /// This node and the others that are up, sorted by name.
     pub(crate) fn live_members(&self) -> Vec<LiveMember> {

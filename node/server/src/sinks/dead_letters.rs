@@ -17,7 +17,7 @@ use featuregrid_protocol::wire::v1;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use tokio::sync::oneshot;
 
-use super::{NodeSinks, duration};
+use super::NodeSinks;
 
 /// The number of dead-letter objects processed concurrently. Each has up to 2 MiB.
 const OBJECTS_AT_A_TIME: usize = 4;
@@ -89,7 +89,8 @@ impl NodeSinks {
             }
             self.receipts.lock().insert(engine.request_receipt(&sink.name), done);
         }
-        let timeout = REPLAY_TIMEOUT + sink.model.as_ref().map_or(Duration::ZERO, |model| duration(model.retry_for));
+        let timeout =
+            REPLAY_TIMEOUT + sink.model.as_ref().map_or(Duration::ZERO, |model| model.retry_for.to_duration());
         if !matches!(tokio::time::timeout(timeout, delivered).await, Ok(Ok(_))) {
             return Err(ClassifiedError::unavailable(
                 "the records were not delivered in time; see `featuregrid sinks`",

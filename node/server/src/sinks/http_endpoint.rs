@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use self::later::EndpointPatience;
 use super::connection::ConnectionSettings;
-use super::{SinkSettings, duration, excerpt, unavailable};
+use super::{SinkSettings, excerpt, unavailable};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EndpointRole {
@@ -98,7 +98,7 @@ impl HttpEndpoint {
         request.headers_mut().extend(self.headers.clone());
         request.headers_mut().extend(self.settings.http_headers().map_err(|error| unavailable(self.explain(error)))?);
 
-        let response = match self.client.send(request, duration(self.timeout), SINK_RECORD_BYTES_MAX).await {
+        let response = match self.client.send(request, self.timeout.to_duration(), SINK_RECORD_BYTES_MAX).await {
             Ok(response) => response.map(Some),
             Err(HttpError::TooLarge { head, .. }) => head.map(|()| None),
             Err(error) => {

@@ -12,7 +12,7 @@ use featuregrid_base::error::ClassifiedError;
 use featuregrid_base::say;
 use featuregrid_lab::load::definitions::ServedDefinitions;
 use featuregrid_protocol::backfill::BackfillRequest;
-use featuregrid_protocol::definition::{self, ChangeRefusal, DefinitionSet};
+use featuregrid_protocol::definition::{self, ChangeEffect, ChangeRefusal, DefinitionSet};
 use featuregrid_protocol::diagnostics::errors::DefinitionErrors;
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::plan::Plan;
@@ -73,7 +73,13 @@ fn compare_files(
         true => from_now(&new_files, &old_plan, FormatLevel::NEWEST)?,
         false => new_files.plan_after(&old_plan, FormatLevel::NEWEST)?,
     };
-    print(&differences(&old_plan, &new_plan), &old_plan, Some(&new_plan), *output);
+    let planned = differences(&old_plan, &new_plan);
+    print(&planned, &old_plan, Some(&new_plan), *output);
+
+    let starts_empty = planned.changes.iter().any(|listed| listed.effect == ChangeEffect::FromActivation.name());
+    if starts_empty && !change.from_now && *output == OutputFormat::Table {
+        say!("\nif the cluster has past events, `apply` backfills features instead of starting them empty");
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -157,6 +157,7 @@ fn windows_and_fields(feature: &FeatureDraft) -> impl Iterator<Item = (&NamedWin
     let results_per_window = feature.fields.len().max(1);
     feature.results.iter().flat_map(move |window| (0..results_per_window).map(move |index| (window, index)))
 }
+
 fn slots_of<'e>(expressions: impl IntoIterator<Item = &'e Expression>) -> impl Iterator<Item = FieldSlot> {
     expressions.into_iter().flat_map(Expression::inputs).map(|(slot, _)| slot)
 }
@@ -276,6 +277,7 @@ impl ResolvedFeature {
         self.measure.result_type(self.operator, self.fields.get(field_index))
     }
 }
+
 /// Resolves the operator, the measure and the default of a feature.
 fn measured(
     feature: &FeatureDraft,

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::source::kind;
 use super::{DeclaredType, FieldDraft, FieldOrigin, expression, list};
-use crate::definition::shape::{SectionKeys, YamlSection, path, reject, with_metadata};
+use crate::definition::shape::{METADATA_KEYS, SectionKeys, YamlSection, path, reject, with_metadata};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText, YamlStyle};
 use crate::format_level::FormatLevel;
@@ -51,7 +51,11 @@ pub(super) fn declared(
         field.path = path_of(node, &owner, errors).map(|path| path.value).unwrap_or_default();
     } else if let Some(section) = YamlSection::with_keys(node, name.at, owner.clone(), &FIELD, errors) {
         if let Some(node) = section.get("expr") {
-            if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr") {
+            let is_metadata = |key: &LocatedText| METADATA_KEYS.contains(&key.value.as_str());
+            if let Some((key, _)) = section.entries.iter().find(|(key, _)| is_metadata(key)) {
+                errors.require_level(FormatLevel::FIVE, key.at, format!("{} of a computed field", quoted(&key.value)));
+            }
+            if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr" && !is_metadata(key)) {
                 let advice = "which gives its type and replaces its path; remove this key";
                 errors.add(key.at, format!("{owner} has `expr`, {advice}"));
             }

@@ -168,6 +168,7 @@ fn features_of(
     }
     Some(entries.iter().filter_map(|(name, node)| feature(name, node, ttl, text, errors)).collect())
 }
+
 pub(super) fn derived(
     node: &YamlNode,
     what: &str,

@@ -22,7 +22,7 @@ use parquet::basic::Compression;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::WriterProperties;
 
-use crate::sinks::{SinkContext, duration};
+use crate::sinks::SinkContext;
 
 pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Result<Vec<DeliveryOutcome>> {
     let now = clock::wall();
@@ -50,7 +50,8 @@ pub(super) async fn send(context: &SinkContext, batch: SinkBatch) -> anyhow::Res
         {
             return Ok(vec![Err(error); outcomes.len()]);
         }
-        let written = overwrite(&*context.services.objects, &key, file.into(), version, duration(key.deadline())).await;
+        let written =
+            overwrite(&*context.services.objects, &key, file.into(), version, key.deadline().to_duration()).await;
         version = Some(written.ok().context("the object store does not answer")?);
 
         // An erasure during the write may have listed the files without this one, which must then be written again.

@@ -19,7 +19,7 @@ use tonic_prost::ProstCodec;
 use super::choose_output;
 use super::tensors::ModelTensor;
 use crate::sinks::connection::ConnectionSettings;
-use crate::sinks::{SinkSettings, duration, excerpt, unavailable};
+use crate::sinks::{SinkSettings, excerpt, unavailable};
 
 const METHOD: &str = "/inference.GRPCInferenceService/ModelInfer";
 /// After this many consecutive timeouts, the connection is assumed dead. Pings would detect that too, but servers close
@@ -109,7 +109,7 @@ impl InferenceChannel {
             client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
             client.unary(request, PathAndQuery::from_static(METHOD), ProstCodec::default()).await
         };
-        let answer = tokio::time::timeout(duration(model.timeout), call).await;
+        let answer = tokio::time::timeout(model.timeout.to_duration(), call).await;
         if let Some((_, timeouts)) = &mut *self.channel.lock() {
             *timeouts = if answer.is_ok() { 0 } else { *timeouts + 1 };
         }

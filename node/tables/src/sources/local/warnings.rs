@@ -68,12 +68,14 @@ impl LocalTopics {
             let past_topics = topics_of(history, id);
             if id == holder {
                 if let Some(other) = past_topics.into_iter().find(|past| *past != topic) {
-                    differences.push(format!("gets the records stored under `{name}`, which may be from the topic `{other}`"));
+                    differences
+                        .push(format!("gets the records stored under `{name}`, which may be from the topic `{other}`"));
                 }
             } else if former_holder == Some(id) {
                 differences.push(format!("loses the records that it has shared with `{name}`"));
             } else if past_topics.contains(topic) {
-                differences.push(format!("does not get the records stored under `{name}`, which may be from its topic"));
+                differences
+                    .push(format!("does not get the records stored under `{name}`, which may be from its topic"));
             }
         }
         differences
@@ -95,7 +97,8 @@ fn remedy(source: &SourcePlan, holder: &SourcePlan) -> String {
     if !source.has_table_log() {
         "if you need them as events, push them to it".to_owned()
     } else if holder.has_table_log() {
-        "check its rows after this change, and correct them with `push`, or start empty with a new name and a new topic".to_owned()
+        "check its rows after this change, and correct them with `push`, or start empty with a new name and a new topic"
+            .to_owned()
     } else {
         format!("it reads the events of `{}`, so push only rows that are missing there too", holder.name)
     }
@@ -106,6 +109,7 @@ mod tests {
     use featuregrid_protocol::definition::compile;
     use featuregrid_protocol::ids::ControlIndex;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::super::tests::DEFINITIONS;
     use super::*;
@@ -117,11 +121,15 @@ mod tests {
     fn wrong_records(records: &BTreeSet<Record>, topics: &LocalTopics, plan: &Plan, id: SourceId) -> BTreeSet<Record> {
         let source = &plan.sources[id];
         let mut wrong = records.clone();
-        wrong.retain(|(holder, topic)| reads_topic(source) && (*holder == topics.holder(plan, id)) != (*topic == source.topic));
+        wrong.retain(|(holder, topic)| {
+            reads_topic(source) && (*holder == topics.holder(plan, id)) != (*topic == source.topic)
+        });
         wrong
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
         #[test]
         fn source_has_the_records_of_its_topic_or_is_named_in_a_warning(
             steps in prop::collection::vec((0..8u16, 0..4u16, "[tuv]", prop::bool::weighted(0.25)), 12)

@@ -29,7 +29,8 @@ pub struct FieldExtractor {
     rewritten: Vec<(FieldSlot, FieldPlan)>,
     /// The slots of the fields that declare `nulls`, a list of values to read as null.
     with_nulls: Vec<(FieldSlot, FieldPlan)>,
-    /// The fields of the payload and of the key that may be Kafka Connect's base64 decimals.
+    /// The fields of the payload and of the key that may be Kafka Connect's base64 decimals. The scale of such a
+    /// decimal is in the schema that each JSON record carries.
     payload_decimals: Option<Box<ConnectDecimals>>,
     key_decimals: Option<Box<ConnectDecimals>>,
 }
@@ -87,6 +88,7 @@ impl FieldExtractor {
 
         fields.clear();
         fields.resize(self.slots, DecodedField::Missing);
+        // The result describes the rows of `explode`, which only `rows` needs.
         format.decode(payload, record.headers, fields).map(drop)
     }
 
@@ -106,6 +108,7 @@ impl FieldExtractor {
         };
 
         let mut values = vec![DecodedField::Missing; self.slots];
+        // For each row and slot, `cells` has an index into `values`.
         let cells = format.decode(payload, record.headers, &mut values)?;
         Ok(ExplodedRows::new(values, cells, self.slots))
     }
@@ -122,6 +125,7 @@ impl FieldExtractor {
         }
 
         if self.rewrites() {
+            // A Connect decimal has the `encoding` base64, so `rewrites` is true whenever `key_decimals` is set.
             if let Some(decimals) = &self.key_decimals
                 && let Some(key) = record.key
             {
@@ -158,12 +162,16 @@ impl FieldExtractor {
         for (slot, field) in &self.rewritten {
             let Some(value) = fields.get_mut(*slot) else { break };
             let printed = || value.text().map(|text| text.into_owned().into());
-            let new = match &*value {
-                _ if field.rules.encoding.is_some() => encoding::decode(value, field),
-                DecodedField::Float(number) if number.is_finite() => printed().map(DecodedField::Number),
-                DecodedField::Int(_) | DecodedField::Decimal { .. } => printed().map(DecodedField::Number),
-                DecodedField::Time { .. } => printed().map(DecodedField::Text),
-                _ => None,
+            let new = if field.rules.encoding.is_some() {
+                encoding::decode(value, field)
+            } else {
+                // `Number` holds the digits of a number as text.
+                match &*value {
+                    DecodedField::Float(number) if number.is_finite() => printed().map(DecodedField::Number),
+                    DecodedField::Int(_) | DecodedField::Decimal { .. } => printed().map(DecodedField::Number),
+                    DecodedField::Time { .. } => printed().map(DecodedField::Text),
+                    _ => None,
+                }
             };
             if let Some(new) = new {
                 *value = new;

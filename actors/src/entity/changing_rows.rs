@@ -43,14 +43,16 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.record_position(arrival.partition.0, head.place.word(), head.ts);
         self.set_newest_tiled(self.newest_tiled().max(head.ts));
 
+        // Tiles take their input in the format of the page's buffer, so encode the row as a buffer of one row.
         words.resize(self.shape.row_words(), 0);
         raw::write(self.shape, arrival, words);
         let row = RawRows::new(self.shape, words, 1);
         if !head.place.is_retraction() {
-            self.tile_rows(bounds, row, &[]);
+            self.tile_rows(bounds, row, /* texts */ &[]);
             return Ok(());
         }
 
+        // Aggregate the row into empty cells, which then hold exactly what the row has contributed to its tile.
         let mut retracted: WideCells = smallvec![0; self.shape.cells.words(CellForm::Wide)];
         row.add_to(CellForm::Wide, &mut retracted);
         self.retract(bounds, head.ts, &retracted).ok_or(UnmatchedRetraction)
@@ -67,6 +69,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let lifetime = if is_in_lifetime { Some(subtract(&shape.cells, self.lifetime(), row)?) } else { None };
 
         if let Some((level, start)) = place {
+            // The level must have a tile that begins exactly at `start`.
             let tiles = self.level_start(level)..self.level_start(level) + self.level_len(level);
             let index = self.tiles().first_from(start, tiles.clone());
             if !tiles.contains(&index) {
@@ -81,7 +84,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
             if self.memory.heap().has_cache() {
                 self.memory.heap_mut().cache.invalidate(start);
             }
-            match shape.cells.n(&rest, CellForm::Wide, 0) {
+            let remaining_rows = shape.cells.n(&rest, CellForm::Wide, 0);
+            match remaining_rows {
                 0 => self.remove_tile(level, index),
                 _ => self.tile_mut(index).copy_from_slice(&rest),
             }
@@ -113,6 +117,8 @@ fn subtract(shape: &CellShape, cells: &[u64], row: &[u64]) -> Option<WideCells> 
         let [all, part] = [cells, row].map(|cells| shape.load(cells, CellForm::Wide, column));
         let left = all.without(&part)?;
         shape.store(&mut rest, CellForm::Wide, column, &left);
+        // A column's valid values (`n`) and invalid ones (`bad`) cannot outnumber the rows. The new row count is in
+        // column 0, which the first iteration has stored.
         let is_within_row_count = left.n + left.bad <= shape.n(&rest, CellForm::Wide, 0);
         if !is_within_row_count || !cell::is_possible(shape.cell_spec(column), &left, &mut buffer) {
             return None;

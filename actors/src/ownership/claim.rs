@@ -120,7 +120,8 @@ impl RangeClaim {
         matches!(&self.phase, ClaimPhase::Writing { write, .. } if write.was_sent())
     }
 
-    /// Issues due requests. A new write starts only if `leased` is true.
+    /// Issues due requests. A new write starts only while this node has a valid lease (`leased`). A write that was
+    /// already sent may have taken effect, so it is pursued even without the lease.
     pub fn advance(
         &mut self,
         now: MonotonicTime,
@@ -210,7 +211,9 @@ impl RangeClaim {
         }
 
         match self.claimant.origin.parent() {
+            // The range does not come from a split, so this is its first claim ever.
             None => self.begin_write(self.first_manifest(), PutCondition::Absent, out),
+            // The range comes from a split, and has no manifest of its own yet. Read the parent's next.
             Some(parent) if read_range == self.range => {
                 Some(ClaimPhase::Reading { range: parent, reading: None, due: MonotonicTime::MIN })
             }
@@ -219,7 +222,8 @@ impl RangeClaim {
         }
     }
 
-    /// Like `on_manifest_absent`, when `object` is the manifest of `read_range`.
+    /// Chooses the next phase when `object` is the manifest of `read_range`, the claimed range or its parent. Returns
+    /// `None` if the read must be repeated.
     fn on_manifest_found(
         &self,
         read_range: RangeId,
@@ -229,6 +233,7 @@ impl RangeClaim {
     ) -> Option<ClaimPhase> {
         let is_parent = read_range != self.range;
         let mut found: Manifest = decode_or_report(&ObjectKey::Manifest(read_range), object, out)?;
+        // This incarnation is already the owner, so nothing needs to be written.
         if found.owner == Some(self.claimant.me) && !is_parent {
             let known = VersionedManifest { manifest: found, etag: object.etag.clone() };
             return Some(ClaimPhase::Ended(ClaimOutcome::Acquired(known)));
@@ -246,6 +251,7 @@ impl RangeClaim {
             lease_offsets.raise(&mut found);
         }
 
+        // The write always goes to the claimed range. If the parent was read, that range had no manifest.
         let condition = if is_parent { PutCondition::Absent } else { PutCondition::Matches(object.etag.clone()) };
         self.begin_write(self.next_manifest(&found), condition, out)
     }

@@ -7,8 +7,20 @@
 //! A node that gossip reports as down is not fenced while it renews its lease; otherwise the two sides of a network
 //! partition would fence each other. A node fences only its own earlier incarnations immediately.
 //!
-//! A holder that renews its lease by reading leaves no sign of its renewals. So the successor writes the state ASKED as
-//! a *question*, and fences the lease unless the holder answers by writing ACTIVE.
+//! A holder renews its lease in one of two ways: by rewriting it, or by reading it and finding it unchanged. Renewals
+//! by reading leave no sign. So the successor writes the state ASKED as a *question*, and fences the lease unless the
+//! holder answers by writing ACTIVE.
+//!
+//! A holder trusts a renewal for `LEASE_HOLDER` (2 s), and a successor waits for the longer `LEASE_SUCCESSOR` (3 s). A
+//! takeover from a dead holder therefore runs like this:
+//!
+//! ```text
+//!         renewal by rewriting                   renewal by reading
+//! 0 s     the last version is first seen         ASKED is written
+//! 1.2 s   no change (LEASE_STALE_AFTER): fence
+//! 2 s                                            no answer: fence
+//! 3 s     complete                               complete
+//! ```
 //!
 //! Invariant: once [`LeaseTakeover::is_complete`], the victim has stopped all effects and can never renew its lease.
 //! The victim's last renewal was sent before a version that was first observed at least [`LEASE_SUCCESSOR`] ago.
@@ -46,7 +58,8 @@ pub struct LeaseTakeover {
     observer: LeaseObserver,
     /// The node record in the last observed version of the victim's lease.
     record: Option<NodeRecord>,
-    /// The nonce of the last observed version, if that is ASKED. A fence over it has the same nonce.
+    /// The nonce (the random number of a write) of the last observed version, if that version is ASKED. A fence over it
+    /// reuses the nonce, which shows every successor that the question was never answered.
     question: Option<Nonce>,
     /// When the victim was last suspected.
     suspected: MonotonicTime,
@@ -156,7 +169,7 @@ impl LeaseTakeover {
                 *reading = None;
                 match outcome {
                     GetOutcome::Found(object) => self.on_lease(now, object, out),
-                    GetOutcome::Absent => self.fence(now, None, out),
+                    GetOutcome::Absent => self.fence_if_down(now, None, out),
                     GetOutcome::Unavailable => {}
                 }
                 true
@@ -170,6 +183,7 @@ impl LeaseTakeover {
         awaited
     }
 
+    /// Applies the result of a finished write, completes the takeover if the wait is over, and issues due requests.
     pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let TakeoverPhase::Asking(write, _) | TakeoverPhase::Fencing { write, .. } = &self.phase
             && let Some(verdict) = write.verdict().cloned()
@@ -200,27 +214,32 @@ impl LeaseTakeover {
         }
     }
 
+    /// Decides the next step after a poll has returned the victim's lease.
     fn on_lease(&mut self, now: MonotonicTime, object: &StoredObject, out: &mut Vec<OwnershipEffect>) {
-        let is_first = self.observer.last().is_none();
+        let is_first_read = self.observer.last().is_none();
         let Some(lease) = self.observe(now, object, out) else { return };
 
         let is_unchanged_for = |span| self.observer.is_unchanged_for(now, span);
-        match (lease.state, is_renewed_by_reading(&lease)) {
-            (LeaseState::Fenced, _) => self.phase = TakeoverPhase::Waiting,
+        match lease.state {
+            LeaseState::Fenced => self.phase = TakeoverPhase::Waiting,
             // A holder stops before it releases its lease.
-            (LeaseState::Released, _) => self.phase = TakeoverPhase::Complete,
-            _ if self.is_replaced => self.fence(now, Some((lease, object)), out),
-            // Renewals by reading are invisible, so ask whether the holder is alive.
-            (LeaseState::Active, true) if is_first || is_unchanged_for(LEASE_STALE_AFTER) => {
-                self.ask(lease, object, out)
+            LeaseState::Released => self.phase = TakeoverPhase::Complete,
+            LeaseState::Asked => {
+                let is_unanswered = is_unchanged_for(LEASE_HOLDER);
+                if self.is_replaced || is_unanswered {
+                    self.fence_if_down(now, Some((lease, object)), out);
+                }
             }
-            // The holder renews by writing, and has stopped doing so.
-            (LeaseState::Active, false) if is_unchanged_for(LEASE_STALE_AFTER) => {
-                self.fence(now, Some((lease, object)), out);
+            LeaseState::Active => {
+                let is_stale = is_unchanged_for(LEASE_STALE_AFTER);
+                // A stale lease proves nothing if its renewals are invisible, so such a holder is asked first.
+                let renews_unseen = is_renewed_by_reading(&lease);
+                if self.is_replaced || (is_stale && !renews_unseen) {
+                    self.fence_if_down(now, Some((lease, object)), out);
+                } else if renews_unseen && (is_first_read || is_stale) {
+                    self.ask(lease, object, out);
+                }
             }
-            // The question was not answered in time.
-            (LeaseState::Asked, _) if is_unchanged_for(LEASE_HOLDER) => self.fence(now, Some((lease, object)), out),
-            (LeaseState::Active | LeaseState::Asked, _) => {}
         }
     }
 
@@ -249,7 +268,12 @@ impl LeaseTakeover {
 
     /// Starts to write FENCED over `found`, or to create a fenced lease if there is none. Does nothing while the victim
     /// is only suspected.
-    fn fence(&mut self, now: MonotonicTime, found: Option<(Lease, &StoredObject)>, out: &mut Vec<OwnershipEffect>) {
+    fn fence_if_down(
+        &mut self,
+        now: MonotonicTime,
+        found: Option<(Lease, &StoredObject)>,
+        out: &mut Vec<OwnershipEffect>,
+    ) {
         if !self.is_down(now) {
             return;
         }
@@ -260,6 +284,7 @@ impl LeaseTakeover {
         };
         let may_renew_unseen = match &found {
             Some((lease, _)) => lease.state == LeaseState::Active && is_renewed_by_reading(lease),
+            // Without a lease, nothing shows when the victim last renewed, so the wait must count from the fence.
             None => true,
         };
 
@@ -296,6 +321,7 @@ impl LeaseTakeover {
                     Some(LeaseState::Fenced) => TakeoverPhase::Waiting,
                     Some(LeaseState::Released) => TakeoverPhase::Complete,
                     Some(LeaseState::Asked) => polling,
+                    // A lost question only resumes the polling, whereas a lost fence cancels the takeover.
                     Some(LeaseState::Active) | None if was_asking => polling,
                     Some(LeaseState::Active) | None => TakeoverPhase::Alive,
                 }

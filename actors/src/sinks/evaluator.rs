@@ -1,6 +1,7 @@
 //! Computes sink records from the state of a shard. `events` computes the record that an event triggers, `scan` those
 //! of all entities of a range, and `values` fills the slots of a record.
 //!
+//! A *slot* is the place of one value in a record.
 //! A sink's *own views* are those of its entity. A sink with an *interval* sends a record per entity at the end of each
 //! interval, which is then *closed*. A *cache* is a destination (Redis) that stores only the newest record of each key.
 //! A time is *out of range* if it is more than the source's `slack` before `t_max`, its maximum event time.
@@ -92,7 +93,10 @@ impl TriggerOutcome {
 const BEHIND_SLACK: &str =
     "the state was more than the source's `slack` ahead; `featuregrid training-set` computes these values";
 
-/// The time to ask for if a read at `at` was rounded down, and so would lack the event just before it.
+/// The first multiple of `EVALUATION_TIME_STEP` (5 s) after `at`.
+///
+/// A read that cannot be answered exactly is rounded down to such a multiple. For example, a read just after an event
+/// at 12:00:07 may be evaluated at 12:00:05, and then lacks the event. A read at 12:00:10 includes it.
 #[must_use]
 pub fn including_time(at: Timestamp) -> Timestamp {
     at.floor(EVALUATION_TIME_STEP) + EVALUATION_TIME_STEP
@@ -118,7 +122,8 @@ impl RangeContext<'_> {
     /// docs/internals/protocols.md).
     fn newest_time(&self) -> Timestamp {
         let interval_end = match self.task.position.interval {
-            // An interval is being sent.
+            // `closing` is set while the records of an interval are being sent. `closed` is the end of the last
+            // interval that was sent completely.
             Some(progress) if let Some((end, _)) = progress.closing => end,
             Some(progress) => progress.closed,
             None => Timestamp::MIN,
@@ -160,8 +165,8 @@ impl SinkEvaluator {
         let mut offsets = offsets(positions);
         offsets.0.retain(|partition, _| partition.source() == self.sink.source);
 
-        // A partition is missing from the state until it has had input, so ignore cursors without any event (`max` is
-        // `MIN`).
+        // A cursor is the sink's position in one partition: `next` is its offset, and `max` the newest event time so
+        // far. A partition is missing from the state until it has had input, so cursors without any event are ignored.
         let is_behind = task
             .position
             .cursors
@@ -185,10 +190,11 @@ impl SinkEvaluator {
         Some(evaluation)
     }
 
-    /// The outcome for a record with a value that is out of range. `read` is the index of its view, if that is known.
+    /// The outcome for a record with a value that is out of range. `view_index` is the view of that value, if known. A
+    /// table has its own explanation, because its past is limited by `keep` rather than by `slack`.
     #[must_use]
-    pub fn beyond_reach(&self, record: &SinkRecord, read: Option<usize>) -> TriggerOutcome {
-        let view = read.and_then(|read| self.plan.views.get(read)).filter(|view| view.table.is_some());
+    pub fn beyond_reach(&self, record: &SinkRecord, view_index: Option<usize>) -> TriggerOutcome {
+        let view = view_index.and_then(|index| self.plan.views.get(index)).filter(|view| view.table.is_some());
         let table = view.and_then(|view| Some((&view.name, self.plan.source_of(view).table()?.keep)));
         let explanation = table.map(|(name, keep)| format!(
             "table `{name}` no longer has its rows for the time of the event, because `keep` is {keep} and a key has at most {ROW_VERSIONS_MAX} past versions; raise `keep`; `featuregrid training-set` computes these values"
@@ -200,7 +206,7 @@ impl SinkEvaluator {
         self.plan.erasure_rules().erases_sink_record(&self.sink, record)
     }
 
-    /// Whether an entity of the sink was erased after entry `since`.
+    /// Whether an entity of the sink was erased after entry `since` of the control log.
     pub(super) fn is_entity_erased(&self, key: &[u8], since: ControlIndex) -> bool {
         self.plan.erasure_rules().erases_entity(&self.plan.views[self.sink.views[0].view], key, since)
     }
@@ -210,6 +216,7 @@ impl SinkEvaluator {
         record.offsets.clone_from(&context.offsets);
         record.epoch = context.task.grant.epoch;
         record.sequence = context.task.sequence;
+        // A cache shows the entity's current values, so a late event must not write values of an earlier time.
         if self.sink.is_cache() && !enabled(Mutation::S11CacheAtEventTime) {
             record.at = context.newest_time();
         }

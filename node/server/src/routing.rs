@@ -232,7 +232,8 @@ impl ReadRouter {
         self.plans.latest()
     }
 
-    /// How many ranges there are.
+    /// The number of ranges. After a split, the replica view has more ranges than the assignment, which is fixed when
+    /// the router is created.
     #[must_use]
     pub fn ranges(&self) -> u32 {
         self.assignment.ranges().max(self.replicas.view().states().len() as u32)
@@ -258,9 +259,8 @@ impl ReadRouter {
     /// Reads from serving replicas. If the node started without brokers and a range has none, the read falls back to
     /// state within `serve.outage_staleness`.
     pub async fn read(&self, read: RoutedRead) -> Result<ReadAnswers, ReadError> {
-        let outage = match self.progress.outage() {
-            Some(outage) if self.lacks_serving_replica(&read) => outage,
-            _ => return self.read_from(read, ReadConsistency::Monotonic).await,
+        let Some(outage) = self.progress.outage().filter(|_| self.lacks_serving_replica(&read)) else {
+            return self.read_from(read, ReadConsistency::Monotonic).await;
         };
 
         let no_log = || ReadError::NoLog { brokers: outage.brokers.clone() };
@@ -295,6 +295,7 @@ impl ReadRouter {
         }
     }
 
+    /// Reads locally if this node serves all the keys, and otherwise divides the read among the nodes that do.
     async fn read_anywhere(&self, read: RoutedRead, consistency: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let Some(remote_reads) = &self.remote_reads else { return self.read_local(&read, consistency).await };
         let replicas = self.replicas.view();
@@ -333,11 +334,14 @@ impl ReadRouter {
         }
     }
 
+    /// Queries this node's shards, and retries the unanswered items until the deadline.
     async fn read_local(&self, read: &RoutedRead, consistency: ReadConsistency) -> Result<ReadAnswers, ReadError> {
         let mut answers = ReadAnswers::new(read.entities.len(), read.selections.len());
         let mut waiting = self.items(read);
         loop {
-            // Subscribe before the query, so that no change during it is missed.
+            // Three events make a retry worthwhile: the state advances, a new sample of the log's end lowers the known
+            // staleness, or a heartbeat shows that another node now serves the range. Subscribe before the query, so
+            // that no event during the query is missed.
             let advanced = self.visible.changed.notified();
             let sampled = consistency.max_staleness().map(|_| self.progress.sampled.notified());
             let heartbeat = self.remote_reads.as_ref().map(|remote_reads| remote_reads.next_heartbeat());
@@ -381,6 +385,7 @@ impl ReadRouter {
         let of_shard = |group: &[PlacedEntity]| {
             // Items are ordered by entity and then by view. If all entities have the same key, they are ordered by view
             // first, because a shard reuses its windows between consecutive items with the same key and view.
+            // With entities 0 and 1 and views a and b, the usual order is 0a 0b 1a 1b, and the other is 0a 1a 0b 1b.
             let has_one_key = group[0].hash == group[group.len() - 1].hash;
             let item = |at: usize| {
                 let [row, selection] =
@@ -423,7 +428,8 @@ impl ReadRouter {
         let mut retries = Vec::new();
         let mut is_rebuilding = false;
         for (ShardItems { shard, items }, (replicas, reply)) in groups.into_iter().zip(replies) {
-            // The shard has stopped, and will be restarted.
+            // An error means that the shard has stopped, and will be restarted. In a reply, each answered item has a
+            // row of `table`, and `charge` is the memory that admission control has reserved for that table.
             let Ok(ShardReadReply { outcomes, answers: table, charge }) = reply else {
                 is_rebuilding = true;
                 retries.push(ShardItems { shard, items });
@@ -444,11 +450,12 @@ impl ReadRouter {
                     ShardReadOutcome::NoMemory => return Err(ReadError::Overloaded),
                     // The shard is behind or lacks the range, or its answer was not accepted.
                     outcome => {
-                        let is_awaited = self.awaits(&replicas, replicas.range_of(item.hash))?;
-                        if !is_awaited && matches!(outcome, ShardReadOutcome::NotLocal) {
+                        let awaits_local_replica = self.awaits(&replicas, replicas.range_of(item.hash))?;
+                        // The replica was listed as serving, but the shard no longer has it, so waiting would not help.
+                        if !awaits_local_replica && matches!(outcome, ShardReadOutcome::NotLocal) {
                             return Err(ReadError::NoReplica);
                         }
-                        is_rebuilding |= is_awaited;
+                        is_rebuilding |= awaits_local_replica;
                         unanswered.push(*item);
                     }
                 }
@@ -496,13 +503,14 @@ impl ReadRouter {
         staleness.is_some_and(|staleness| staleness <= max)
     }
 
+    /// Describes the actor of `key` from the local replica, without waiting for that replica to serve.
     async fn inspect_local(&self, index: ControlIndex, view: usize, key: Arc<[u8]>) -> Result<ActorFacts, ReadError> {
         let range = self.range_of(&key);
         let handle = self.shard_of(range);
-        let missing =
+        let error_if_absent =
             if self.awaits(&self.replicas.view(), range)? { ReadError::Rebuilding } else { ReadError::NoReplica };
         let facts = handle.inspect(view, key).await.map_err(|_| ReadError::Rebuilding)?;
-        match facts.ok_or(missing)? {
+        match facts.ok_or(error_if_absent)? {
             facts if facts.index == index => Ok(facts),
             _ => Err(ReadError::Redefined),
         }
@@ -513,7 +521,8 @@ impl ReadRouter {
     pub async fn statuses(&self) -> Vec<ShardStatus> {
         let mut updates = self.replicas.subscribe();
         loop {
-            // The first wait returns immediately. The router holds the sender, so the channel stays open.
+            // `subscribe` marks the current view as changed, so the first wait returns immediately. The wait cannot
+            // fail, because the router holds the sender.
             let _ = updates.changed().await;
             let handles = self.handles();
             let replicas = Arc::clone(&updates.borrow_and_update());

@@ -160,10 +160,24 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
     let deadline = Instant::now() + arguments.wait;
     let connect_timeout = if arguments.wait_for.is_some() { arguments.wait } else { Duration::ZERO };
     let mut client = client::admin(&arguments.query.address, connect_timeout).await?;
+    let members = match arguments.wait_for {
+        Some(wanted) => wait_for_members(&mut client, wanted, deadline).await?,
+        None => all_members(&mut client).await?,
+    };
+
+    print_members(&members, arguments.query.output);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Polls until `wanted` nodes serve reads and every range has a live owner, and returns the members.
+async fn wait_for_members(
+    client: &mut AdminClient<NodeChannel>,
+    wanted: usize,
+    deadline: Instant,
+) -> anyhow::Result<Vec<Member>> {
     let mut backoff = RetryPolicy::TRANSITION.backoff();
-    let members = loop {
-        let members = all_members(&mut client).await?;
-        let Some(wanted) = arguments.wait_for else { break members };
+    loop {
+        let members = all_members(client).await?;
 
         // A single node lists no members. In a cluster, a member publishes its client address when it begins to serve.
         let is_single_node = members.is_empty();
@@ -179,11 +193,11 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
         };
         let is_alive =
             |name: &str| is_single_node || members.iter().any(|member| member.name == name && member.state == "alive");
-        let ranges = all_ranges(&mut client, false).await?;
+        let ranges = all_ranges(client, /* busy */ false).await?;
         let is_owned = ranges.iter().all(|range| !range.owner.is_empty() && is_alive(&range.owner));
 
         if serving >= wanted && is_owned {
-            break members;
+            return Ok(members);
         }
         if Instant::now() >= deadline {
             bail!(
@@ -192,10 +206,7 @@ pub(super) async fn members(arguments: MembersArguments) -> anyhow::Result<ExitC
             );
         }
         backoff.pause().await;
-    };
-
-    print_members(&members, arguments.query.output);
-    Ok(ExitCode::SUCCESS)
+    }
 }
 
 fn print_members(members: &[Member], output: OutputFormat) {
@@ -339,7 +350,7 @@ pub(super) async fn move_range(arguments: MoveArguments) -> anyhow::Result<ExitC
         let mut backoff = RetryPolicy::TRANSITION.backoff();
         while Instant::now() < retry_at {
             backoff.pause().await;
-            let ranges = all_ranges(&mut client, false).await?;
+            let ranges = all_ranges(&mut client, /* busy */ false).await?;
             if ranges.iter().any(|listed| listed.range == range && listed.owner == node) {
                 say!("{range} is owned by {node}");
                 return Ok(ExitCode::SUCCESS);

@@ -10,8 +10,9 @@
 //! A block holds the values of a fixed interval of records, which is called its place. A block is named by its hash,
 //! and an index is created only if absent, so all readers of a fill get the same values.
 //!
-//! An erasure rewrites blocks to empty the entries of erased records. Two places must therefore never share a block,
-//! even if their values are equal, which is why each block includes its place.
+//! Each block includes its place, so that two places with equal values still get different hashes and separate objects.
+//! An erasure rewrites a block to empty the entries of erased records, and in a shared object that would also empty the
+//! entries of unrelated records.
 //!
 //! A value needs a repair, which is another fill, if it is marked as approximate.
 

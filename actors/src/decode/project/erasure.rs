@@ -1,8 +1,14 @@
 //! Decides whether an event belongs to an erased key (`docs/internals/protocols.md`, section X, rule R4). The event's
 //! join keys are computed as views compute them, and are looked up among the erased keys.
 //!
-//! The definition of a key can change over time, for example when its path changes. So the filter has the keys as they
-//! are declared now and as they were declared at each erasure, with earlier versions as fallbacks for old records.
+//! The definition of a key can change over time, so the filter has three kinds of definitions:
+//!
+//! - *Declared* keys are the current ones, and apply to every erasure.
+//! - *Former* keys were in force at the time of some erasures, and apply only to those.
+//! - *Fallbacks* are earlier versions of either kind, for an event that has no value under the newer version.
+//!
+//! For example, if the path of `user_id` changes from `uid` to `user.id`, the fallback finds the key in old records,
+//! which have only `uid`.
 //!
 //! An erasure is identified by its *control index*, its number in the log of definition changes. A *slot* is the index
 //! of a field in a record's list of extracted values. A *lookup* is a value that was read from a table or view to
@@ -84,7 +90,8 @@ impl ErasableKey {
         keys
     }
 
-    /// Whether this key matches every event that `other` matches.
+    /// Whether this key makes `other` redundant: it applies to all erasures, and its versions begin with those of
+    /// `other`.
     fn includes(&self, other: &Self) -> bool {
         self.erasures == EVERY_ERASURE
             && self.versions.len() >= other.versions.len()
@@ -119,6 +126,7 @@ impl KeyVersion {
     /// Whether both versions compute the same join key from the same inputs.
     fn is_alike(&self, other: &Self) -> bool {
         let has_same_value = match (&self.named.value, &other.named.value) {
+            // A plain field has one input, whose slot may differ between definitions. Only its origin matters.
             (JoinKey::Field(_), JoinKey::Field(_)) => self.origins[0].origin == other.origins[0].origin,
             (left, right) => left == right && self.origins == other.origins,
         };

@@ -117,7 +117,7 @@ pub fn find_source(plan: &Plan, level: FormatLevel, name: &str) -> Result<Source
     find_event_source(plan, name)
 }
 
-/// The source with this name, unless it is a table or a derived source.
+/// The source with this name, unless it has `row_key`, is a table, or is derived.
 pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, ClassifiedError> {
     let source = plan.sources.id_of(name).ok_or_else(|| {
         ClassifiedError::not_found(format!("there is no source `{name}`; available: {}", plan.sources.names()))
@@ -130,6 +130,7 @@ pub fn find_event_source(plan: &Plan, name: &str) -> Result<SourceId, Classified
             "`{name}` is a table, which gets its rows from its topic or its files"
         ))),
         SourceKind::Events | SourceKind::Derived(_) => {
+            // `require_own_events` refuses a derived source, with a message that names its parent.
             plan.sources[source].require_own_events().map(|()| source).map_err(ClassifiedError::invalid)
         }
     }

@@ -56,10 +56,14 @@ impl NodeServices {
         all
     }
 
-    /// The members that run release 0.4.0 or later, whose reported offsets can be trusted when a change is activated.
+    /// The members that have confirmed that they run release 0.4.0 or later.
     ///
-    /// Empty if that does not matter: the format level already guarantees it, or there are so few ranges that the
-    /// activation reads the offsets of their stored snapshots instead (`docs/internals/protocols.md`, B R12).
+    /// To activate a change of definitions, the coordinator needs the furthest offsets that any node has committed.
+    /// Newer nodes report these offsets. With older nodes, the coordinator must read the manifest of every range while
+    /// ingest is paused (`docs/internals/protocols.md`, section B, rule R12).
+    ///
+    /// Returns an empty set, without asking, if the answer is not needed: either the format level already rules out
+    /// older nodes, or the ranges are so few that their manifests are read anyway.
     pub(crate) async fn upgraded_nodes(&self) -> BTreeSet<Incarnation> {
         if self.plans.format_level() >= FormatLevel::TRUSTED_REPORTS
             || self.router.ranges() as usize <= MANIFESTS_IN_HOLD_MAX

@@ -5,6 +5,9 @@
 //!
 //! A feature has one *result* for each of its windows. A *sequence* is a feature that keeps several fields of each
 //! event, and has one result for each window and field.
+//!
+//! A *lookup* is a field that a derived source reads from a table or another view. A *slot* is the index of a field
+//! among the values of an event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,15 +77,10 @@ pub(super) fn resolve(
     let owner = format!("feature view {}", quoted(&view.name.value));
     let keys = view.entity.as_ref().and_then(|entity| keys(draft, &owner, entity, fields, errors));
     let filter = optional_filter(view.filter.as_ref(), fields, errors);
-    let features: Vec<_> = view.features.iter().map(|feature| (feature, measured(feature, fields, errors))).collect();
+    let features: Vec<_> =
+        view.features.iter().map(|feature| (feature, resolve_feature(feature, fields, errors))).collect();
     check_names(view, errors);
-    let mut result_types = Vec::new();
-    for (feature, resolved) in &features {
-        for (_, field_index) in windows_and_fields(feature) {
-            result_types.push(resolved.as_ref().map(|resolved| resolved.result_type(field_index)));
-        }
-    }
-    let derived = derived_feature::resolve(view, result_types, errors);
+    let derived = derived_feature::resolve(view, result_types(&features), errors);
     let request = request(draft, view, errors);
 
     let project = draft.project.as_ref()?;
@@ -90,16 +88,19 @@ pub(super) fn resolve(
     let keys = keys?;
     let filter = filter?;
 
-    let rows = canonical::rows(&view.source.as_ref()?.value, &keys, filter.as_ref(), fields);
+    // The id of a measure is derived from its content, which includes the source, keys and filter of its view.
+    let view_description = canonical::rows(&view.source.as_ref()?.value, &keys, filter.as_ref(), fields);
+    let with_id =
+        |measure: Measure| Measure { id: canonical::column_id(&view_description, &measure, fields), ..measure };
     let mut measures = MeasureSet::default();
-    let with_id = |measure: Measure| Measure { id: canonical::column_id(&rows, &measure, fields), ..measure };
-    measures.index(with_id(ALL_ROWS));
+    measures.index_or_add(with_id(ALL_ROWS));
 
     let mut results = Vec::new();
-    for (feature, measured) in features {
-        let ResolvedFeature { operator, measure, fields: sequence_fields, default } = measured?;
-        let measure_index = measures.index(with_id(measure));
-        if measure_index == limits::MEASURES_PER_VIEW_MAX {
+    for (feature, resolved) in features {
+        let ResolvedFeature { operator, measure, fields: sequence_fields, default } = resolved?;
+        let measure_index = measures.index_or_add(with_id(measure));
+        let exceeds_limit = measure_index == limits::MEASURES_PER_VIEW_MAX;
+        if exceeds_limit {
             let message = format!(
                 "a view can have at most {} different pairs of field and `where`, the view itself included; move features to another view",
                 limits::MEASURES_PER_VIEW_MAX
@@ -107,6 +108,8 @@ pub(super) fn resolve(
             return reject(errors, feature.name.at, message);
         }
 
+        // Each result has a name of its own, and the location of its window. For a sequence, the name of the window
+        // becomes the name of the whole sequence.
         for ((window, field_index), name) in windows_and_fields(feature).zip(feature.result_names()) {
             let named = NamedWindow { name: LocatedText { at: window.name.at, ..name }, ..window.clone() };
             let field = sequence_fields
@@ -120,7 +123,7 @@ pub(super) fn resolve(
     let shared: Vec<FieldSlot> = keys.iter().flat_map(|(_, key)| key.slots()).chain(slots_of(&filter)).collect();
     for at in 0..measures.list.len() {
         let marked = marked_rows(&measures.list[at], &shared, fields);
-        measures.list[at].marks = marked.map(|marked| measures.index(with_id(marked)));
+        measures.list[at].marks = marked.map(|marked| measures.index_or_add(with_id(marked)));
     }
     if measures.list.len() > limits::MEASURES_PER_VIEW_MAX {
         let limit = format!("more than {} pairs of field and `where`", limits::MEASURES_PER_VIEW_MAX);
@@ -151,6 +154,16 @@ pub(super) fn resolve(
     })
 }
 
+/// The type of each result of the features; `None` for the results of a feature that has an error.
+fn result_types(features: &[(&FeatureDraft, Option<ResolvedFeature>)]) -> Vec<Option<ResultType>> {
+    let mut types = Vec::new();
+    for (feature, resolved) in features {
+        for (_, field_index) in windows_and_fields(feature) {
+            types.push(resolved.as_ref().map(|resolved| resolved.result_type(field_index)));
+        }
+    }
+    types
+}
 /// The window and the field index of each result. A feature that is not a sequence has no fields, but still one result
 /// per window.
 fn windows_and_fields(feature: &FeatureDraft) -> impl Iterator<Item = (&NamedWindow, usize)> {
@@ -170,7 +183,8 @@ fn marked_rows(measure: &Measure, shared: &[FieldSlot], fields: &FieldResolver<'
     let mut slots: BTreeSet<FieldSlot> = slots_of(expressions).chain(shared.iter().copied()).collect();
     slots.retain(|slot| fields.field(*slot).is_some_and(|field| field.from == RecordPart::Lookups));
 
-    // The mark of a looked-up value is in the slot after the value.
+    // The mark of a looked-up value is in the slot after the value, and is null if the value has no mark. So the filter
+    // for "some lookup is marked" is `not (mark_1 is null and mark_2 is null and ...)`.
     let call = |function, arguments| Expression::call(function, arguments, ValueType::Bool);
     let unmarked =
         slots.iter().map(|slot| call(ExpressionFunction::IsNull, vec![Expression::input(slot + 1, ValueType::Text)]));
@@ -208,7 +222,7 @@ struct MeasureSet {
 
 impl MeasureSet {
     /// Returns the index of `measure`, and adds it if it is new.
-    fn index(&mut self, measure: Measure) -> usize {
+    fn index_or_add(&mut self, measure: Measure) -> usize {
         let next = self.list.len();
         let index = *self.by_id.entry(measure.id).or_insert(next);
         if index == next {
@@ -248,7 +262,9 @@ fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
     let sequences =
         view.features.iter().filter(|feature| !feature.fields.is_empty()).flat_map(|feature| &feature.results);
     for (count, name) in results.iter().chain(sequences.map(|window| &window.name)).enumerate() {
-        if count == limits::FEATURES_PER_VIEW_MAX && count < results.len() {
+        // The names of sequences come after those of the results, and do not count towards the limit.
+        let is_first_excess_result = count == limits::FEATURES_PER_VIEW_MAX && count < results.len();
+        if is_first_excess_result {
             errors.add(
                 name.at,
                 format!("a view can have at most {} results; move some to another view", limits::FEATURES_PER_VIEW_MAX),
@@ -279,7 +295,7 @@ impl ResolvedFeature {
 }
 
 /// Resolves the operator, the measure and the default of a feature.
-fn measured(
+fn resolve_feature(
     feature: &FeatureDraft,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
@@ -296,6 +312,7 @@ fn measured(
         Some(tree) => Some(value(*operator, operator.argument(), tree, fields, errors)?),
     };
     let rank = match &feature.rank {
+        // The parser has already reported that `by` is missing or invalid.
         None if operator.is_ranked() => return None,
         None => None,
         Some(tree) => Some(self::value(*operator, OperatorArgument::Number, tree, fields, errors)?.0),

@@ -3,6 +3,9 @@
 //! A feature has one result for each of its windows. A sequence is a feature whose argument is a list of fields, as in
 //! `last_n: [item, price]`. A baseline is the window against which an anomaly operator finds outliers. `require_level`
 //! reports syntax that is newer than the cluster's format level, the version that all its nodes support.
+//!
+//! The functions add their errors to `errors` and continue where they can, so that one run reports as much as possible.
+//! The texts `owner` and `what` begin an error message, and name the definition or the key that is being parsed.
 
 use super::field::one_of;
 use crate::definition::shape::{
@@ -10,7 +13,7 @@ use crate::definition::shape::{
 };
 
 use super::window::{self, HopSetting, WindowOptions};
-use super::{DerivedDraft, ExpressionParser, FeatureDraft, ViewDraft, expression, list, words};
+use super::{DerivedDraft, ExpressionParser, FeatureDraft, NamedWindow, ViewDraft, expression, list, words};
 use crate::diagnostics::errors::{ErrorCollector, quoted};
 use crate::diagnostics::location::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
@@ -127,6 +130,7 @@ pub(super) fn read(
     }
     let missing = missing.map(|missing| missing.value).unwrap_or_default();
 
+    // After an error in a feature, the list of the view's results may be incomplete.
     let errors_before = errors.len();
     let features = features_of(&section, ttl.map(|ttl| ttl.value), text, errors).unwrap_or_default();
     let are_results_known = errors.len() == errors_before;
@@ -218,7 +222,8 @@ fn ttl(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Located
     Some(LocatedValue { at: word.at, value })
 }
 
-/// Syntax errors name only the key `where`; the line number identifies its view or feature.
+/// Parses a `where` condition. A value that is not a text is reported under the full label `what`. Syntax errors name
+/// only the key `where`, because the line number identifies the view or feature.
 fn filter_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
     node.word(what, errors)?;
     expression(node, "`where`", text, errors)
@@ -235,61 +240,20 @@ fn feature(
     let owner = format!("feature {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner.clone(), &FEATURE, errors)?;
 
-    let mut call = operator_of(&section, ttl, name, &owner, text, errors);
-    let fields = call.as_ref().and_then(|(operator, _)| sequence_fields(*operator, &section, errors));
-    if fields.is_none() {
-        // An invalid field list invalidates the operator too.
-        call = None;
-    }
-    let operator = call.as_ref().map(|(operator, _)| *operator);
+    let parsed_operator = operator_of(&section, ttl, name, &owner, text, errors);
+    let fields = parsed_operator.as_ref().and_then(|(operator, _)| sequence_fields(*operator, &section, errors));
+    // An invalid field list invalidates the operator too.
+    let operator_and_argument = parsed_operator.filter(|_| fields.is_some());
+    let operator = operator_and_argument.as_ref().map(|(operator, _)| *operator);
     let exact_up_to = operator.and_then(|operator| exact_up_to(operator, &section, errors));
     let rank = rank_of(&section, operator, text, errors);
     let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
 
     let hop = window::hop(&section, errors).unwrap_or(HopSetting::Default);
     let options = WindowOptions { hop, ttl, shift: window::shift(&section, errors) };
-    let is_decayed = operator.is_some_and(Operator::is_decayed);
-    if !is_decayed
-        && let Some(operator) = operator
-        && let Some(stray) = section.get("half_life")
-    {
-        let what = section.label("half_life");
-        let name = operator.name();
-        errors.add(stray.at, format!("{what}: `{name}` has a window and no half-life; remove `half_life`"));
-    }
-    let results = match (section.get("windows"), section.get("window")) {
-        _ if is_decayed => window::decayed(name, &section, options.shift, errors),
-        (Some(windows), None) => window::several(name, windows, options, &section.label("windows"), errors),
-        (None, Some(window)) => window::single(name, window, options, &section.label("window"), errors),
-        (Some(_), Some(second)) => {
-            errors.add(second.at, format!("{owner}: `windows` and `window` cannot be combined; remove one"));
-            Vec::new()
-        }
-        (None, None) => {
-            section.require("windows", "windows: [5m, 1h]", errors);
-            Vec::new()
-        }
-    };
-
-    if let Some(Operator::Rate) = operator
-        && let Some(endless) = results.iter().find(|result| result.window.span().is_none())
-    {
-        errors.add(
-            endless.name.at,
-            format!(
-                "{owner}: `rate` needs a window with a fixed length; lifetime, session, last events and calendar windows have none"
-            ),
-        );
-    }
-    if let Some(operator) = operator
-        && operator.is_ranked()
-        && let Some(last) = results.iter().find(|result| result.window.last_n().is_some())
-    {
-        let name = operator.name();
-        errors.add(
-            last.name.at,
-            format!("{owner}: `{name}` does not support windows of the last events; use a duration, for example 5m"),
-        );
+    let results = results_of(&section, operator, options, name, &owner, errors);
+    if let Some(operator) = operator {
+        check_window_kinds(operator, &results, &owner, errors);
     }
     window::check_offset(&results, &section, errors);
     if let Some(operator) = operator
@@ -301,7 +265,7 @@ fn feature(
     let default = section.text("default", errors);
     Some(FeatureDraft {
         name: name.clone(),
-        operator: call,
+        operator: operator_and_argument,
         fields: fields.unwrap_or_default(),
         exact_up_to,
         rank,
@@ -309,6 +273,64 @@ fn feature(
         default,
         results,
     })
+}
+
+/// Parses the results of the feature `name`: from `half_life` for a decayed operator, and otherwise from `windows` or
+/// `window`. `operator` is `None` if it was invalid.
+fn results_of(
+    section: &YamlSection<'_>,
+    operator: Option<Operator>,
+    options: WindowOptions,
+    name: &LocatedText,
+    owner: &str,
+    errors: &mut ErrorCollector,
+) -> Vec<NamedWindow> {
+    if operator.is_some_and(Operator::is_decayed) {
+        return window::decayed(name, section, options.shift, errors);
+    }
+
+    if let Some(operator) = operator
+        && let Some(stray) = section.get("half_life")
+    {
+        let what = section.label("half_life");
+        let name = operator.name();
+        errors.add(stray.at, format!("{what}: `{name}` has a window and no half-life; remove `half_life`"));
+    }
+    match (section.get("windows"), section.get("window")) {
+        (Some(windows), None) => window::several(name, windows, options, &section.label("windows"), errors),
+        (None, Some(window)) => window::single(name, window, options, &section.label("window"), errors),
+        (Some(_), Some(second)) => {
+            errors.add(second.at, format!("{owner}: `windows` and `window` cannot be combined; remove one"));
+            Vec::new()
+        }
+        (None, None) => {
+            section.require("windows", "windows: [5m, 1h]", errors);
+            Vec::new()
+        }
+    }
+}
+
+/// Reports a window of a kind that the operator does not support.
+fn check_window_kinds(operator: Operator, results: &[NamedWindow], owner: &str, errors: &mut ErrorCollector) {
+    if operator == Operator::Rate
+        && let Some(endless) = results.iter().find(|result| result.window.span().is_none())
+    {
+        errors.add(
+            endless.name.at,
+            format!(
+                "{owner}: `rate` needs a window with a fixed length; lifetime, session, last events and calendar windows have none"
+            ),
+        );
+    }
+    if operator.is_ranked()
+        && let Some(last) = results.iter().find(|result| result.window.last_n().is_some())
+    {
+        let name = operator.name();
+        errors.add(
+            last.name.at,
+            format!("{owner}: `{name}` does not support windows of the last events; use a duration, for example 5m"),
+        );
+    }
 }
 
 /// Parses the operator's argument as the field list of a sequence. Returns an empty list if the argument is not a list,
@@ -336,8 +358,8 @@ fn exact_up_to(operator: Operator, section: &YamlSection<'_>, errors: &mut Error
         errors.require_level(FormatLevel::FOUR, node.at, quoted(KEY));
     }
 
-    // The limits depend on what the operator stores: a set of distinct values, or a count per value. The input type
-    // `Texts` is only a stand-in.
+    // The limits depend on what the operator stores: a set of distinct values, or a count per value. The feature's
+    // input type is not known yet, so `Texts` stands in for it.
     let [default, most] = match operator.accumulators(MeasureType::Texts) {
         AccumulatorSet::DISTINCT => [limits::DISTINCT_EXACT_MAX, limits::DISTINCT_DECLARED_MAX as usize],
         AccumulatorSet::CATEGORIES => [limits::CATEGORIES_MAX, limits::CATEGORIES_DECLARED_MAX.into()],
@@ -389,7 +411,8 @@ fn operator_of(
         );
     }
 
-    let operator = with_baseline(parameter(operator, section, errors)?, section, ttl, errors)?;
+    let operator = with_parameter(operator, section, errors)?;
+    let operator = with_baseline(operator, section, ttl, errors)?;
     if operator.takes_records() && matches!(node.value, YamlValue::List(_)) {
         // The argument is the field list of a sequence, which `sequence_fields` parses.
         return Some((operator, None));
@@ -447,7 +470,7 @@ fn with_baseline(
 }
 
 /// Adds the operator's parameter (`n`, `k`, `p` or `sigmas`) and rejects the other parameters.
-fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Operator> {
+fn with_parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Operator> {
     let name = operator.name();
     // With `n`, `min_by` and `max_by` return lists. The 1 is a placeholder until `n` is parsed below.
     let operator = match (operator, section.get("n")) {

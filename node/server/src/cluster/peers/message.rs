@@ -25,9 +25,11 @@ pub(super) struct Heartbeat {
     pub(super) zone: String,
     pub(super) weight: u32,
     pub(super) intent: MemberIntent,
-    /// Whether the node serves reads. `index` names its active definitions, and `address` is its client address.
+    /// Whether the node serves reads.
     pub(super) serves: bool,
+    /// The version of the node's active definitions.
     pub(super) index: ControlIndex,
+    /// The address for clients.
     pub(super) address: String,
     /// The ranges that the node owns, each with its epoch, which rises with each new owner.
     pub(super) owned: Vec<(RangeId, Epoch)>,

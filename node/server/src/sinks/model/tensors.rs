@@ -63,42 +63,49 @@ impl ModelTensor {
 /// Builds the input tensors, with one row per record. Null becomes NaN or the empty text, and a vector takes one column
 /// for each of its numbers.
 pub(super) fn inputs(model: &ModelPlan, batch: &SinkBatch) -> Vec<ModelTensor> {
-    // A slot is the index of a value in a record, and `slots[..].of` is its type.
-    let tensor = |name: &str, slots: &[usize]| {
-        let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
-        let width =
-            |slot: &usize| if let ResultType::Vector(length) = batch.sink.slots[*slot].of { length.into() } else { 1 };
-        // Each value yields as many numbers as its slot is wide, so a null vector becomes several NaNs.
-        let numbers = values.clone().zip(slots.iter().map(width).cycle()).flat_map(|(value, count)| {
-            (0..count).map(move |at: usize| match value {
-                Value::Vector(vector) => vector[at].into(),
-                scalar => to_float(scalar).unwrap_or(f64::NAN),
-            })
-        });
-        let text = |value: &Value| if let Value::Text(text) = value { text.as_bytes().to_vec() } else { Vec::new() };
-
-        let empty = TensorContents::default();
-        let (datatype, contents) = match (batch.sink.slots[slots[0]].of, model.datatype) {
-            (ResultType::Scalar(ValueType::Text), _) => {
-                ("BYTES", TensorContents { texts: values.map(text).collect(), ..empty })
-            }
-            (_, TensorType::Fp32) => {
-                ("FP32", TensorContents { fp32: numbers.map(|number| number as f32).collect(), ..empty })
-            }
-            (_, TensorType::Fp64) => ("FP64", TensorContents { fp64: numbers.collect(), ..empty }),
-        };
-        ModelTensor {
-            name: name.to_owned(),
-            datatype: datatype.to_owned(),
-            shape: vec![batch.records.len() as i64, slots.iter().map(width).sum::<usize>() as i64],
-            contents,
-        }
-    };
-
     // Either all inputs form one named matrix, or each is a tensor of its own.
     match &model.matrix {
-        Some(name) => vec![tensor(name, &model.inputs)],
-        None => model.inputs.iter().map(|slot| tensor(&batch.sink.slots[*slot].name, &[*slot])).collect(),
+        Some(name) => vec![input_tensor(model, batch, name, &model.inputs)],
+        None => model
+            .inputs
+            .iter()
+            .map(|slot| input_tensor(model, batch, &batch.sink.slots[*slot].name, &[*slot]))
+            .collect(),
+    }
+}
+
+/// Builds one tensor from the values at `slots` of each record. A slot is the index of a value in a record, and
+/// `batch.sink.slots[slot].of` is its type. The first slot decides whether the tensor holds texts or numbers.
+///
+/// For example, three records with a scalar and a vector of four numbers make a tensor of 3 rows and 5 columns.
+fn input_tensor(model: &ModelPlan, batch: &SinkBatch, name: &str, slots: &[usize]) -> ModelTensor {
+    let values = batch.records.iter().flat_map(|record| slots.iter().map(|slot| &record.values[*slot]));
+    let width =
+        |slot: &usize| if let ResultType::Vector(length) = batch.sink.slots[*slot].of { length.into() } else { 1 };
+    // Each value yields as many numbers as its slot is wide, so a null vector becomes several NaNs.
+    let numbers = values.clone().zip(slots.iter().map(width).cycle()).flat_map(|(value, count)| {
+        (0..count).map(move |at: usize| match value {
+            Value::Vector(vector) => vector[at].into(),
+            scalar => to_float(scalar).unwrap_or(f64::NAN),
+        })
+    });
+    let text = |value: &Value| if let Value::Text(text) = value { text.as_bytes().to_vec() } else { Vec::new() };
+
+    let empty = TensorContents::default();
+    let (datatype, contents) = match (batch.sink.slots[slots[0]].of, model.datatype) {
+        (ResultType::Scalar(ValueType::Text), _) => {
+            ("BYTES", TensorContents { texts: values.map(text).collect(), ..empty })
+        }
+        (_, TensorType::Fp32) => {
+            ("FP32", TensorContents { fp32: numbers.map(|number| number as f32).collect(), ..empty })
+        }
+        (_, TensorType::Fp64) => ("FP64", TensorContents { fp64: numbers.collect(), ..empty }),
+    };
+    ModelTensor {
+        name: name.to_owned(),
+        datatype: datatype.to_owned(),
+        shape: vec![batch.records.len() as i64, slots.iter().map(width).sum::<usize>() as i64],
+        contents,
     }
 }
 
@@ -112,6 +119,7 @@ pub(super) fn json_request(id: &str, inputs: &[ModelTensor]) -> String {
     json!({ "id": id, "inputs": inputs.collect::<Json>() }).to_string()
 }
 
+/// The numbers of the model's output tensor in a JSON reply, or `None` if the reply has no such tensor of numbers.
 pub(super) fn json_numbers(model: &ModelPlan, answer: &Json) -> Option<Vec<f64>> {
     let outputs =
         answer["outputs"].as_array()?.iter().map(|output| (output["name"].as_str().unwrap_or_default(), output));

@@ -110,6 +110,7 @@ pub struct Shard {
     layout: Arc<PlanLayout>,
     plans: KnownPlans,
     ranges: ShardRanges,
+    /// The frontiers of all ranges. Ranges at the same positions can share one entry.
     frontiers: FrontierTable,
     /// The memory of all pages.
     slab: PageSlab,
@@ -160,7 +161,8 @@ impl Shard {
     /// Adds an empty range at `positions` under the newest plan, replacing any existing one.
     pub fn add_range(&mut self, range: RangeId, mut positions: PartitionPositions) {
         self.remove_range(range);
-        // Backfills have positions too. Move these to the end of each backfill that is already over.
+        // A range tracks its progress in a backfill like that in a partition, with an entry in `positions`. The new
+        // range has nothing to read from backfills that are already over, so move those entries to their ends.
         lookup_marks::pass_ended_backfills(&self.layout.plan, &mut positions);
         // Incremental snapshots track changes from these positions on.
         let generation_starts = GenerationStarts::at(&positions);
@@ -168,7 +170,8 @@ impl Shard {
         self.ranges.insert(RangeState::new(range, Arc::clone(&self.layout), frontier, generation_starts));
     }
 
-    /// Removes a range and returns whether it was present.
+    /// Removes a range and frees all its pages immediately, whereas `drop_range` only queues them in `dropped`. Returns
+    /// whether the range was present.
     pub fn remove_range(&mut self, range: RangeId) -> bool {
         let was_present = self.drop_range(range);
         if was_present {
@@ -177,7 +180,7 @@ impl Shard {
         was_present
     }
 
-    /// The shard's ranges, in ascending order of prefix.
+    /// The shard's ranges, in ascending order of their key hashes. Omits ranges that are still loading a snapshot.
     pub fn ranges(&self) -> impl DoubleEndedIterator<Item = RangeId> + '_ {
         self.ranges.iter().filter(|state| !state.is_loading).map(|state| state.range)
     }

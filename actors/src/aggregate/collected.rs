@@ -36,7 +36,9 @@ pub(super) fn value(
     match collected {
         ValueCollection::Rows(rows) => {
             let mut values = rows.in_order().map(|CollectedRow { ts, word, text, .. }| match (field, text) {
+                // One field of a sequence feature: the text is the packed event.
                 (Some(field), Some(record)) => field_value(field, record, *ts),
+                // `min_by` or `max_by`: the word is the rank, so the text has the value.
                 (None, Some(label)) if operator.is_ranked() => labelled(label, items),
                 _ => decode(*word, text),
             });
@@ -96,6 +98,7 @@ pub(crate) fn row_value(
 ) -> Option<Value> {
     // Both masks have one bit per measure. `bad` marks the values that are out of range.
     let valid_mask = row.head.present & !row.head.bad;
+    // A measure without a `value` expression only counts rows, and stores nothing in them.
     let has_value = |at: &usize| (valid_mask >> at) & 1 == 1 && view.measures[*at].value.is_some();
     let measure_plan = &view.measures[measure];
     if !has_value(&measure) {

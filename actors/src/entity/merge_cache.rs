@@ -7,8 +7,19 @@
 //! segment has two runs. The *whole* serves reads until the next hop. The *core* omits the oldest √n tiles, so it stays
 //! valid for that many hops, and grows at its new end. A hop thus costs about √n merges instead of n.
 //!
-//! Invariant: a run equals the merge of the tiles whose starts it spans. A new row in one of them drops the run, and so
-//! does a tile that leaves. A fold within the span changes nothing.
+//! For example, with n = 9:
+//!
+//! ```text
+//! whole    core     work
+//! 0..9     3..9     build the core, copy it, and add the tiles 0, 1 and 2 to the copy
+//! 1..10    3..10    add tile 9 to the core, copy it, and add the tiles 1 and 2
+//! 2..11    3..11    add tile 10 to the core, copy it, and add tile 2
+//! 3..12    3..12    add tile 11 to the core, and copy it
+//! 4..13    7..13    tile 3 has left the window, so build a new core
+//! ```
+//!
+//! Invariant: a run equals the merge of all tiles whose start times lie in its interval `starts`. A run is dropped when
+//! one of these tiles gets a new row or leaves the interval. A fold within the interval changes nothing.
 //!
 //! *Collections* are variable-size statistics, such as sketches. A *fold* merges an old tile into a coarser one.
 //! `Mutation` branches are deliberate bugs that only tests enable.
@@ -63,7 +74,8 @@ impl MergeCache {
         self.bytes + self.segments.capacity() * size_of::<CachedSegment>() + self.cells.bytes()
     }
 
-    /// Merges the tiles in `range` into `running`. Returns how many of them were not cached.
+    /// Merges the tiles in `range` into `running`, the result of the read so far. Returns how many of them were not
+    /// cached. `range` indexes both `tiles`, which has the start times, and `collections`, which has the contents.
     pub(super) fn merge_into(
         &mut self,
         running: &mut [ValueCollection],
@@ -99,10 +111,12 @@ impl MergeCache {
 
     /// Updates the runs when a fold moves a tile from the start `from` to `to`, or prunes it (`to` is `None`).
     pub(super) fn follow(&mut self, from: Timestamp, to: Option<Timestamp>, collections: &[ValueCollection]) {
-        let has_target = |starts: &RangeInclusive<Timestamp>| to.is_some_and(|to| starts.contains(&to));
-        let enters = |starts: &RangeInclusive<Timestamp>| has_target(starts) && !starts.contains(&from);
-        // A run that loses the tile is dropped. A run that gains it is extended, except in the cell cache.
-        self.drop_runs(|starts| starts.contains(&from) && !has_target(starts));
+        let spans_new_start = |starts: &RangeInclusive<Timestamp>| to.is_some_and(|to| starts.contains(&to));
+        let enters = |starts: &RangeInclusive<Timestamp>| spans_new_start(starts) && !starts.contains(&from);
+        let leaves = |starts: &RangeInclusive<Timestamp>| starts.contains(&from) && !spans_new_start(starts);
+        // A run that the tile leaves is dropped. A run that the tile enters is extended below, except in the cell
+        // cache, which drops such a run too.
+        self.drop_runs(leaves);
         self.cells.invalidate(enters);
 
         let runs = self.segments.iter_mut().flat_map(|segment| segment.whole.iter_mut().chain(&mut segment.core));

@@ -4,10 +4,11 @@
 //! wants to take over the holder's ranges, and *fences* the lease by marking it as ended. The lease also carries the
 //! *node record*: the durable offsets of the holder's idle ranges.
 //!
-//! Invariant: the holder treats the lease as valid for [`LEASE_HOLDER`] after *sending* a successful renewal; a
-//! successor waits [`LEASE_SUCCESSOR`] after the last change that it observed. Each uses its own clock. The change is
-//! observed after it was sent, so with 5 % clock drift the holder stops (2.11 s) before the successor acts (2.85 s):
-//! trace C8.
+//! Invariant: the holder stops writing before a successor starts (trace C8). The holder trusts the lease for
+//! [`LEASE_HOLDER`] (2 s) after *sending* a successful renewal. A successor waits [`LEASE_SUCCESSOR`] (3 s) after the
+//! last change that it observed, and cannot observe a renewal before it was sent. Each uses its own clock. Even if the
+//! holder's clock is 5 % slow and the successor's 5 % fast, the holder stops after about 2.1 s of real time, and the
+//! successor acts after about 2.85 s.
 //!
 //! A renewal is normally a write. From format level 3 on (the cluster-wide version of stored data), it is enough to
 //! read the lease and find it unchanged. A successor therefore changes the lease before it starts to wait, which makes
@@ -61,9 +62,9 @@ pub enum LeaseLoss {
 /// The lease of one incarnation.
 #[derive(Clone, Debug)]
 pub struct LeaseHolder {
-    /// The stored version.
+    /// The version of the lease that this node has last written to the store.
     lease: Lease,
-    /// The node record for all following renewals.
+    /// The newest node record. While this differs from the stored `lease.record`, a renewal must be a write.
     record: NodeRecord,
     /// The renewal method that the next written version declares.
     renewal: LeaseRenewal,
@@ -94,15 +95,12 @@ enum HolderState {
 
 #[derive(Clone, Debug)]
 enum PendingRenewal {
+    /// A write, and the version of the lease that it stores.
     Write(ConditionalWrite, Lease),
     /// A read that is to be sent, or sent again.
-    ReadDue {
-        due: MonotonicTime,
-    },
-    Read {
-        id: RequestId,
-        sent: MonotonicTime,
-    },
+    ReadDue { due: MonotonicTime },
+    /// A read that is in flight.
+    Read { id: RequestId, sent: MonotonicTime },
 }
 
 impl LeaseHolder {
@@ -124,6 +122,7 @@ impl LeaseHolder {
         let key = ObjectKey::Lease(me);
         let state = match encode_or_report(&key, &lease, out) {
             Some(body) => HolderState::Creating(ConditionalWrite::new(key, body, PutCondition::Absent)),
+            // The encoding error has been reported. `LeaseLoss` has no variant for this case, so `Foreign` stands in.
             None => HolderState::Lost(LeaseLoss::Foreign),
         };
         Self {
@@ -238,6 +237,7 @@ impl LeaseHolder {
     /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         match (&mut self.state, reply) {
+            // A write is pending, which creates, renews or releases the lease.
             (
                 HolderState::Creating(write)
                 | HolderState::Held { renewing: Some(PendingRenewal::Write(write, _)), .. },
@@ -250,6 +250,7 @@ impl LeaseHolder {
                     self.apply_verdict(verdict, out);
                 }
             }
+            // The reply answers the pending renewal by reading.
             (
                 &mut HolderState::Held { renewing: Some(PendingRenewal::Read { id: awaited, sent }), .. },
                 StoreReply::Get { id, outcome },
@@ -329,6 +330,7 @@ impl LeaseHolder {
         }
     }
 
+    /// Completes a renewal by reading. An unchanged lease counts as renewed at the time when the read was `sent`.
     fn apply_read(
         &mut self,
         now: MonotonicTime,
@@ -346,6 +348,7 @@ impl LeaseHolder {
         }
     }
 
+    /// Completes a write. `WriteVerdict::Lost` means that its condition failed, because another process wrote first.
     fn apply_verdict(&mut self, verdict: WriteVerdict, out: &mut Vec<OwnershipEffect>) {
         let (etag, sent) = match verdict {
             WriteVerdict::Done { etag, sent } => (etag, sent),

@@ -1,8 +1,14 @@
 //! Runs one sink on one node, with a cursor per owned range and one evaluation in flight for all of them. A *grant* is
 //! an uninterrupted period in which the node may send the records of a range.
 //!
-//! Records are triggered by events, or by a *scan* of all entities: at the end of an interval, which is then *closed*,
-//! or for a *resend*. The records wait in the outbox, followed by a *checkpoint* with the positions after them.
+//! Records are triggered by events, or by a *scan* of all entities. A scan runs at the end of an interval, which is
+//! then *closed*, or for a *resend*, a request to send the values of all entities again. In an *evaluation*, the shards
+//! compute the records for the next events or the next part of a scan. The records wait in the outbox, followed by a
+//! *checkpoint* with the positions after them.
+//!
+//! A sink with intervals sends one last record when the windows of an entity have become empty. The scan of interval n
+//! foresees this for interval n + 1, and collects such entities in `expiring`. When n closes, that set becomes
+//! `expired`, whose entities the scan of n + 1 includes although they have no events left.
 //!
 //! `start` begins ranges at their positions, `events` and `intervals` plan the next tasks, and `progress` reports how
 //! far they are.
@@ -47,8 +53,10 @@ struct RangeCursor {
     grant: RangeGrant,
     /// How far the range is evaluated. The stored position follows when the records are delivered.
     position: Arc<SinkPosition>,
+    /// Whether a resend was requested and its scan has yet to start.
     wants_resend: bool,
-    /// The number of the stored resend that this cursor has begun. A new cursor begins it again.
+    /// The number of the last resend that `follow_resend` has started for this range. A new cursor has none, and so
+    /// starts an unfinished resend again.
     begun_resend: Option<u64>,
     /// The entities that get their last record in the next interval.
     expired: Arc<BTreeSet<(KeyHash, Vec<u8>)>>,
@@ -74,6 +82,7 @@ pub(super) struct SinkRunner {
     grants: BTreeMap<RangeId, RangeGrant>,
     /// The cursors of the granted ranges whose position has been loaded.
     cursors: BTreeMap<RangeId, RangeCursor>,
+    /// The state of the Kafka producer, if the sink uses transactions.
     session: ProducerSession,
     fetches: BTreeMap<PartitionId, LogFetch>,
     evaluation: Option<PendingEvaluation>,
@@ -156,7 +165,7 @@ impl SinkRunner {
         self.cursors.keys().copied().filter(|range| left.contains(*range) && !resending.contains(*range)).collect()
     }
 
-    /// Sends and evaluates what is due. Returns how far the sink has evaluated, if frames must wait for it.
+    /// Sends and evaluates what is due. If ingest must wait for the sink, returns how far the sink has evaluated.
     pub(super) fn tick(&mut self, context: &mut TickContext<'_>) -> Option<EvaluatedUpTo> {
         // A sink that logs reads has no ranges or positions, and only drains its outbox.
         if !self.sink().follows_log() {
@@ -165,6 +174,7 @@ impl SinkRunner {
             return None;
         }
 
+        // Update the grants first, which drops the waiting records of ranges that the node has lost.
         self.follow_rights(context);
         self.outbox.advance(&self.evaluator, context);
         let may_send = context.view.rights.is_leased(context.now) && self.start_ranges(context);
@@ -200,11 +210,13 @@ impl SinkRunner {
             steps = self.plan_turn(context);
         }
 
+        // The monotonic time serves as a sequence number, with which a cache rejects outdated records of this owner.
+        let sequence = context.now.0.unsigned_abs();
         let mut tasks = Vec::new();
         let mut unchanged = Vec::new();
         for (grant, position, work) in steps {
             match work {
-                Some(work) => tasks.push(RangeTask { grant, sequence: context.now.0.unsigned_abs(), position, work }),
+                Some(work) => tasks.push(RangeTask { grant, sequence, position, work }),
                 None => unchanged.push(RangeEvaluation {
                     range: grant.range,
                     position,
@@ -228,6 +240,7 @@ impl SinkRunner {
         self.evaluation.as_ref().is_some_and(|pending| pending.ticket == ticket)
     }
 
+    /// Completes the pending evaluation: queues its records, advances the cursors, and queues their checkpoint.
     pub(super) fn on_evaluated(
         &mut self,
         now: MonotonicTime,
@@ -254,6 +267,7 @@ impl SinkRunner {
                 self.outbox.push(now, outcome, Some(cursor.grant), model.as_deref_mut());
             }
 
+            // Leave out the entities that were erased while the evaluation ran.
             let expiring = expiring.into_iter().filter(|key| !self.evaluator.is_entity_erased(key, index));
             cursor.expiring.extend(expiring.map(|key| (KeyHash::of(&key), key)));
             // When an interval closes, the entities in `expiring` become due in the next one.
@@ -278,8 +292,9 @@ impl SinkRunner {
     pub(super) fn on_sent(&mut self, now: MonotonicTime, reply: Result<Vec<DeliveryOutcome>, String>) {
         // If a transaction's outcome is unknown, only the committed positions tell where to continue.
         let is_undecided = reply.is_err() && self.sink().is_transactional();
-        let has_remainder = self.outbox.on_sent(now, &self.evaluator.sink, reply);
-        if has_remainder {
+        let must_retry_batch = self.outbox.on_sent(now, &self.evaluator.sink, reply);
+        if must_retry_batch {
+            // Grants may have ended while the batch was in flight, and their records must not be sent again.
             self.outbox.retain(|grant| self.grants.get(&grant.range) == Some(grant));
         }
         if is_undecided {

@@ -6,6 +6,14 @@
 //! loader's copy of the source in the object store, from which all nodes build the table. Rejected records are appended
 //! too, so that they become dead letters.
 //!
+//! ```text
+//! key   source      table    appended
+//! a     value 1     value 1  nothing
+//! b     value 2     value 1  the source's record
+//! c     no record   value 1  a deletion, because the row is *missing*
+//! d     rejected    value 1  the rejected record; the row stays and is *stale*, unless the load prunes
+//! ```
+//!
 //! `RowEffect::Nothing` marks a rejected record, which leaves its row unchanged. `RowEffect::Void` marks a rejected
 //! record that still replaces its row, which happens only with `row_key`. A record's `origin` is its partition or file.
 //!
@@ -45,9 +53,10 @@ pub(super) struct SourceComparison<S> {
     pub(super) report: LoadReport,
     /// The number of rows in the table.
     rows: u64,
-    /// The number of rows for which the source has no record. Setting it to 0 prevents their deletion.
+    /// The number of rows for which the source has no record. A caller that wants these rows to stay, because only the
+    /// topic's retention has removed their records, sets this to 0 before `write_comparison`.
     pub(super) missing: u64,
-    /// The rows that stay because the source has only rejected records for them.
+    /// The number of stale rows, which retain their last good value.
     last_good: u64,
     /// The time from which the changes are valid, if it differs from the load time.
     pub(super) since: Option<Timestamp>,
@@ -58,7 +67,7 @@ pub(super) struct SourceComparison<S> {
 struct KeyRecords {
     /// The last usable record of each partition, or the best record of all files.
     usable: Vec<SpooledRecord>,
-    /// The last dead letter, unless a usable record follows it.
+    /// The last rejected record, unless a usable record follows it.
     dead: Option<SpooledRecord>,
 }
 
@@ -102,6 +111,7 @@ impl TableLoader {
             ranges: if self.head.end == 0 { VecDeque::new() } else { RangeId::split_evenly(self.ranges).into() },
             stored: VecDeque::new(),
             is_erased: &is_erased,
+            // After a deletion, a key that is absent from the table may have had a row before, so it is not dated back.
             dates_back: cursor.first_load.is_none() && !cursor.has_deletion,
             prunes,
             found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, last_good: 0, since: None },
@@ -122,13 +132,14 @@ impl TableLoader {
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
         let mut writer = SegmentWriter::new(ports, self);
-        // The linker attaches to each record the row that it replaces. A comparison changes each row at most once, so
-        // an empty table needs none.
+        // The writer's linker attaches to each record the row that the record replaces. In an empty table, nothing is
+        // replaced, because a comparison changes each row at most once.
         if rows == 0 {
             writer.linker = None;
         }
         // If the load is interrupted between segments, the next one must compare again.
         writer.cursor.position = SourcePosition::Unknown;
+        // Later loads continue from the time of the newest row version. `None` stands for the time of this load.
         writer.cursor.ledger.versions.newest = since;
 
         changes.finish(|order, item| {
@@ -152,6 +163,7 @@ impl TableLoader {
 impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
     type State = KeyRecords;
 
+    /// Adds the next source record of the current key to `known`.
     fn record(&mut self, known: &mut KeyRecords, next: SpooledRecord) -> Result<(), LoadError> {
         // An empty key means that the record's key could not be read.
         if next.key.is_empty() {
@@ -164,6 +176,7 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
 
         let dead = known.dead.take();
         if let Some(ties) = &mut self.ties {
+            // The source is files, so `usable` has at most one record. `challenge` leaves the winner in `best`.
             let mut best = known.usable.pop();
             ties.challenge(&mut best, next);
             known.usable.extend(best);
@@ -186,6 +199,7 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         Ok(())
     }
 
+    /// Compares a key with its stored row, after the key's last source record.
     fn end(&mut self, key: &[u8], KeyRecords { usable, dead }: KeyRecords) -> Result<(), LoadError> {
         if key.is_empty() {
             return Ok(());
@@ -194,17 +208,20 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         let stored_checksum = self.advance_to(Some(key))?;
         let has_rejection = dead.is_some() || usable.iter().any(|row| row.effect == RowEffect::Void);
         self.found.report.loaded += u64::from(!has_rejection);
-        // This origin marks a record that the loader copies right after the comparison, so leave its key alone.
+        // After the comparison, the loader resumes reading the topic at its saved position. `FOLLOWED_NEXT` marks a
+        // record that will be copied then, so its key needs no change now.
         if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
             return Ok(());
         }
 
+        // The newest usable record determines the row.
         match usable.into_iter().max_by_key(|last| (last.time, last.origin)) {
             Some(last) if last.effect == RowEffect::Void => self.reject(&last.record)?,
             // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
             Some(last) if last.effect.checksum() == stored_checksum => {}
             Some(last) if last.effect == RowEffect::Delete => self.delete(&last.record)?,
             Some(last) => self.put(last, stored_checksum.is_none())?,
+            // The source has only rejected records for the key, so a stored row is either pruned or stale.
             None if stored_checksum.is_some() && self.prunes => self.delete(&deletion(key))?,
             None => self.found.last_good += u64::from(stored_checksum.is_some()),
         }

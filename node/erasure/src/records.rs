@@ -105,8 +105,9 @@ impl<'a> RecordFinder<'a, '_> {
             return Ok(());
         };
 
-        // Entries are erased before their records, so in a rewrite, an erased entry in force makes the decoder erase
-        // the record too. A search ignores such an entry, because it may have belonged to any key.
+        // A rewrite erases entries before their records, so the lookups that tied this record to a key may be gone
+        // already. The empty entry in force is then the only evidence, and the decoder erases a record whose lookups
+        // are empty. A search ignores such an entry, because the entry may have belonged to any key.
         let is_rewrite = self.search.is_none();
         let entries = fills.entries(self.sequence, record.offset)?;
         let deciding_entry =
@@ -118,9 +119,11 @@ impl<'a> RecordFinder<'a, '_> {
 
         // All entries go with an erased record, which in a rewrite includes one that was erased earlier. Otherwise,
         // each superseded entry is judged by its own lookups.
-        let erases_all_entries = remains.is_some() || (is_rewrite && record.is_erased());
+        let is_record_of_keys = remains.is_some();
+        let erases_all_entries = is_record_of_keys || (is_rewrite && record.is_erased());
+        let mut ties_to_keys = |lookups: &[u8]| remains_with(Some(lookups)).is_some();
         for entry in entries.iter().filter(|entry| !entry.lookups.is_empty()) {
-            if erases_all_entries || (!entry.is_in_force && remains_with(Some(&entry.lookups)).is_some()) {
+            if erases_all_entries || (!entry.is_in_force && ties_to_keys(&entry.lookups)) {
                 fills.mark_found(entry);
             }
         }

@@ -1,8 +1,10 @@
 //! A Kafka consumer of manually assigned partitions. It tracks the next offsets itself and never uses the client's
 //! position.
 //!
-//! Since Kafka 3.1, a fetch carries the latest topic id known to the client. A record of a re-created topic can
-//! therefore only arrive after the client has seen the new id, which it reports only in its log.
+//! A topic that is deleted and created again gets a new id, and its offsets then mean other records. Since Kafka 3.1, a
+//! fetch carries the latest topic id known to the client, so such records arrive only after the client has seen the new
+//! id. The client reports the new id only in its log. Each poll therefore handles log lines before messages, and halts
+//! the topic's partitions before a wrong record is delivered.
 //!
 //! A new fetch starts at the last record that was already delivered. If that record has changed, the log was truncated
 //! or replaced, and the partition halts.
@@ -115,6 +117,7 @@ impl KafkaConsumer {
     fn list<'p>(&self, partitions: impl Iterator<Item = &'p PartitionId>) -> Result<TopicPartitionList, KafkaError> {
         let mut list = TopicPartitionList::new();
         for partition in partitions {
+            // A partition without a fetch is listed only to be unassigned, so its offset does not matter.
             let offset = self.fetches.get(partition).map_or(0, |fetch| fetch.cursor.fetch_offset());
             let offset = rdkafka::Offset::Offset(offset as i64);
             list.add_partition_offset(self.topics.name(*partition), partition.number() as i32, offset)?;
@@ -122,10 +125,13 @@ impl KafkaConsumer {
         Ok(list)
     }
 
-    /// Unassigns interrupted partitions, which discards their messages, and assigns those that may start again.
+    /// Restarts interrupted fetches. The first update of the client unassigns their partitions, which discards the
+    /// queued messages. The second update assigns the partitions that have become ready again.
     fn resume_fetches(&mut self) -> Result<(), LogError> {
         self.update_client()?;
         for (&partition, fetch) in &mut self.fetches {
+            // The closure runs only if the broker has rejected the offset as out of range. The fetch then needs the
+            // partition's first and end offsets to tell whether the log has changed, and that request blocks.
             fetch.resume(|| {
                 let client = Arc::clone(&self.client);
                 let topic = self.topics.name(partition).to_owned();

@@ -133,36 +133,20 @@ async fn sync_and_show(
         let left = deadline.saturating_duration_since(Instant::now());
         let mut request = tonic::Request::new(sync.clone());
         request.set_timeout(left.min(CALL_TIMEOUT));
-        match client.sync_table(request).await {
-            // Releases without pruning ignore the flag, and are recognized by the missing `last_load`.
-            Ok(reply) if must_prune && reply.get_ref().last_load.is_none() => {
-                bail!("the node runs a release that cannot prune a table; restart it with this one");
-            }
-            // An earlier call has requested the prune, but stale rows remain. The loader has dropped that request, so
-            // send it again.
-            Ok(reply) if must_prune && !sync.prune && reply.get_ref().stale_rows > 0 => sync.prune = true,
-            Ok(reply) => {
-                let summary = reply.into_inner();
-                show(std::slice::from_ref(&summary), output);
-                if must_prune && output != OutputFormat::Json {
-                    match summary.last_load {
-                        Some(load) if is_first_call => say!("{}: {} rows were withdrawn", sync.table, load.deleted),
-                        // After several calls, the last load may not be the one that has withdrawn the rows.
-                        _ => say!("{}: {} stale rows remain", sync.table, summary.stale_rows),
-                    }
+        let summary = match client.sync_table(request).await {
+            Ok(reply) => reply.into_inner(),
+            Err(status) => {
+                // The client reports its own timeout as a cancellation.
+                let is_timeout = matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
+                if !is_timeout {
+                    return Err(needing("tables")(status).into());
                 }
-                return Ok(ExitCode::SUCCESS);
-            }
-            // The client reports its own timeout as a cancellation.
-            Err(status) if !matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
-                return Err(needing("tables")(status).into());
-            }
-            Err(status) if left <= CALL_TIMEOUT => {
-                remark!("the wait has ended: {}", status.message());
-                return Ok(ExitCode::from(WAIT_ENDED));
-            }
-            // Only this call has timed out, and `wait` has not ended yet.
-            Err(_) => {
+                if left <= CALL_TIMEOUT {
+                    remark!("the wait has ended: {}", status.message());
+                    return Ok(ExitCode::from(WAIT_ENDED));
+                }
+
+                // Only this call has timed out, and `wait` has not ended yet.
                 if sync.compare || sync.accept {
                     remark!(
                         "warning: the comparison has not ended yet; if `featuregrid tables` shows `waiting`, it is dropped, so repeat this command afterwards"
@@ -170,8 +154,30 @@ async fn sync_and_show(
                 }
                 is_first_call = false;
                 sync = v1::SyncTableRequest { table: sync.table, ..v1::SyncTableRequest::default() };
+                continue;
+            }
+        };
+
+        // A node that is too old to prune ignores the flag. Such a node also sends no `last_load`.
+        if must_prune && summary.last_load.is_none() {
+            bail!("the node runs a release that cannot prune a table; restart it with this one");
+        }
+        // If stale rows remain, the loader has dropped the request of the call that timed out, so send it again.
+        let has_prune_timed_out = must_prune && !sync.prune;
+        if has_prune_timed_out && summary.stale_rows > 0 {
+            sync.prune = true;
+            continue;
+        }
+
+        show(std::slice::from_ref(&summary), output);
+        if must_prune && output != OutputFormat::Json {
+            match summary.last_load {
+                Some(load) if is_first_call => say!("{}: {} rows were withdrawn", sync.table, load.deleted),
+                // After several calls, the last load may not be the one that has withdrawn the rows.
+                _ => say!("{}: {} stale rows remain", sync.table, summary.stale_rows),
             }
         }
+        return Ok(ExitCode::SUCCESS);
     }
 }
 

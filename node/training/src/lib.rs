@@ -2,9 +2,12 @@
 //! computed by `actors`, with the code that serves reads.
 //!
 //! The spine is a table of entity keys and times. Each of its rows becomes one *query* for each view. A *pass* reads
-//! the events, keeps the rows of the queried keys, and replays them entity by entity to answer the queries. Joins whose
-//! keys are features need a second *round*. A round has one pass, plus one for each earlier state of the imports that
-//! some rows were served with.
+//! the events, keeps the rows of the queried keys, and replays them entity by entity to answer the queries. A join
+//! whose key is a feature can be queried only when that feature is known, and so needs a second *round*.
+//!
+//! A round normally has one pass. But an import of past events changes the values that are served from then on. To
+//! reproduce a spine row that was served before the import, the row is computed with an *earlier plan*, which has the
+//! imports of its time. Each earlier plan adds a pass to every round.
 //!
 //! A *read index* identifies the results of a view, a joined view, or a join with its own key.
 //!
@@ -170,13 +173,14 @@ impl TrainingJob<'_> {
         let (plans, plan_of_row) = self.assign_plans(&spine);
         let mut number = 0;
         for round in &rounds {
-            // The present plan comes first, so that the report describes its events.
-            for (at, plan) in plans.iter().enumerate().rev() {
-                let has_row = &|row: usize| self.earlier.is_empty() || plan_of_row[row] == at;
-                let pass = EventPass { number, is_first_of_round: at + 1 == plans.len(), plan, has_row };
+            // Go backwards, so that the present plan comes first and the report describes its events.
+            for (plan_index, plan) in plans.iter().enumerate().rev() {
+                let has_row = &|row: usize| self.earlier.is_empty() || plan_of_row[row] == plan_index;
+                let pass = EventPass { number, is_first_of_round: plan_index + 1 == plans.len(), plan, has_row };
                 let mut pass_totals = self.evaluate_pass(round, &pass, memory, &mut answers)?;
                 if self.counts_all_keys {
-                    // Each pass sees the duplicates of all keys, so only the first one counts them.
+                    // `duplicates` counts the queried keys, and `other_duplicates` the rest. Every pass would find the
+                    // same sum, so only the first pass contributes it.
                     let counts = &mut pass_totals.replay;
                     counts.duplicates = if number == 0 { counts.duplicates + counts.other_duplicates } else { 0 };
                 }
@@ -225,6 +229,7 @@ impl TrainingJob<'_> {
         let EventPass { number, plan, .. } = *pass;
         let Self { progress, options: TrainingOptions { known, threads, .. }, .. } = *self;
 
+        // Collect the queries. `places` records where the answer to each belongs: its spine row and its read index.
         let mut queries = TrainingQueries::new(Arc::clone(plan), known);
         let mut places = Vec::new();
         round.for_each(plan, answers, |query| {
@@ -237,12 +242,15 @@ impl TrainingJob<'_> {
         progress.evaluated.set(0);
         progress.queries.set(places.len() as u64);
 
-        // Decode the events. Meanwhile, `clocks` finds the newest event time that each query can see.
+        // Prepare `history`, which collects the decoded rows of the keys that pass `filter`. The rows are held in
+        // `buckets`, and move to the temporary file when memory runs out.
         let mut clocks = queries.clocks();
         let file = Arc::new(TemporaryFile::default());
         let buckets = file.buckets(KeyBuckets::LOCAL, memory, queries.bytes(&clocks));
         let filter = (!self.counts_all_keys).then(|| queries.filter());
         let history = TrainingHistory::new(Arc::clone(plan), queries.scope(), filter, buckets);
+
+        // Find the event files that the queries need, and the looked-up values for the events of derived sources.
         let groups = events::list(plan, self.events, queries.scope(), u64::MAX)?;
         let lookup_sources = LookupSources {
             plan,
@@ -251,12 +259,16 @@ impl TrainingJob<'_> {
             progress,
         };
         let lookups = lookup_sources.prepare(queries.scope(), &groups)?;
+
+        // Decode the events into `history`. Meanwhile, `clocks` finds the newest event time that each query can see.
         let mut sink = EventSink::new(history, lookups, progress, |partition, advances| {
             clocks.observe(partition, &advances);
             Ok(())
         });
         events::read(plan, self.events, &groups, &self.options, &mut sink)?;
 
+        // `facts` describes the input, such as its partitions and its missing events. Fail if a query refers to a
+        // partition that was not read, and then complete the queries with their clocks and these facts.
         let (rows, event_totals) = sink.finish()?;
         let EventTotals { facts, .. } = &event_totals;
         queries.scope().check(plan, facts)?;

@@ -24,7 +24,9 @@ pub(super) struct ParseMode {
     pub(super) texts_left: u8,
     /// Whether the document may contain escapes. If not, its strings are borrowed without a search for them.
     pub(super) has_escapes: bool,
-    /// Whether to inspect the first byte of each value before descending. Set when a failed parse is retried.
+    /// Whether every value is read as raw text before descending, so that serde parses no numbers. Set when a failed
+    /// parse is retried: the fast way fails on valid JSON that has a number like `1e999` where a path expects an
+    /// object.
     pub(super) is_slow: bool,
 }
 

@@ -6,6 +6,15 @@
 //! reports its offsets to the coordinator. *Genesis* is entry 0, and an *amendment* changes only metadata. Neither
 //! needs a decision. A *split* is an entry that divides every key range.
 //!
+//! A *poll* reads one object from the store. For an entry `n` that needs a decision, the states are:
+//!
+//! ```text
+//! state      polls        if absent      if found
+//! Watching   entry n      stay           Seen
+//! Seen       n.decision   Holding        apply the decision, and watch for n + 1
+//! Holding    n.decision   stay           apply the decision, and watch for n + 1
+//! ```
+//!
 //! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
@@ -92,7 +101,8 @@ struct Hold {
     since: MonotonicTime,
     /// The offsets that the node must not pass; set once the data path has stopped.
     frontier: Option<OffsetVector>,
-    /// The offsets reported to the coordinator.
+    /// The offsets reported to the coordinator, with the maximum event times. The offsets equal `frontier`, except
+    /// under a deliberate bug.
     report: ActivationPoint,
     report_due: MonotonicTime,
     /// The pending write of an `Aborted` decision, after the hold has lasted too long.
@@ -149,8 +159,11 @@ impl Hold {
 }
 
 impl ControlParticipant {
-    /// Starts reading the log at entry 0. The lease must already exist (PROTOCOLS B3): then either the coordinator
-    /// lists the lease, or this read finds its entry.
+    /// Starts reading the log at entry 0.
+    ///
+    /// The node's lease must already exist (PROTOCOLS section B), so that a starting node cannot miss a hold. A
+    /// coordinator first writes its entry, and then lists the leases to learn whose reports it needs. If that listing
+    /// lacks this node, the entry is older than the lease, and so this read finds the entry.
     #[must_use]
     pub fn new(me: Incarnation, requests: RequestIdAllocator, genesis: Option<ControlEntry>) -> Self {
         Self {
@@ -226,7 +239,8 @@ impl ControlParticipant {
         matches!(&self.state, ParticipantState::Holding(hold) if !hold.ignored && hold.is_split())
     }
 
-    /// Allows the report for a split: no manifest write of this node can land any more (PROTOCOLS H1).
+    /// Allows the report for a split. The new ranges are derived from the manifests (snapshot descriptions) of the old
+    /// ones, so the caller must wait until no manifest write of this node can reach the store any more (trace H1).
     pub fn on_writes_ended(&mut self) {
         if let ParticipantState::Holding(hold) = &mut self.state {
             hold.awaits_writes = false;
@@ -314,6 +328,7 @@ impl ControlParticipant {
         }
     }
 
+    /// Passes the reply to the request that awaits it: the write of genesis, the write of an abort, or the poll.
     fn accept(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         if let Some(creating) = self.creating.as_mut()
             && creating.accept(now, reply)
@@ -347,7 +362,7 @@ impl ControlParticipant {
         match reply {
             StoreReply::Get { id, outcome } if self.reading == Some(*id) => {
                 self.reading = None;
-                self.read(now, outcome, out);
+                self.on_polled(now, outcome, out);
                 true
             }
             _ => false,
@@ -355,7 +370,7 @@ impl ControlParticipant {
     }
 
     /// Handles the result of reading [`Self::polled_key`].
-    fn read(&mut self, now: MonotonicTime, outcome: &GetOutcome, out: &mut Vec<OwnershipEffect>) {
+    fn on_polled(&mut self, now: MonotonicTime, outcome: &GetOutcome, out: &mut Vec<OwnershipEffect>) {
         let found = match outcome {
             GetOutcome::Unavailable => return,
             GetOutcome::Absent => None,

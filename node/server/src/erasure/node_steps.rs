@@ -58,7 +58,7 @@ pub(super) async fn run(
 
 /// The latest erasure that all replicas have passed; `None` while some are being restored.
 async fn passed(services: &NodeServices) -> Option<ControlIndex> {
-    let NodeServices { router, plans, progress, .. } = services;
+    let NodeServices { router, plans, progress: ingest_progress, .. } = services;
     let plan = plans.latest();
     let view = router.replicas().view();
     // The ranges that receive rows from the log readers. Each must report its positions.
@@ -73,7 +73,9 @@ async fn passed(services: &NodeServices) -> Option<ControlIndex> {
     if positions.is_empty() {
         return Some(plan.erasures.last_index());
     }
-    let reached_by_all = progress.with_starts(offsets(&common(positions.values())));
+    // Take the slowest replica in each partition. A partition that some replica lacks counts as being at its start.
+    let slowest = offsets(&common(positions.values()));
+    let reached_by_all = ingest_progress.with_starts(slowest);
     Some(plan.erasures.last_passed(&reached_by_all))
 }
 

@@ -48,6 +48,7 @@ impl ErasureService {
                 continue;
             }
 
+            // Only the polling finishes. The other three futures react to each published state until they are dropped.
             let states = watch::Sender::default();
             tokio::select! {
                 () = self.poll_until_complete(&states) => {}
@@ -96,8 +97,11 @@ impl ErasureService {
         let store = records::read(&self.services, ObjectKey::ErasureProgress).await?.unwrap_or_default();
         let mut state = ErasureState { store, live: Vec::new() };
 
+        // The nodes' records matter twice. A rewrite may begin only when all nodes have passed the erasure, and an
+        // erasure that is done in the store is complete only when all nodes have cleaned their disks.
         let may_rewrite = self.services.is_coordinator() && state.store.archived > state.store.rewritten;
-        if may_rewrite || state.complete_in_store() > self.last_complete() {
+        let awaits_only_nodes = || state.complete_in_store() > self.last_complete();
+        if may_rewrite || awaits_only_nodes() {
             state.live = records::live_members(&self.services).await?;
         }
         Ok(state)

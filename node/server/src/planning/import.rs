@@ -6,6 +6,15 @@
 //! added to the existing state without a rebuild. The *seam* is the time at which the import ends and the topic's
 //! events take over.
 //!
+//! For example, if January and February were imported earlier:
+//!
+//! ```text
+//! new files                                  scope      replaced rows
+//! February, as a plain import                All        January and February
+//! February, as an interval                   Interval   February
+//! March, in which the topic has no events    Addition   none
+//! ```
+//!
 //! `missing_before` is the time of the newest event that may be missing before the imported rows, or `Timestamp::MIN`
 //! if none is.
 
@@ -35,20 +44,24 @@ pub struct PlannedImport {
     pub seam: ImportSeam,
     /// The number of previously imported rows that this import replaces.
     pub replaced_rows: u64,
+    /// The change, or why it cannot be made. The other fields describe the import in either case.
     pub change: Result<PlannedChange, ClassifiedError>,
 }
 
 /// The inputs for planning one import.
 struct ImportDraft<'a> {
     services: &'a NodeServices,
+    /// The plan in force.
     served: &'a Plan,
     id: SourceId,
     source: &'a SourcePlan,
+    /// Describes the new rows: `from..until` is the interval to import, and `oldest` and `newest` are event times.
     proposal: ImportProposal,
 }
 
 impl ChangePlanner {
-    /// Plans the import, without side effects.
+    /// Plans the import into the source `id`, without side effects. `index` is only passed on to the change request.
+    /// `allow_gap` accepts a seam that would otherwise be refused, because events may be missing there.
     pub async fn plan_import(
         &self,
         served: Arc<Plan>,
@@ -59,12 +72,15 @@ impl ChangePlanner {
     ) -> Result<PlannedImport, ClassifiedError> {
         let source = &served.sources[id];
         let draft = ImportDraft { services: &self.services, served: &served, id, source, proposal };
+
+        // Find out which events exist already, in earlier imports and in the topic.
         let earlier = draft.earlier().await?;
         let mut log_ends = self.services.progress.log_ends();
         log_ends.0.retain(|partition, _| partition.source() == id);
         let past = PastEvents::list(&self.services, &served).await?;
         let seam = self.examine_seam(&served, &past, id, proposal, allow_gap).await?;
 
+        // Choose the scope. An addition leaves the existing state in place, so it must not change `missing_before`.
         let missing_before = seam.missing_before(earlier.as_ref());
         let keeps_coverage = earlier.as_ref().is_some_and(|earlier| earlier.missing_before == missing_before);
         // The seam was examined only as far as this node has read, so an addition requires that to be the whole log.
@@ -105,14 +121,16 @@ impl ChangePlanner {
             change.scope = draft.interval().await?;
         }
 
+        let combined_imports = change.apply(earlier.as_ref());
+        let topic_has_events = past.reached.max_event_time(id) != Some(Timestamp::MIN);
         let warnings = [
-            draft.coverage_warning(change.apply(earlier.as_ref()).missing_before),
-            // The maximum is `Timestamp::MIN` if the topic has no events.
-            draft.lateness_warning(past.reached.max_event_time(id) != Some(Timestamp::MIN)),
+            draft.coverage_warning(combined_imports.missing_before),
+            draft.lateness_warning(topic_has_events),
             draft.shrinking_warning(replaced_rows),
         ];
         let loss = draft.loss(earlier.as_ref()).await?;
 
+        // The import is planned like any change, with the served definitions left as they are.
         let definitions = DefinitionSet::of_text(&*self.services.plans.text(served.index), "");
         let request = ChangeRequest {
             definitions,
@@ -158,7 +176,8 @@ impl ImportDraft<'_> {
     async fn interval(&self) -> Result<ImportScope, ClassifiedError> {
         let ImportProposal { from, until, .. } = self.proposal;
         let earlier = self.source.past.import.as_ref();
-        // An earlier interval that one end of the new interval would split.
+        // If one record can yield events of several times, a cut inside an earlier interval could fall within a record.
+        // `divided` is an earlier interval in which the new one begins or ends.
         let divided = [from, until]
             .into_iter()
             .find_map(|time| earlier?.interval_at(time).filter(|interval| interval.from < time));
@@ -201,6 +220,8 @@ impl ImportDraft<'_> {
         let ImportProposal { oldest, is_complete, .. } = self.proposal;
         // Only an import that reaches back to the beginning of the known events gets the warning.
         let reaches_beginning = self.proposal.replaces_all() || self.proposal.from <= missing_before;
+        // The newest time at which an event may be missing. Even if none is known to be missing, the source may have
+        // had events just before the files begin.
         let missing = if missing_before == Timestamp::MIN { oldest - Span::TICK } else { missing_before };
         let longer = self.served.feature_coverage().features_reaching(self.id, missing, clock::wall());
         let mut names: Vec<String> =

@@ -37,8 +37,11 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// definitions arrive to end the wait.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The deadline of a change. Only the caller limits the total time, because planning takes longer with more past
-/// events, and an activation with more ranges.
+/// The time limits of a change: `end` for the total time, and `stall` for the time without progress. A
+/// `stall_timeout_millis` of 0 means that the request sets none.
+///
+/// Only the caller limits the total time, because planning takes longer with more past events, and an activation with
+/// more ranges.
 pub(super) fn activation_deadline(request: &Request<v1::ApplyRequest>) -> ActivationDeadline {
     let end = request.metadata().contains_key("grpc-timeout").then(|| unbounded_deadline(request));
     match request.get_ref().stall_timeout_millis {
@@ -53,7 +56,8 @@ pub(super) async fn apply(
     request: v1::ApplyRequest,
     deadline: ActivationDeadline,
 ) -> Result<v1::ApplyResponse, ClassifiedError> {
-    // The rebuild begins as soon as the brokers have answered.
+    // Wait for the brokers. A starting node begins to rebuild its state as soon as they have answered. This is
+    // unrelated to `request.rebuild`, which names views to compute again.
     let waited = tokio::time::timeout(LOG_TIMEOUT, node.progress.rebuild.begun()).await;
     waited.map_err(|_| {
         ClassifiedError::unavailable("the node has started without its brokers; try again when they answer")
@@ -104,7 +108,8 @@ pub(super) async fn apply(
     }
 }
 
-/// Whether there are entries after `served`, and all of them belong to repairs (automatic backfills of lookups).
+/// Whether repairs explain why `served` is outdated: a newer plan exists, the text of the definitions is the same, and
+/// there have been backfills since, all of which are repairs.
 pub(super) fn has_repaired_since(node: &Node, served: &Plan) -> bool {
     let history = node.plans.history();
     let latest = &history.latest().plan;
@@ -148,13 +153,8 @@ impl ApplyAttempt<'_> {
 
         let files = self.files()?;
         self.check_rights(|limits| limits.check(text, &files))?;
-        let defining = CallerRights::new(self.caller, served, &[AccessRole::Define]);
-        for view in &request.rebuild {
-            defining.require(ObjectKind::View, view)?;
-        }
-        for source in &request.refill {
-            defining.require(ObjectKind::Source, source)?;
-        }
+        let define_rights = CallerRights::new(self.caller, served, &[AccessRole::Define]);
+        self.check_recomputed_objects(&define_rights)?;
 
         let change = ChangeRequest {
             definitions: files.applied_to(text)?,
@@ -164,15 +164,17 @@ impl ApplyAttempt<'_> {
             fill: FillRequest { refill: request.refill.iter().cloned().collect(), ..FillRequest::default() },
         };
 
-        // The change must wait if a backfill is running for objects outside the scope of the files or of the caller.
+        // Only one backfill runs at a time, and a change cancels it. So the change must wait if the running backfill
+        // has objects outside the scope of the files' owner or of the caller.
         let owner_scope = files.owner().map(ObjectScope::of_owner);
         let must_wait = served.requested_backfill().is_some()
-            && owner_scope.iter().chain(defining.scope()).any(|scope| !is_backfill_within(served, text, scope));
+            && owner_scope.iter().chain(define_rights.scope()).any(|scope| !is_backfill_within(served, text, scope));
+
         // When such a backfill ends, its definitions replace the served ones. So the files count as already applied
         // only if the backfill contains them too.
         let survives_backfill =
             !must_wait || served.backfill().is_some_and(|backfill| files.is_in(&backfill.request.definitions));
-        if survives_backfill && let Some(reply) = self.repeated(&change, must_wait) {
+        if survives_backfill && let Some(reply) = self.reply_if_repeated(&change, must_wait) {
             return Ok(reply);
         }
         if must_wait && !request.dry_run {
@@ -186,19 +188,34 @@ impl ApplyAttempt<'_> {
         } else {
             ChangePlanner::new(&node.services).plan_from_now(Arc::clone(served), &change).await?
         };
-        self.check_rights(|limits| {
-            limits.check_effects(served, &planned.target)?;
-            self.check_dead_letter_topic(&planned.target)?;
-            limits.check_former_names(
-                &Vec::from_iter(node.plans.history().iter().map(|activation| &*activation.plan)),
-                &planned.target,
-            )
-        })?;
+        self.check_target(&planned.target)?;
 
         self.add_warnings(&mut planned, must_wait);
         carry_out(node, rights, planned, request.dry_run, deadline).await
     }
 
+    /// Checks that the caller may define each view that the request rebuilds, and each source whose lookups it refills.
+    fn check_recomputed_objects(self, define_rights: &CallerRights<'_>) -> Result<(), Status> {
+        for view in &self.request.rebuild {
+            define_rights.require(ObjectKind::View, view)?;
+        }
+        for source in &self.request.refill {
+            define_rights.require(ObjectKind::Source, source)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the checks of a limited caller's rights that need the compiled plan, and not only the files.
+    fn check_target(self, target: &Plan) -> Result<(), Status> {
+        self.check_rights(|limits| {
+            limits.check_effects(self.served, target)?;
+            self.check_dead_letter_topic(target)?;
+            limits.check_former_names(
+                &Vec::from_iter(self.node.plans.history().iter().map(|activation| &*activation.plan)),
+                target,
+            )
+        })
+    }
     fn add_warnings(self, planned: &mut PlannedChange, must_wait: bool) {
         let Self { request, served, .. } = self;
         planned.warnings.extend(definition::deprecated_uses(&planned.target));
@@ -229,6 +246,7 @@ impl ApplyAttempt<'_> {
             ));
         }
 
+        // With `only`, a backfill of others would have made the change wait, so any running one is the owner's.
         if self.request.only {
             return None;
         }
@@ -268,7 +286,7 @@ impl ApplyAttempt<'_> {
         Ok(if self.rights.is_limited() { set.concealing_others() } else { set })
     }
 
-    /// Runs `check` if the caller may define only some objects. Its error names the action to deny.
+    /// Runs `check` if the caller may define only some objects. An error of `check` names the action to deny.
     fn check_rights(self, check: impl FnOnce(ChangeRights<'_>) -> Result<(), String>) -> Result<(), Status> {
         let Some(define) = self.caller.scope(&[AccessRole::Define]) else { return Ok(()) };
         let read = self.caller.scope(&[AccessRole::Read]);
@@ -302,11 +320,13 @@ impl ApplyAttempt<'_> {
 
     /// Returns the reply if the change is already served or being backfilled, so that a repeated deployment neither
     /// pauses ingest nor restarts its backfill.
-    fn repeated(self, change: &ChangeRequest, is_backfill_of_others: bool) -> Option<v1::ApplyResponse> {
+    ///
+    /// With `must_wait`, the running backfill belongs to others, and is not compared with the change.
+    fn reply_if_repeated(self, change: &ChangeRequest, must_wait: bool) -> Option<v1::ApplyResponse> {
         let Self { node, served, .. } = self;
         let text = change.definitions.text();
         let is_served = self.text == text && change.rebuild.is_empty() && change.fill.is_empty();
-        let own_backfill = if is_backfill_of_others { None } else { served.requested_backfill() };
+        let own_backfill = if must_wait { None } else { served.requested_backfill() };
         let Some(running) = own_backfill else {
             return is_served.then(|| v1::ApplyResponse {
                 warnings: definition::deprecated_uses(served),

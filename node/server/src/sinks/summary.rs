@@ -41,7 +41,8 @@ impl NodeSinks {
         v1::ListSinksResponse { sinks, unreachable }
     }
 
-    /// Lowers `durable` to what all sinks have delivered, and omits the partitions for which that is unknown.
+    /// Lowers `durable`, the offsets that the snapshots of all ranges have reached, to what all sinks have delivered.
+    /// Omits the partitions for which that is unknown.
     pub async fn limit_to_delivered(&self, durable: &mut OffsetVector) {
         let plan = self.context.services.router.plan();
         for summary in self.summarize(&SinkQuery::default(), QuotationPolicy::Hide).await.sinks {

@@ -3,6 +3,9 @@
 //! Time is divided into periods of one half-life. The tiles and raw rows of each period are summed, and the sum is
 //! weighted by the period's age. Periods without events cost nothing, and the totals of past periods are cached.
 //!
+//! For example, with a half-life of one hour and a read at 12:20, the sum of the period from 12:00 counts in full, that
+//! from 11:00 by half, and that from 10:00 by a quarter. Periods before the start of the feature's window are left out.
+//!
 //! A *tile* is the aggregate of one time slice, with its statistics in *cells*. *Raw* rows are the newest rows, which
 //! are not in a tile yet. In a *folded* page, the tiles are coarsened as far as their age requires.
 
@@ -27,6 +30,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         out: &mut WindowResults,
     ) {
         let shape = &self.shape.cells;
+        // Whether the page stores narrow or wide cells.
         let form = self.form();
         let tiles = self.tiles();
         let mut totals = std::mem::take(&mut out.decayed);
@@ -38,13 +42,13 @@ impl<M: PageMemory> EntityPage<'_, M> {
         // cells.
         let has_too_many_rows = |_: &Range<Timestamp>| false;
         let mut pass = WindowPass::start(out, self.shape, &self.shape.groups[group], form, at, has_too_many_rows);
-        let oldest = pass.edge();
-        let current = at.floor(half_life);
+        let window_start = pass.edge();
+        let current_period = at.floor(half_life);
         let cells = pass.running();
 
         // Adds the cells of the period at `start` to the totals, and clears the cells for the next period.
         let end_period = |start: Timestamp, cells: &mut [u64], totals: &mut [DecayedColumn]| {
-            let halvings = ((current - start).0 / half_life.0) as u32;
+            let halvings = ((current_period - start).0 / half_life.0) as u32;
             for decayed in totals {
                 decay::add(&mut decayed.total, &shape.load(cells, form, decayed.column), halvings);
             }
@@ -62,20 +66,22 @@ impl<M: PageMemory> EntityPage<'_, M> {
         };
 
         // Add the tiles of past periods, through the cache if there are many, and then those of the current period.
-        let past = self.tiles_before(oldest)..self.tiles_before(current);
-        let mut add_past = |totals: &mut [DecayedColumn]| add_tiles(past.clone(), totals);
-        match cache.filter(|_| past.len() >= CACHED_TILES_MIN) {
-            Some(cache) => cache.cells.load_decayed(&mut totals, group, oldest..=current - Span::TICK, add_past),
+        let past_tiles = self.tiles_before(window_start)..self.tiles_before(current_period);
+        let mut add_past = |totals: &mut [DecayedColumn]| add_tiles(past_tiles.clone(), totals);
+        match cache.filter(|_| past_tiles.len() >= CACHED_TILES_MIN) {
+            Some(cache) => {
+                cache.cells.load_decayed(&mut totals, group, window_start..=current_period - Span::TICK, add_past);
+            }
             None => add_past(&mut totals),
         }
-        add_tiles(past.end..self.tiles_before(at), &mut totals);
+        add_tiles(past_tiles.end..self.tiles_before(at), &mut totals);
 
         // Add the raw rows before `at`, one period at a time, newest first.
         let rows = self.raw_rows();
         let too_new_count = rows.iter().take_while(|row| row.ts() >= at).count();
         let (_, mut remaining) = rows.split_at(too_new_count);
         while let Some(newest) = remaining.iter().next()
-            && newest.ts() >= oldest
+            && newest.ts() >= window_start
         {
             let start = newest.ts().floor(half_life);
             let period_len = remaining.iter().take_while(|row| row.ts() >= start).count();

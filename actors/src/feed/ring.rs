@@ -75,8 +75,8 @@ impl ChunkRing {
     /// supplies the preceding maximum event time and counters. Returns `None` if the position contradicts the chunk or
     /// is outside the buffer.
     pub(super) fn remainder(&self, position: &PartitionPosition) -> Option<Arc<DecodedChunk>> {
-        let index = self.chunks.partition_point(|chunk| chunk.to <= position.next);
-        let chunk = self.chunks.get(index)?;
+        let chunk_number = self.chunks.partition_point(|chunk| chunk.to <= position.next);
+        let chunk = self.chunks.get(chunk_number)?;
         if chunk.from == position.next {
             return Some(Arc::clone(chunk));
         }
@@ -87,7 +87,7 @@ impl ChunkRing {
 
         // The remainder's counter increments are the counters at the chunk's end minus those at `position`.
         let mut end = self.tail.clone();
-        for buffered in self.chunks.range(..=index) {
+        for buffered in self.chunks.range(..=chunk_number) {
             buffered.advance(&mut end);
         }
         let deltas = end.counters.since(&position.counters)?;
@@ -96,9 +96,9 @@ impl ChunkRing {
         for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= position.next) {
             rows.copy(&row);
         }
-        let DecodedChunk { index, to, max_after, last_after, .. } = **chunk;
+        let DecodedChunk { index: control_index, to, max_after, last_after, .. } = **chunk;
         Some(Arc::new(DecodedChunk {
-            index,
+            index: control_index,
             from: position.next,
             to,
             max_before: position.max,

@@ -8,9 +8,15 @@
 //! An *incarnation* is one run of a node's process. The *epoch* rises with each claim. The *control index* numbers the
 //! definitions in force. An owner's *effects* are its actions outside the node, such as sending sink records.
 //!
+//! A transfer moves the range from its owner, the *source*, to a *target*. The source passes through these phases:
+//!
 //! ```text
-//! phases of an outgoing transfer: Preparing -> Cutting -> Releasing -> Released -> Moved
-//! if the target does not claim:   Released -> Reclaiming
+//! Preparing    The source repeats `Prepare`. The target loads a replica, and reports its offsets in `CatchingUp`.
+//! Cutting      The target has caught up. The source takes and uploads the final snapshot.
+//! Releasing    The source stops its effects, and writes the manifest with that snapshot and the release.
+//! Released     The source sends `Released`. The target claims the range, and answers `Claimed`.
+//! Reclaiming   Only if the target does not answer in time: the source claims the range back.
+//! Moved        Another node owns the range. For a while, the source points readers to that node.
 //! ```
 //!
 //! Invariant: at most one manifest write is pending, and no other starts until its outcome is known. An owner stops its
@@ -94,10 +100,12 @@ pub struct RangeOwnership {
     recorded: bool,
     pending_write: Option<PendingManifestWrite>,
     active_transfer: Option<ActiveTransfer>,
-    /// The next offsets of the local replica, if they were set since the transfer began and are not reported yet.
+    /// The next offsets of the local replica, if they were set since the transfer began. A source uses them to tell
+    /// whether the target has caught up. A target reports them to the source, and then clears this field.
     applied: Option<OffsetVector>,
     /// When to claim (again).
     claim_due: MonotonicTime,
+    /// The owner, or the target of a release, that the manifest named when the last claim was refused.
     blocked_by: Option<Incarnation>,
     /// Whether another process of this incarnation was seen.
     duplicate_process: bool,
@@ -199,7 +207,7 @@ impl RangeOwnership {
         }
     }
 
-    /// The manifest, while the range is owned. Its positions include advances by the node record.
+    /// The manifest, while the range is owned. The positions include advances by the node record.
     #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.known.as_ref().map(|known| &known.manifest)
@@ -282,6 +290,7 @@ impl RangeOwnership {
         Ok(())
     }
 
+    /// Starts to upload a periodic snapshot and to add it to the manifest.
     pub fn commit(
         &mut self,
         context: OwnershipContext,
@@ -344,18 +353,20 @@ impl RangeOwnership {
     ) {
         let now = context.now;
         match (message, &mut self.active_transfer) {
+            // The source repeats its request for the transfer that is already under way.
             (OwnershipMessage::Prepare { epoch, .. }, Some(ActiveTransfer::Incoming(target)))
                 if (target.from(), target.epoch()) == (from, *epoch) =>
             {
                 target.contacted_at(now);
             }
+            // A new transfer to this node begins, possibly in place of an earlier one.
             (OwnershipMessage::Prepare { epoch, .. }, active_transfer)
                 if self.known.is_none() && may_accept_transfer(active_transfer.as_ref(), *epoch) =>
             {
-                let is_new = !matches!(active_transfer, Some(ActiveTransfer::Incoming(_)));
+                let enters_standby = !matches!(active_transfer, Some(ActiveTransfer::Incoming(_)));
                 self.active_transfer =
                     Some(ActiveTransfer::Incoming(TransferTarget::new(now, self.range, from, *epoch)));
-                if is_new {
+                if enters_standby {
                     self.applied = None;
                     out.push(OwnershipEffect::StandBy { range: self.range });
                 }
@@ -401,6 +412,7 @@ impl RangeOwnership {
         awaited
     }
 
+    /// Takes all steps that are due. Writes that were prepared in these steps send their store requests at the end.
     pub fn advance(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
         self.complete_write(context, out);
         self.advance_transfer(context, out);
@@ -465,7 +477,9 @@ impl RangeOwnership {
             return Err(CommitError::NotLeased(self.range));
         }
 
-        let mut commit = ManifestCommit::new(known, change, self.nonces.next_nonce(), self.nonces.next_nonce())?;
+        let part_name = self.nonces.next_nonce();
+        let write_nonce = self.nonces.next_nonce();
+        let mut commit = ManifestCommit::new(known, change, part_name, write_nonce)?;
         commit.advance(context.now, context.leased, &mut self.requests, out);
         self.pending_write = Some(PendingManifestWrite::Commit(Box::new(commit)));
         Ok(())
@@ -568,6 +582,7 @@ impl RangeOwnership {
             }
             // The conditional write failed because another process changed the manifest, so ownership has ended.
             CommitOutcome::Lost(found) => {
+                // The deliberate bug takes an unchanged manifest as proof that the write will never land.
                 let is_old =
                     |stored: &VersionedManifest| self.known.as_ref().is_some_and(|known| known.etag == stored.etag);
                 if enabled(Mutation::C1UnknownRelease) && found.as_ref().is_some_and(is_old) {
@@ -591,6 +606,8 @@ impl RangeOwnership {
         self.recorded = false;
     }
 
+    /// Moves a transfer to its next phase when the current one has reached its goal. Otherwise, handles an expired
+    /// deadline: before the release the transfer is cancelled, and after the release the range is reclaimed.
     fn advance_transfer(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
         let now = context.now;
         let range = self.range;

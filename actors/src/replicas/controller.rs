@@ -101,7 +101,8 @@ impl RangeController {
     #[must_use]
     pub fn may_start_replicas(&self) -> bool {
         let is_placed = |range| self.rebalancer.placement().owner(range).is_some();
-        self.view.states.is_empty() && self.engine.is_running() && self.engine.ranges().into_iter().all(is_placed)
+        let has_no_table_yet = self.view.states.is_empty();
+        has_no_table_yet && self.engine.is_running() && self.engine.ranges().into_iter().all(is_placed)
     }
 
     /// Restores the ranges that are placed here. A node without any takes the first, because a log reader derives its
@@ -156,7 +157,8 @@ impl RangeController {
                 Ok(())
             }
             Err(error) => {
-                // A refused input defers the effects of timers, which may change roles.
+                // The engine's timers may have changed roles during the call. An error cannot carry these effects, so
+                // the engine saves them for its next call. Make that call now, so that the table does not lag behind.
                 self.drive(now, OwnershipEngine::tick);
                 Err(error)
             }

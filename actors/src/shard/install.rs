@@ -3,6 +3,9 @@
 //! A part has a *head*, with the log positions and the event ids for deduplication, and pages. A *page* is the state of
 //! one entity in one *ladder*, a series of tiles that each aggregate a slice of time. The *control index* identifies
 //! the plan (the compiled definitions) under which a part was written.
+//!
+//! To find the pages for the next delta, a shard divides the changes of a range into *generations*. Each snapshot scan
+//! starts one, and each page is marked with the generation of its last change.
 
 use std::sync::Arc;
 
@@ -94,8 +97,9 @@ impl Shard {
         let Some(at) = self.ranges.find_range(range) else { return };
         let state = &mut self.ranges[at];
         let mut positions = positions.clone();
-        // Backfills have positions too, under partition ids of their own. `live` maps such an id to the log partition.
+        // Backfills have positions too, under partition ids of their own. Move those of ended backfills to their ends.
         pass_ended_backfills(&state.layout.plan, &mut positions);
+        // `live` maps the partition id of a backfill to that of the log.
         for partition in positions.keys() {
             state.expire_ids(partition.live(), &positions);
         }
@@ -122,18 +126,7 @@ impl Shard {
         }
         self.register_plan(Arc::clone(&plan));
         let layout = self.layout_of(Arc::clone(&plan));
-
-        // Each event id must belong to this range, and must not have expired at the part's positions.
-        for list in &head.ids {
-            let horizon = horizon_of(&layout.plan, list.partition, list.view, &head.positions);
-            if list.known.iter().any(|known| !range.contains(known.key)) {
-                return Err(InstallError::ForeignKey { range });
-            }
-            if list.known.iter().any(|known| !horizon.contains(known)) {
-                let damaged = CorruptState("the expiry of an event id is out of range");
-                return Err(InstallError::Damaged { range, damaged });
-            }
-        }
+        check_event_ids(range, part, &layout.plan)?;
 
         let is_base = number == 0;
         if is_base {
@@ -169,6 +162,20 @@ impl Shard {
     }
 }
 
+/// Checks that each event id of the part belongs to `range`, and has not expired at the part's positions.
+fn check_event_ids(range: RangeId, part: &RangeSnapshot, plan: &Plan) -> Result<(), InstallError> {
+    for list in &part.head.ids {
+        let horizon = horizon_of(plan, list.partition, list.view, &part.head.positions);
+        if list.known.iter().any(|known| !range.contains(known.key)) {
+            return Err(InstallError::ForeignKey { range });
+        }
+        if list.known.iter().any(|known| !horizon.contains(known)) {
+            let damaged = CorruptState("the expiry of an event id is out of range");
+            return Err(InstallError::Damaged { range, damaged });
+        }
+    }
+    Ok(())
+}
 /// Validates a page, and returns it with its ladder in the layout.
 pub(super) fn decode_page(
     range: RangeId,

@@ -98,12 +98,13 @@ impl GuardedCall {
 
     /// Runs all checks, and returns the request for the handler.
     async fn admit(&mut self, mut request: Request) -> Result<Request, CallRefusal> {
-        let mut inspect = None;
+        // Some calls have a function that finds their object, and any further role that they need, in the message.
+        let mut inspector = None;
         match entry_of(self.api, self.uri.path()) {
             Some(entry) => {
                 self.audience = entry.audience;
                 self.is_stream = entry.is_stream;
-                inspect = entry.inspect;
+                inspector = entry.inspect;
             }
             // On an open port, which needs no credential, the router answers unknown paths.
             None if matches!(self.credential, CallerCredential::Needless) => return Ok(request),
@@ -116,8 +117,8 @@ impl GuardedCall {
             request.extensions_mut().insert(self.authorize(identified)?);
             request = self.apply_limits(request)?;
         }
-        if let Some(inspect) = inspect {
-            request = self.inspect(request, inspect).await?;
+        if let Some(inspector) = inspector {
+            request = self.inspect(request, inspector).await?;
         }
 
         if self.audience.is_audited() {
@@ -200,7 +201,7 @@ impl GuardedCall {
     }
 
     /// Reads the message of an RPC, which may need a further role.
-    async fn inspect(&mut self, request: Request, inspect: RequestInspector) -> Result<Request, CallRefusal> {
+    async fn inspect(&mut self, request: Request, inspector: RequestInspector) -> Result<Request, CallRefusal> {
         let (head, body) = request.into_parts();
         let bytes = axum::body::to_bytes(body, GRPC_PREFIX_BYTES + GRPC_REQUEST_BYTES_MAX).await.map_err(|error| {
             let why = format!("cannot read the request: {error}; it may have {GRPC_REQUEST_BYTES_MAX} bytes");
@@ -210,7 +211,7 @@ impl GuardedCall {
         // Require exactly one message, so that the handler decodes the same bytes that were inspected.
         let details = match bytes.split_first_chunk::<GRPC_PREFIX_BYTES>() {
             Some(([0, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => {
-                inspect(message).map_err(|error| error.to_string())
+                inspector(message).map_err(|error| error.to_string())
             }
             _ => Err("the request is not one message without compression".to_owned()),
         };
@@ -227,6 +228,7 @@ impl GuardedCall {
         if !further_audience.is_audited() {
             self.audience = original_audience;
         }
+        // A call that needed no role until now was exempt from the limits in `admit`.
         self.apply_limits(request)
     }
 

@@ -1,7 +1,7 @@
 //! One pass over the object store, which either removes the records of erased keys or only searches for keys.
 //!
-//! The pass lists a few folders at a time, and reads and writes in batches. It visits objects in the order of their
-//! paths, so that it can resume from a checkpoint after any interruption.
+//! The pass lists a few folders at a time, and reads and writes in batches. Objects are visited in the order of their
+//! paths, so that the pass can resume from a checkpoint after any interruption.
 //!
 //! A *fill* computes the looked-up values of past records. The values are stored in *blocks*, which an *index* lists.
 
@@ -117,9 +117,9 @@ impl RunningPass<'_> {
     fn run(&mut self) -> anyhow::Result<()> {
         // Register the stored lookups of derived sources first: their indexes, and then their blocks.
         let is_block = |object: &ListedObject| matches!(object.key, ObjectKey::LookupBlock(..));
-        let mut fills = self.store.run(list(self.store.objects, ObjectPrefix::Lookups))?;
-        fills.sort_by_key(is_block);
-        for object in &fills {
+        let mut fill_objects = self.store.run(list(self.store.objects, ObjectPrefix::Lookups))?;
+        fill_objects.sort_by_key(is_block);
+        for object in &fill_objects {
             if let Err(error) = self.examiner.note_fill(&object.key) {
                 self.note_problem(&object.key, error)?;
             }
@@ -132,8 +132,9 @@ impl RunningPass<'_> {
             self.visit_all(listed)?;
         }
 
-        // Only the records tell to whom the entries of a block belong, so a search visits the blocks last.
-        self.visit_all(fills)?;
+        // Only the records tell to whom the entries of a block belong, so a search visits the blocks last. A rewrite
+        // reads nothing in this step, because it has erased the entries of each record along with that record.
+        self.visit_all(fill_objects)?;
         self.write_all()
     }
 

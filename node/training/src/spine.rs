@@ -6,6 +6,16 @@
 //!
 //! Results are addressed by *read index*. The views of a plan come first, so their read index is their index in
 //! `plan.views`. Joined views follow, which combine other views, and then their joins with a `key` expression.
+//!
+//! ```text
+//! read index   what is read                           index in `plan.views`
+//! 0            the feature view user_spend            0
+//! 1            the table merchants                    1
+//! 2            a joined view of the two               none
+//! 3            the join of merchants with a `key`     1
+//! ```
+//!
+//! A *request value* is an input that a client sends along with a read. In a spine, a column supplies it.
 
 mod cells;
 mod load;
@@ -302,6 +312,9 @@ impl Spine {
         names::find(self.names(), name)
     }
 
+    /// The index of the column with the evaluation times. If there is none, the error describes the first case that
+    /// applies: an empty file, a wrong `--as-of-column`, a column with Feast's name for the time, or no known name at
+    /// all.
     fn time_column(&self, name: &str) -> anyhow::Result<usize> {
         let path = self.path.display();
         let columns = || names::listed(self.names());
@@ -345,18 +358,22 @@ impl Spine {
         self.outputs(plan).into_iter().filter_map(|read| Some((read, plan.reads().joined_view(read)?))).collect()
     }
 
-    /// The read index and the view of everything that is computed from events: feature views and joins.
+    /// Maps each read index that is computed from events to the index of its view in `plan.views`. The map covers the
+    /// feature views among the outputs, and the joins of the joined views.
     pub(crate) fn reads(&self, plan: &Plan) -> BTreeMap<usize, usize> {
-        let stored = self.outputs(plan).into_iter().filter(|read| *read < plan.views.len()).map(|view| (view, view));
+        let feature_views =
+            self.outputs(plan).into_iter().filter(|read| *read < plan.views.len()).map(|view| (view, view));
         let joins = self.joined_views(plan).into_iter().flat_map(|(_, view)| &view.joins);
-        stored.chain(joins.map(|join| (join.read, join.view))).collect()
+        feature_views.chain(joins.map(|join| (join.read, join.view))).collect()
     }
 
     /// The views that are read with join keys from the spine, each with the indexes of its key columns.
     pub(crate) fn views(&self, plan: &Plan) -> anyhow::Result<Vec<(usize, Vec<usize>)>> {
-        let direct = self.reads(plan).into_keys().filter_map(|at| Some((at, plan.views.get(at)?)));
+        // A join with a `key` expression computes its own key. Such a read index lies beyond `plan.views`, and is
+        // skipped.
+        let direct = self.reads(plan).into_keys().filter_map(|read| Some((read, plan.views.get(read)?)));
         let columns = |view: &ViewPlan| view.keys.iter().filter_map(|(name, _)| self.column(name)).collect();
-        let keyed: Vec<(usize, Vec<usize>)> = direct.map(|(at, view)| (at, columns(view))).collect();
+        let keyed: Vec<(usize, Vec<usize>)> = direct.map(|(read, view)| (read, columns(view))).collect();
 
         if keyed.is_empty() && !self.rows.is_empty() {
             let wanted = plan
@@ -375,15 +392,16 @@ impl Spine {
 
     /// The request values of a row for a read index, from the columns with the declared names.
     pub(crate) fn request_values(&self, plan: &Plan, read: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
-        let sent = request::of_row(plan, read, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
-            .with_context(|| self.location(row))?;
-        let Some(zone) = self.zone.as_deref() else { return Ok(sent) };
+        let as_written =
+            request::of_row(plan, read, |name| Some(self.columns[self.column(name)?].cells.cell(row).into()))
+                .with_context(|| self.location(row))?;
+        let Some(zone) = self.zone.as_deref() else { return Ok(as_written) };
         if self.local_times.is_empty() {
-            return Ok(sent);
+            return Ok(as_written);
         }
 
         let values = plan.reads().readable(read).request().iter().enumerate().map(|(at, declared)| {
-            let value = sent.row(0).get(at).clone();
+            let value = as_written.row(0).get(at).clone();
             if self.local_times.contains(declared) { cells::in_zone(value, zone) } else { value }
         });
         Ok(TypedRequestColumns::of_one(values.collect()))

@@ -237,8 +237,12 @@ impl ImportedPast {
             .map(|interval| newest.min(interval.until - Span::TICK))
     }
 
-    /// Where to start reading the log to get all events from `from` on, as a maximum event time. Imported times can be
-    /// skipped only up to their cutover, because a dead letter that is replayed after the cutover applies at any age.
+    /// Where to start reading the log to get all events from `from` on. A reader may skip the records of a partition
+    /// until its maximum event time reaches the returned time.
+    ///
+    /// The imports supply the events before `until`, so the log could be skipped up to there. But any record after a
+    /// cutover may be a replayed event, which applies however old it is. The skip therefore ends at the earliest
+    /// cutover.
     #[must_use]
     pub fn log_needed_from(&self, from: Timestamp) -> Timestamp {
         let cutovers =
@@ -249,6 +253,11 @@ impl ImportedPast {
 
     /// Recomputes [`Self::missing_before`] after an import that begins at `import_start`. Moves the time back across
     /// the intervals that now supply the missing events, and stops at the first hole of at least `HOLE_MIN`.
+    ///
+    /// For example, events are missing up to noon on 10 March, and a new interval begins on 5 March. If its newest
+    /// event is from the morning of 10 March, the remaining hours count as an ordinary pause, and the result moves to
+    /// before 5 March. If its newest event is from 7 March, a hole of three days remains, and the result stays at 10
+    /// March.
     fn unfilled_before(&self, import_start: Timestamp) -> Timestamp {
         let mut missing = self.missing_before;
         for interval in self.intervals().rev().filter(|interval| interval.from <= self.missing_before) {
@@ -325,6 +334,16 @@ impl ImportChange {
     }
 
     /// Applies this import to the source's `earlier` imports. The new interval has no cutover yet.
+    ///
+    /// For example, the import B has 5 rows for the times 10..20, and replaces the rows 40..60 of the import A:
+    ///
+    /// ```text
+    ///          import   times     first_row   stored
+    /// before   A        MIN..30   0           0..100
+    /// after    A        MIN..10   0           0..40
+    ///          B        10..20    40          0..5
+    ///          A        20..30    45          60..100
+    /// ```
     #[must_use]
     pub fn apply(&self, earlier: Option<&ImportedPast>) -> ImportedPast {
         let Self { id, until, newest, missing_before, .. } = *self;
@@ -333,16 +352,16 @@ impl ImportChange {
         let old = retained.map(|past| past.intervals.clone()).unwrap_or_default();
 
         // The number of leading intervals that end before the new one begins.
-        let unchanged = old.partition_point(|interval| interval.from < from && interval.until <= from.min(until));
-        let end = retained.map_or(0, ImportedPast::rows);
+        let unchanged_count = old.partition_point(|interval| interval.from < from && interval.until <= from.min(until));
+        let old_rows = retained.map_or(0, ImportedPast::rows);
         // The old rows that the new rows replace. Without any, the new rows are appended, and no interval is cut.
         let (replaced, newest_before) = match &self.scope {
             ImportScope::Interval { rows, newest_before, .. } => (rows.clone(), *newest_before),
-            ImportScope::All | ImportScope::Addition => (end..end, Timestamp::MAX),
+            ImportScope::All | ImportScope::Addition => (old_rows..old_rows, Timestamp::MAX),
         };
 
         // The old intervals that begin before the new one, cut off at its start.
-        let before = old.iter_from(unchanged).filter(|interval| interval.from < from).map(|interval| {
+        let before = old.iter_from(unchanged_count).filter(|interval| interval.from < from).map(|interval| {
             match interval.until <= from {
                 true => Arc::clone(interval),
                 false => Arc::new(ImportInterval {
@@ -360,7 +379,7 @@ impl ImportChange {
         let added = ImportInterval { id, from, until, first_row, stored: 0..self.rows, newest, gap, cutover: None };
 
         // The old intervals that end after the new one, cut off at its end and renumbered.
-        let after = old.iter_from(unchanged).filter(|interval| interval.until > until).map(|interval| {
+        let after = old.iter_from(unchanged_count).filter(|interval| interval.until > until).map(|interval| {
             Arc::new(ImportInterval {
                 from: interval.from.max(until),
                 first_row: first_row + self.rows + interval.first_row.saturating_sub(replaced.end),
@@ -376,7 +395,7 @@ impl ImportChange {
             _ => self.oldest,
         };
         let mut intervals = old.clone();
-        intervals.truncate(unchanged);
+        intervals.truncate(unchanged_count);
         intervals.extend(before.chain([Arc::new(added)]).chain(after));
         let past = ImportedPast { intervals, oldest, missing_before };
         match self.scope {

@@ -35,15 +35,16 @@ pub struct SourcePast {
     pub is_pending: bool,
     /// Whether a pending source is pending because it was removed.
     pub was_removed: bool,
-    /// The backfills of a table whose results have not gone into service. Records loaded for them are not served.
+    /// The backfills of a table whose definitions are not served. A record that was loaded for a backfill names it in a
+    /// header, as its *stage*. Records with one of these stages are not served.
     pub unserved_stages: BTreeSet<ControlIndex>,
-    /// Training sets only: the offset after the first load of a table. Earlier rows are treated as known from their own
-    /// time.
+    /// Training sets only: the offset after the first load of a table. Earlier rows count as visible from their event
+    /// time, instead of from the time at which they were loaded.
     pub first_load_end: Option<Offset>,
     /// Training sets only: the time of the first load of a source with `row_key`. Earlier row versions are unknown.
     pub versions_from: Timestamp,
-    /// Training sets only: the end of each partition at the first start. Earlier events are treated as known from their
-    /// own time.
+    /// Training sets only: the end of each partition at the first start. Earlier events likewise count as visible from
+    /// their event time.
     pub backlog_ends: BTreeMap<u32, Offset>,
     /// Training sets only: the columns or schemas that older records in the history have, oldest first.
     pub earlier_formats: Vec<EarlierFormat>,
@@ -126,6 +127,8 @@ impl IdRules<'_> {
         }
 
         // Each earlier rule expired ids until it was replaced. A longer retention must not bring them back.
+        // For example, if the retention grew from 1 to 5 hours when the maximum was 12:00, the horizon stays at 11:00
+        // until the maximum passes 16:00.
         for rules in self.earlier {
             if let Some(&max_when_replaced) = rules.maxima.get(&self.partition) {
                 horizon = horizon.max(max.min(max_when_replaced) - rules.id_retention);
@@ -136,8 +139,9 @@ impl IdRules<'_> {
 }
 
 impl SourcePlan {
-    /// How far an event that is not late can be behind its partition's maximum event time. That maximum is at most
-    /// `max_skew` ahead of its record's append time.
+    /// How far an event that is not late can be behind its partition's maximum event time. If lateness is measured from
+    /// the append time, the event may be `allowed_lateness` behind that time, while the maximum may be `max_skew` ahead
+    /// of it, so the two spans add up.
     #[must_use]
     pub fn lateness_horizon(&self) -> Span {
         match self.lateness_clock {

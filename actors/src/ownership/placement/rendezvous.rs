@@ -1,5 +1,5 @@
-//! Weighted rendezvous hashing with capped shares: assigns an owner and replicas to each range. It is deterministic, so
-//! nodes with the same view compute the same placement.
+//! Weighted rendezvous hashing with capped shares: assigns an owner and replicas to each range. The result is
+//! deterministic, so nodes with the same view compute the same placement.
 //!
 //! Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998); weights after Schindelhauer and
 //! Schomaker (2005): the node with the largest `-w / ln(u)` wins, where `w` is its weight, and `u` is a hash in (0, 1)

@@ -25,6 +25,9 @@ impl TrainingHistory {
     /// `decode` must add the records with the given indexes through [`Self::record`] or [`Self::event`]. These are the
     /// ones with something to report: those without a draft, late ones, and those that cause an error.
     ///
+    /// For example, of 5 records, those with the indexes 0, 2 and 4 have drafts, and record 2 turns out to be late. The
+    /// steps are then: accept 0, decode `1..2`, reject the draft of 2, decode `2..4`, accept 4.
+    ///
     /// # Errors
     /// The error of `decode`. The caller must call [`Self::spill_if_full`] afterwards.
     pub fn add_batch<E>(
@@ -39,6 +42,7 @@ impl TrainingHistory {
 
         let mut accepted = AcceptedDrafts::default();
         let mut rows = batch.rows.iter();
+        // The index of the row that `rows` yields next. Each draft owns a range of the batch's rows.
         let mut next_row = 0;
         // The first record of the batch that has not been added yet.
         let mut next_item = 0;
@@ -99,6 +103,7 @@ impl TrainingHistory {
         let metadata = ParsedRecord { offset, log_timestamp, admit, event_time: None, fields: &[] };
         let heads = &batch.rows.heads()[record.rows.clone()];
         let Some(max_before) = partition.decoder.accept_draft(&metadata, times, heads) else { return false };
+        // Track when the record became visible, and its event times for the detection of duplicates.
         partition.note(offset, origin.applied_at, self.known);
         partition.note_times(offset, times, self.retention.order);
 
@@ -108,7 +113,9 @@ impl TrainingHistory {
             let event_id = row.id.map(|event_id| EventId { max_before, ..*event_id });
             let row = Row { head: &head, id: event_id.as_ref(), ..row };
             let visible_from = partition.visible_from(&row, applied_at);
-            self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, false);
+            // Store the row if its entity may be queried.
+            let is_repeated_replay = false;
+            self.retention.add(id, partition.decoder.source_plan(), &row, visible_from, is_repeated_replay);
         }
         true
     }

@@ -126,6 +126,11 @@ pub struct SnapshotStats {
 }
 
 impl SnapshotCounters {
+    fn count_part(&self, bytes: u64, is_delta: bool) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let counter = if is_delta { &self.deltas } else { &self.bases };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
     #[must_use]
     pub fn stats(&self) -> SnapshotStats {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -161,7 +166,7 @@ enum AttemptOutcome {
     Idle,
 }
 
-/// The snapshot task. It stops on drop.
+/// The snapshot task, which stops on drop.
 pub struct SnapshotTask {
     context: SnapshotContext,
     _task: TaskHandle,
@@ -188,6 +193,7 @@ impl SnapshotTask {
             is_record_full: Arc::default(),
         };
         let task = tasks::spawn(TaskKind::Snapshots, context.clone(), async |context| {
+            // If the task is restarted, the attempts of its previous run will never report their results.
             context.scheduler.lock().abandon_attempts();
             tokio::select! {
                 ended = run(&context) => ended,
@@ -209,14 +215,14 @@ impl SnapshotTask {
 
 async fn run(context: &SnapshotContext) -> Result<(), JoinError> {
     let SnapshotContext { scheduler, applied, .. } = context;
-    let mut views = context.router.replicas().subscribe();
+    let mut replica_views = context.router.replicas().subscribe();
     let mut attempts: JoinSet<(RangeId, Result<AttemptOutcome, SnapshotAttemptError>)> = JoinSet::new();
     let mut last_warning = MonotonicTime::MIN;
     loop {
         tokio::select! {
             () = clock::next_tick(CHECK_INTERVAL) => {}
-            _ = views.changed() => {
-                let ranges = views.borrow_and_update().restored_owned();
+            _ = replica_views.changed() => {
+                let ranges = replica_views.borrow_and_update().restored_owned();
                 scheduler.lock().set_ranges(clock::monotonic(), applied(), &ranges);
             }
             Some(ended) = attempts.join_next() => {
@@ -288,6 +294,7 @@ impl SnapshotContext {
         }
     }
 
+    /// Makes one attempt: scans, encodes and commits the range, unless it is idle.
     async fn snapshot_range(&self, range: RangeId) -> Result<AttemptOutcome, SnapshotAttemptError> {
         let Some(manifest) = self.ownership.owned().of(range) else {
             return Err(SnapshotCommitError::Lost(range).into());
@@ -307,6 +314,7 @@ impl SnapshotContext {
             .await
             .map_err(|_| SnapshotAttemptError::ShardRestarting)?
             .ok_or(SnapshotAttemptError::ShardRestarting)?;
+
         // Record the latest erasure (a requested deletion of keys) whose offsets the snapshot has reached.
         if let Some(scanned_plan) = self.router.plans.history().plan(scanned.head().index) {
             // A shard has no position in an empty partition, so the partition's start offset is used.
@@ -333,9 +341,7 @@ impl SnapshotContext {
         self.ownership.commit(range, snapshot).await?;
         drop(reservation);
 
-        self.durability.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let counter = if is_delta { &self.durability.deltas } else { &self.durability.bases };
-        counter.fetch_add(1, Ordering::Relaxed);
+        self.durability.count_part(bytes, is_delta);
         tracing::debug!(%range, bytes, is_delta, "durable");
         Ok(AttemptOutcome::Durable)
     }

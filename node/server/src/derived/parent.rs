@@ -41,7 +41,7 @@ pub(super) struct ParentReader<'a> {
     is_assigned: bool,
     /// The partitions whose next records were deleted from the log, each with the log's earliest offset.
     truncated: BTreeMap<PartitionId, Offset>,
-    /// The history of the parent while partitions are truncated. It is opened again after a failure.
+    /// The history of the parent while partitions are truncated. A failure closes it, so that it is opened again.
     history: Option<SourceHistory>,
     /// The partitions that are not read until the node has applied more than this offset.
     held: BTreeMap<PartitionId, Offset>,
@@ -75,6 +75,7 @@ impl<'a> ParentReader<'a> {
     /// How far this node has applied the parent.
     pub(super) fn visible(&self, loader: &DerivedLoader, partitions: &[PartitionId]) -> OffsetVector {
         let visible = self.services.visible.offsets();
+        // Before the node has applied any record of a partition, it is at the partition's start offset.
         let of_parent = |parent| visible.get(parent).max(self.services.progress.start_offset(parent));
         OffsetVector(
             partitions
@@ -105,6 +106,8 @@ impl<'a> ParentReader<'a> {
         for (partition, offset) in visible.0 {
             let is_visible_part_written = self.services.segment_logs.of_derived(partition).end() >= offset;
             if is_visible_part_written && loader.next_offset(partition).is_some_and(|next| next > offset) {
+                // Stopping frees the buffered records. The caller starts the partition again at the end of its derived
+                // log, so these records are read anew when the hold ends.
                 loader.stop(partition);
                 self.held.insert(partition, offset);
                 self.reassign();
@@ -124,6 +127,18 @@ impl<'a> ParentReader<'a> {
         }
 
         // A failing partition must not block the others, so the first error is returned only at the end.
+        let history_result = self.read_truncated(loader);
+        let in_log: Vec<_> = partitions
+            .iter()
+            .copied()
+            .filter(|partition| !self.truncated.contains_key(partition) && !self.held.contains_key(partition))
+            .collect();
+        let log_result = self.read_log(loader, &in_log);
+        history_result.and(log_result)
+    }
+
+    /// Reads a batch of history for each truncated partition, and returns the first error.
+    fn read_truncated(&mut self, loader: &mut DerivedLoader) -> Result<(), ClassifiedError> {
         let mut outcome = Ok(());
         for (partition, earliest) in std::mem::take(&mut self.truncated) {
             let result = self.read_history(loader, partition, earliest).map_err(ClassifiedError::from);
@@ -137,14 +152,7 @@ impl<'a> ParentReader<'a> {
         if outcome.is_err() || self.truncated.is_empty() {
             self.history = None;
         }
-
-        let in_log: Vec<_> = partitions
-            .iter()
-            .copied()
-            .filter(|partition| !self.truncated.contains_key(partition) && !self.held.contains_key(partition))
-            .collect();
-        let log_result = self.read_log(loader, &in_log);
-        outcome.and(log_result)
+        outcome
     }
 
     fn read_log(&mut self, loader: &mut DerivedLoader, partitions: &[PartitionId]) -> Result<(), ClassifiedError> {

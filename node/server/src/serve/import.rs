@@ -58,6 +58,10 @@ pub(super) async fn import(
 }
 
 /// Validates an import and, unless this is a dry run, begins its backfill. Repeating an import is harmless.
+///
+/// After the checks of the interval and the files, there are three cases: a backfill is already running, the import is
+/// already in force, or a new backfill is planned. The first two start nothing, and `in_force` only describes the
+/// served version for the reply.
 async fn check_or_begin(
     node: &Node,
     rights: &CallerRights<'_>,
@@ -81,6 +85,7 @@ async fn check_or_begin(
         let drops_others = is_plain && past.intervals().len() != 1;
         proposal.is_part_of(past) && !drops_others
     };
+    // A repeated append would overlap itself, so a repetition is not checked. A running backfill is handled below.
     if !is_imported(earlier) && served.requested_backfill().is_none() {
         check_interval(&request, &proposal, earlier)?;
     }
@@ -106,13 +111,7 @@ async fn check_or_begin(
     if let Some(running) = served.requested_backfill() {
         let is_same = running.request.import.as_ref().is_some_and(|import| (import.source, import.id) == (source, id));
         if !is_same || !is_imported(running.target.sources[source].past.import.as_ref()) {
-            let may_cancel =
-                rights.scope().is_none_or(|scope| is_backfill_within(&served, &node.plans.text(served.index), scope));
-            let otherwise =
-                if may_cancel { "or end it with `featuregrid apply --cancel`" } else { "and repeat the import" };
-            return Err(ClassifiedError::refused(format!(
-                "a backfill is running; wait for it (`featuregrid status`), {otherwise}"
-            )));
+            return Err(backfill_is_running(node, rights, &served));
         }
         response.change = Some(v1::ApplyResponse { backfills: true, ..in_force(node, &served, &running.target) });
         return Ok(response);
@@ -157,6 +156,13 @@ async fn check_or_begin(
     Ok(response)
 }
 
+/// The refusal of an import during another backfill. Cancelling is suggested only to a caller who may do so.
+fn backfill_is_running(node: &Node, rights: &CallerRights<'_>, served: &Plan) -> ClassifiedError {
+    let may_cancel =
+        rights.scope().is_none_or(|scope| is_backfill_within(served, &node.plans.text(served.index), scope));
+    let otherwise = if may_cancel { "or end it with `featuregrid apply --cancel`" } else { "and repeat the import" };
+    ClassifiedError::refused(format!("a backfill is running; wait for it (`featuregrid status`), {otherwise}"))
+}
 fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, ClassifiedError> {
     if request.append || request.from_micros.is_some() {
         node.plans.format_level().require(FormatLevel::IMPORT_INTERVALS, "an import with --append or --from")?;
@@ -173,6 +179,7 @@ fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Re
         newest: index.newest(),
         oldest_in_files: time(request.oldest_row_micros),
         newest_in_files: Timestamp(request.newest_row_micros),
+        // Complete means that the source had no earlier events. The API assumes so if the oldest time is not stated.
         is_complete: request.complete || request.oldest_micros.is_none(),
     };
 

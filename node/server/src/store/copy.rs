@@ -115,6 +115,7 @@ pub async fn copy_store(
 
     let listing_began = Instant::now();
     let (mut target, present) = CopyTarget::open(open(to).await?, &*source, cluster).await?;
+    // The files that an earlier run has checked, which the verification need not read again.
     let mut verified = verified::read(&*target.store, &present, listing_began.elapsed()).await?;
     let transfer = ObjectTransfer::new(source, Arc::clone(&target.store), &present, progress);
 
@@ -170,17 +171,17 @@ async fn copy_round(
 ) -> anyhow::Result<Option<CopiedRound>> {
     let source = &*transfer.source;
     let listing_began = Instant::now();
-    let before = list_undated(source).await?;
+    let first_listing = list_undated(source).await?;
     // A decision beyond the plan means that the definitions may have changed.
-    if before.iter().any(|listed| matches!(listed.key, ObjectKey::Decision(index) if index > plan.index))
+    if first_listing.iter().any(|listed| matches!(listed.key, ObjectKey::Decision(index) if index > plan.index))
         && let Some(cluster) = read_control_log(source).await?
     {
         *plan = Arc::clone(&cluster.log.history.latest().plan);
     }
     // Tells which objects an erasure may have rewritten since they were copied.
-    let rewrites = RewriteWindow::read(transfer, plan, &before, listing_began).await?;
+    let rewrites = RewriteWindow::read(transfer, plan, &first_listing, listing_began).await?;
 
-    let ranges = inventory::current_ranges(&before).into_iter().map(|(range, _)| copy_parts(transfer, range));
+    let ranges = inventory::current_ranges(&first_listing).into_iter().map(|(range, _)| copy_parts(transfer, range));
     let manifests: Vec<Manifest> = stream::iter(ranges).buffer_unordered(OBJECTS_MAX).try_collect().await?;
     // `objects` collects the keys that belong to the copy, and `replaced` the bodies to write at the end of the round.
     let mut objects = BTreeSet::new();
@@ -191,29 +192,33 @@ async fn copy_round(
     }
 
     // Bookmarks and the coverage are read before the files that they count are listed.
-    let others = before.iter().map(|listed| listed.key.clone()).filter(is_small_and_replaced);
+    let others = first_listing.iter().map(|listed| listed.key.clone()).filter(is_small_and_replaced);
     let others = others.filter(|key| !replaced.contains_key(key)).collect();
     replaced.extend(get_all(source, others).await?);
+    // Fix the ends of the history. Later files may depend on changes of the definitions that this round lacks.
     let mut dated = DatedFiles::open(transfer, plan).await?;
 
-    let after = list_with_referents(source).await?;
+    // Repeat the round if the set of control entries, ranges or bookmarks has changed since the first listing.
+    let second_listing = list_with_referents(source).await?;
     let control = list(source, ObjectPrefix::Control).await?;
-    if stable_keys(before.iter()) != stable_keys(after.iter().chain(&control)) {
+    if stable_keys(first_listing.iter()) != stable_keys(second_listing.iter().chain(&control)) {
         return Ok(None);
     }
 
-    let lease_keys = after.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
+    let lease_keys =
+        second_listing.iter().map(|listed| listed.key.clone()).filter(|key| matches!(key, ObjectKey::Lease(_)));
     let leases = get_all(source, lease_keys.collect()).await?;
     target.mark_incomplete(leases.keys()).await?;
     replaced.extend(leases.into_iter().map(|(key, lease)| (key, released(lease))));
 
-    copy_remaining(transfer, after, &rewrites, &mut objects).await?;
+    copy_remaining(transfer, second_listing, &rewrites, &mut objects).await?;
 
     // An erasure may have removed records from the segments that the copied snapshots still need.
     if erasures::have_overtaken(source, &manifests, &objects).await? {
         return Ok(None);
     }
-    if !dated.copy(transfer, &rewrites, &verified.history).await? {
+    let is_history_gapless = dated.copy(transfer, &rewrites, &verified.history).await?;
+    if !is_history_gapless {
         return Ok(None);
     }
 
@@ -221,6 +226,8 @@ async fn copy_round(
     // that has expired during the round.
     replaced.extend(get_all(source, vec![ObjectKey::HistoryStarts]).await?);
     let starts = replaced.get(&ObjectKey::HistoryStarts).and_then(|body| codec::decode(body).ok());
+    // A file that only the copy has, and that has not expired, was lost by the source. Have the verification check that
+    // partition again, so that it reports the loss.
     dated.distrust_losses(plan, &starts.unwrap_or_default(), &mut verified.history);
     verified.objects.retain(|key| objects.contains(key));
 
@@ -230,7 +237,7 @@ async fn copy_round(
     {
         replaced.insert(ObjectKey::ErasureProgress, body);
     }
-    if before.iter().any(|listed| listed.key == ObjectKey::ErasureProgress) {
+    if first_listing.iter().any(|listed| listed.key == ObjectKey::ErasureProgress) {
         objects.insert(ObjectKey::ErasureProgress);
     }
     objects.extend(replaced.keys().cloned());
@@ -332,8 +339,8 @@ fn stable_keys<'l>(listed: impl Iterator<Item = &'l ListedObject>) -> BTreeSet<&
     listed.map(|listed| &listed.key).filter(is_counted).collect()
 }
 
-/// Marks a lease as released, since no node holds a lease in the copy. Its positions are dropped, because the copied
-/// manifests have them. A damaged lease is left as it is.
+/// Marks a lease as released, since no node holds a lease in the copy. The lease's positions are dropped, because the
+/// copied manifests have them. A damaged lease is left as it is.
 fn released(stored: Arc<[u8]>) -> Arc<[u8]> {
     let release = |lease| codec::encode(&Lease { state: LeaseState::Released, record: NodeRecord::default(), ..lease });
     codec::decode(&stored).and_then(release).map_or(stored, Into::into)

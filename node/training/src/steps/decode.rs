@@ -29,7 +29,10 @@ struct DecodeMessages {
     filter: Option<KeyFilter>,
     /// The files to decode, or `None` if the events are a part of a frame.
     group: Option<GroupTask>,
+    /// For each derived source, what the decoding of its looked-up sources has found: their totals, and the table rows
+    /// that had expired before they were loaded.
     looked_up: Vec<LookedUpFacts>,
+    /// The answers to the reads that earlier runs of this task have sent.
     answers: ReceivedAnswers,
 }
 
@@ -60,18 +63,24 @@ impl StepTask<'_> {
         };
         let DecodeMessages { scope, filter, group, looked_up, mut answers } = DecodeMessages::read(inbox)?;
 
-        let file = Arc::new(TemporaryFile::default());
+        let spill_file = Arc::new(TemporaryFile::default());
         let buckets = KeyBuckets::distributed(self.buckets);
-        let mut history = TrainingHistory::new(readable, &scope, filter, file.buckets(buckets, self.options.memory, 0));
+        // This step holds no queries, so the rows may use all of the memory.
+        let query_bytes = 0;
+        let row_buckets = spill_file.buckets(buckets, self.options.memory, query_bytes);
+        let mut history = TrainingHistory::new(readable, &scope, filter, row_buckets);
         let mut options = self.options.clone();
         if let Some(group) = &group {
             for (partition, start) in &group.starts {
                 history.start_partition(*partition, *start)?;
             }
         } else {
+            // The rows of a frame have no offsets, so they are ordered by event time, and numbered by this task.
             options.order = Some(EventOrder::Time);
             history.number_from(u64::from(self.number) * FRAME_PART_RECORDS);
         }
+
+        // A part of a frame acts as a group that has the number of this task.
         let number = group.as_ref().map_or(self.number, |group| group.number);
         let files = group.as_ref().map_or(FileGroup::of_path(0), |group| group.files.clone());
         outbox.order_as_group(number);
@@ -81,7 +90,7 @@ impl StepTask<'_> {
         let first_offset = |partition| history.next(partition);
         let lookup_sources =
             LookupSources { plan: &self.plan, inputs: self.events, options: &options, progress: &progress };
-        let mut is_complete = true;
+        let mut are_lookups_answered = true;
         // The outer callback runs for each derived source (`pass.id`), and the inner one for each batch of its events.
         let mut lookups =
             lookup_sources.prepare_with(&scope, std::slice::from_ref(&files), |mut pass, groups, prepared| {
@@ -93,20 +102,23 @@ impl StepTask<'_> {
                         sender.advance(evaluator, event, &mut answers, outbox)?;
                     }
                     if let Some(facts) = facts {
+                        // A value from an approximate view is marked for repair. Lift that need if no repair could
+                        // help.
                         facts.settle(events);
                     }
                     Ok(())
                 })?;
                 let has_all_answers = sender.finish(outbox)?;
                 if !has_all_answers {
-                    is_complete = false;
+                    are_lookups_answered = false;
                 }
                 Ok(())
             })?;
-        if !is_complete {
+        if !are_lookups_answered {
             return Ok(());
         }
         for facts in looked_up {
+            // Pass on the missing events and the warnings of the looked-up sources.
             facts.report(&mut lookups);
         }
 
@@ -114,8 +126,8 @@ impl StepTask<'_> {
         // newest event time that each query can see.
         let mut sink = EventSink::new(history, lookups, &progress, |partition, advances| match group {
             Some(_) => outbox.send(("clocks", Some(number)), &StepMessage::Advances(partition, advances)),
-            // A frame needs no clocks: in as-known mode only a table can be a frame, and its rows are used as they
-            // happened.
+            // A frame needs no clocks. Clocks matter only if each query sees just the events that had arrived by its
+            // time. In that mode only a table can be a frame, and its rows count from their event times.
             None => Ok(()),
         });
         events::read(&self.plan, self.events, &[files], &options, &mut sink)?;
@@ -128,7 +140,7 @@ impl StepTask<'_> {
         // The step `link` checks that consecutive groups fit together.
         let link = ("link", Some(0));
         outbox.send(link, &StepMessage::Decoded(group, Box::new(decoded)))?;
-        let totals = TrainingTotals { spilled_bytes: file.len(), ..TrainingTotals::default() };
+        let totals = TrainingTotals { spilled_bytes: spill_file.len(), ..TrainingTotals::default() };
         outbox.send(link, &StepMessage::Totals(Box::new(totals)))
     }
 }

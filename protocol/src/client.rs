@@ -198,9 +198,9 @@ impl Client {
     /// # Errors
     /// The status from the last node tried, or [`Code::DeadlineExceeded`] if no node replied in time.
     pub async fn get_features(&self, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
-        let in_time = self.0.send_while_silent(&request);
+        let sending = self.0.send_despite_missed_pings(&request);
         #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
-        let answered = tokio::time::timeout(self.0.timeouts.deadline, in_time).await;
+        let answered = tokio::time::timeout(self.0.timeouts.deadline, sending).await;
         let reply =
             answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))?;
 
@@ -251,7 +251,7 @@ impl ClientState {
     /// Sends a request, and repeats it if it may have failed because of a missed keep-alive ping, which closes the
     /// connection. The caller's deadline ends the repetitions.
     #[expect(clippy::disallowed_methods, reason = "the client does I/O: it times its connections")]
-    async fn send_while_silent(&self, request: &GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
+    async fn send_despite_missed_pings(&self, request: &GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         let encoded = Bytes::from(request.encode_to_vec());
         loop {
             let began = std::time::Instant::now();
@@ -273,6 +273,7 @@ impl ClientState {
         self.unresponsive_nodes().order(&mut order);
 
         let last_error = Mutex::new(None);
+        // `None` lets `hedged` try the next node. Any other result is final.
         let send = |address| async {
             match self.send_to(address, request.clone()).await {
                 Err(status) if is_retryable(&status) => {

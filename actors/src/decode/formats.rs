@@ -35,6 +35,7 @@ pub(super) enum FormatDecoder {
 impl FormatDecoder {
     /// Returns `None` if the source's format is JSON.
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
+        // The paths of the fields to extract, merged into a tree that leads to their slots.
         let tree = || {
             let slots = source
                 .extracted_fields()
@@ -50,9 +51,10 @@ impl FormatDecoder {
         })
     }
 
-    /// Fills the payload's slots in `fields`, which has one missing field for each slot. The result is empty unless the
-    /// source uses `explode` to split a record into rows. In that case it has an index into `fields` for each row and
-    /// slot.
+    /// Fills the payload's slots in `fields`, which has one missing field for each slot, and returns an empty list.
+    ///
+    /// A source with `explode` splits a record into rows. The values are then appended to `fields` instead, and the
+    /// result locates them: with `n` slots, a value is at `fields[result[row * n + slot]]`.
     pub(super) fn decode<'a>(
         &self,
         payload: &'a [u8],

@@ -1,7 +1,12 @@
-//! Slows the ingest of a backlog to the speed of the sinks. Values can be computed only within `slack` of the newest
-//! applied event, so a frame of rows is *held* while it is more than half of `slack` ahead of events that a sink has
-//! yet to evaluate (trace S7 in docs/internals/protocols.md). A sink that is too slow uses up its *credit*, and frames
-//! then stop waiting for it.
+//! Slows the ingest of a backlog to the speed of the sinks.
+//!
+//! A sink *evaluates* an event by computing features as of that event's time. This is possible only within the source's
+//! `slack` of the newest applied event, so ingest must not run too far ahead (trace S7 in docs/internals/protocols.md).
+//!
+//! Ingest applies *frames*, each with the rows of some consecutive offsets of a partition. A frame is *held* while it
+//! is more than half of `slack` ahead of events that a sink has yet to evaluate. For example, if `slack` is 10 minutes
+//! and the sink's next events are from 12:00, frames up to 12:05 are applied, and later ones wait. A sink that is too
+//! slow uses up its *credit*, and frames then stop waiting for it.
 //!
 //! A frame that may be applied is *admitted*. A sink's *limit* is the newest event time that it admits. A range's
 //! *position* is how far the sink has evaluated it: for each partition, a cursor with the `next` offset and the `max`
@@ -38,7 +43,7 @@ pub(super) struct EvaluatedUpTo {
     pub(super) source: SourceId,
     pub(super) slack: Span,
     pub(super) cursors: BTreeMap<PartitionId, LogCursor>,
-    /// The end of the oldest interval that is not sent, or `Timestamp::MAX` if there is none.
+    /// For a sink that sends at intervals of time, the end of the oldest unsent one; `Timestamp::MAX` if there is none.
     pub(super) interval: Timestamp,
     pub(super) unreached: Option<Box<UnreachedPosition>>,
 }
@@ -76,7 +81,8 @@ impl SourcePace {
         self.held.values().map(|(_, time)| *time).min().is_some_and(|earliest| limit < earliest)
     }
 
-    /// Whether frames will soon wait for this limit, if they do not already.
+    /// Whether frames wait for this limit, or will soon, because the admitted ones are within an eighth of `slack` of
+    /// it.
     pub(super) fn is_near(&self, limit: Timestamp, slack: Span) -> bool {
         self.waits_for(limit) || self.admitted.is_some_and(|(_, newest)| limit < newest + Span(slack.0 / 8))
     }
@@ -89,6 +95,7 @@ impl SinkFeed {
         let source = partition.source();
         // Cap the time at the wall clock, so that an event from the future does not look like a backlog.
         let time = chunk.max_after.min(wall);
+        // Record the frame as held before deciding, because `time_limit` takes the held frames into account.
         self.sources.entry(source).or_default().held.insert(*partition, (chunk.from, time));
 
         let pace = &self.sources[&source];
@@ -123,7 +130,7 @@ impl SinkFeed {
         pace.is_none_or(|pace| pace.held.is_empty() || pace.has_reached(frame.chunk.max_after))
     }
 
-    /// The maximum event time of the frame that waits at `next`.
+    /// The maximum event time of the partition's first waiting frame, if that frame begins at or before `next`.
     pub(super) fn held_at(&self, partition: PartitionId, next: Offset) -> Option<Timestamp> {
         let (from, time) = self.sources.get(&partition.source())?.held.get(&partition)?;
         (*from <= next).then_some(*time)
@@ -131,6 +138,7 @@ impl SinkFeed {
 
     /// The newest event time of the waiting frames that begin before a position.
     pub(super) fn held_before(&self, position: &SinkPosition) -> Option<Timestamp> {
+        // `next - 1` is the last offset before the position.
         let held = position.cursors.iter().filter_map(|(id, cursor)| self.held_at(*id, cursor.next.checked_sub(1)?));
         held.max().filter(|_| !enabled(Mutation::S20PacesBeforePosition))
     }
@@ -159,6 +167,7 @@ impl SinkFeed {
         wall: Timestamp,
     ) -> Option<Timestamp> {
         let log = self.partitions.get(&partition).filter(|log| !log.is_halted)?;
+        // The events are either applied already, or in a held frame, or unread.
         if let Some(applied) = self.chunks_after(partition, cursor.next).next()
             && applied.from <= cursor.next
         {
@@ -168,7 +177,8 @@ impl SinkFeed {
             return Some(held);
         }
 
-        // Any further events have not been read yet, so assume the cursor's own time for them.
+        // Unread events have no known time, so assume the cursor's own. Only a recent sample of the log's end proves
+        // that there are none.
         let admitted_end = self.sources.get(&source).and_then(|pace| pace.ends.get(&partition)).copied().unwrap_or(0);
         let is_at_end = cursor.next >= log.end.max(admitted_end) && wall - log.sampled_at <= SAMPLE_AGE_MAX;
         if is_at_end { None } else { Some(cursor.max) }
@@ -191,6 +201,9 @@ impl PacingCredit {
 
     /// Earns credit as the sink's `limit` advances, and spends it while frames wait. Returns whether any is left.
     /// Exhausted credit is restored only after the sink has caught up.
+    ///
+    /// For example, if frames wait for 1 s and the limit advances by 4 s, the sink spends 1 s and earns 0.4 s. At
+    /// `SPEED_MIN` times real time, it breaks even.
     pub(super) fn update(&mut self, elapsed: Span, limit: Timestamp, pace: &SourcePace, slack: Span) -> bool {
         let previous_limit = std::mem::replace(&mut self.limit, limit);
         let earned = (limit - previous_limit).0.max(0) / SPEED_MIN;
@@ -201,8 +214,8 @@ impl PacingCredit {
             // The sink has caught up.
             self.left = PATIENCE;
         } else if self.near_limit >= Span(slack.0 / 16) {
-            // A backlog reaches the limit quickly. A slow approach means that the sink is slower than the live stream,
-            // so waiting would not help.
+            // A backlog crosses the last eighth of `slack` before the limit quickly. If the approach has lasted half
+            // that long in real time, the sink is slower than the live stream, so waiting would not help.
             self.left = Span(0);
         } else if self.is_left() {
             let spent = if pace.waits_for(limit) { elapsed.0 } else { 0 };

@@ -2,7 +2,11 @@
 //! section X, rules R4 and R7).
 //!
 //! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
-//! *ledger* is the loader's state, which is stored with each segment of that log.
+//! loader's `head` has the end offset of that log, and a cursor with the position in the source and the *ledger*: the
+//! loader's state, which is stored with each segment of the log.
+//!
+//! A loader normally follows a topic record by record. A *comparison* instead reads the source anew, and writes
+//! whatever differs from the table.
 //!
 //! Before an erasure is activated, the loader is *held* (paused), so that the erasure takes effect at a known end of
 //! the log. A source with `row_key` first deletes the affected rows, and restores them if the erasure does not happen.
@@ -45,7 +49,8 @@ impl TableLoader {
             let prepared = PreparedErasure { time: request.time, first: self.head.end, began: ports.now() };
             let mut writer = SegmentWriter::new(ports, self);
             writer.cursor.has_deletion = true;
-            // `None` means that the newest version has the time of its load, as these deletions do.
+            // The ledger tracks the time of the newest row version. These deletions are now the newest versions, and
+            // take effect at the time of their load, which is written as `None`.
             writer.cursor.ledger.versions.newest = None;
             writer.cursor.ledger.prepared_erasures.push(prepared);
             for key in &rows {
@@ -82,11 +87,12 @@ impl TableLoader {
     /// Invalidates the parts of the loader's ledger that erasures since the last segment have outdated.
     pub(super) fn note_erasures(&mut self) {
         let plan = Arc::clone(&self.plan);
-        let known = std::mem::replace(&mut self.head.cursor.ledger.last_erasure, plan.erasures.last_index());
-        for erasure in plan.erasures.all().iter().filter(|erasure| erasure.index > known) {
+        let last_noted = std::mem::replace(&mut self.head.cursor.ledger.last_erasure, plan.erasures.last_index());
+        for erasure in plan.erasures.all().iter().filter(|erasure| erasure.index > last_noted) {
             let Some(held) = erasure.request.tables.get(&self.source) else { continue };
             let ledger = &mut self.head.cursor.ledger;
-            // This erasure has happened, so the rows that were deleted for it need no restoring.
+            // This erasure has happened, so the rows that were deleted for it need no restoring. Such deletions have
+            // the time of its request, and begin before the offset at which the loader was held.
             let is_this_erasure =
                 |prepared: &PreparedErasure| prepared.time == erasure.request.time && prepared.first < held.log_end;
             ledger.prepared_erasures.retain(|prepared| !is_this_erasure(prepared));
@@ -100,7 +106,7 @@ impl TableLoader {
                 }
             }
 
-            // The successor of the held loader has written without knowledge of the erasure.
+            // If the log has grown since the loader was held, a successor has written without knowledge of the erasure.
             if self.head.end > held.log_end {
                 self.require_comparison();
             }
@@ -116,8 +122,8 @@ impl TableLoader {
         }
     }
 
-    /// Makes the next load compare the topic with the table, by resetting the position to `Unknown`. The old position
-    /// is saved, so that following the topic can resume there.
+    /// Makes the next load a comparison, by resetting the position to its default, `Unknown`. A position in a topic is
+    /// saved, so that following the topic can resume there.
     pub(super) fn require_comparison(&mut self) {
         if let position @ SourcePosition::Topic { .. } = std::mem::take(&mut self.head.cursor.position) {
             self.followed = position;

@@ -5,8 +5,12 @@
 //! which replaces the served plan with the backfill's *target* plan.
 //!
 //! An entry takes effect at an activation point, `at`, which has an offset and a maximum event time for each partition.
-//! `after_end(has_switched)` records the end of the running backfill, if there is one. A derived source extends the
-//! events of its parent with looked-up values, and a loader writes them to a log with the parent's offsets.
+//! `after_end(has_switched)` records the end of the running backfill, if there is one.
+//!
+//! A source's `past` has the facts that do not follow from its current definition, such as its imports from files.
+//!
+//! A *derived source* extends the events of its parent with looked-up values, and a loader writes them to a log with
+//! the parent's offsets. The lookups of earlier events are computed by a *fill*, the first stage of a backfill.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,16 +73,23 @@ pub(super) fn next_plan_with(
     if let Some(request) = entry.change.erasure().cloned() {
         plan.add_erasure(Erasure { index, request, at: at.offsets.clone(), sources: plan.sources.len() });
     }
-    // The first entry of a cluster whose topics had already deleted records.
     if let ControlChange::TruncatedGenesis { newest_deleted, .. } = &entry.change {
+        // This is the first entry of a cluster whose topics had already deleted records. Each source remembers up to
+        // which event time its events may be missing.
         for (id, source) in (0..).map(SourceId).zip(&mut plan.sources) {
             source.past.newest_deleted = newest_deleted.get(&id).copied().unwrap_or(source.past.newest_deleted);
         }
+        // A derived source lacks the same events as its parent.
         plan.inherit_pasts();
+        // Record in the plan's coverage that the features are complete only after these times.
         plan.cover_from_start();
     }
+    remember_earlier_rules(&mut plan, previous, at);
+    Ok(plan.activated_at(level, at))
+}
 
-    // If a source's lateness or deduplication rules change, remember the rules that applied to earlier records.
+/// For each source whose lateness or deduplication rules change at `at`, records the rules of the earlier records.
+fn remember_earlier_rules(plan: &mut Plan, previous: Option<&Plan>, at: &ActivationPoint) {
     for (source, before) in plan.sources.iter_mut().zip(previous.iter().flat_map(|plan| &plan.sources)) {
         let spans = |source: &SourcePlan| (source.lateness_horizon(), source.id_retention());
         if spans(source) != spans(before) {
@@ -87,7 +98,6 @@ pub(super) fn next_plan_with(
             source.past.earlier_rules.push(EarlierTimeRules { lateness_horizon, id_retention, maxima });
         }
     }
-    Ok(plan.activated_at(level, at))
 }
 
 /// Starts a backfill: returns the served plan, extended by the prepared views and the new sources that they need.
@@ -96,53 +106,30 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     for source in &mut target.sources {
         source.level = level;
     }
-    // Record where the log was when the import began. Lower format levels have no such cutover.
-    if level >= FormatLevel::IMPORT_INTERVALS
-        && let Some(import) = &request.import
-    {
-        let past = &mut target.sources[import.source].past;
-        past.import = past
-            .import
-            .as_ref()
-            .map(|imported| imported.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
-    }
+    record_import_cutover(&mut target, &request, level, at);
+    // Pass each parent's import, now with its cutover, on to its derived sources.
     target.inherit_pasts();
     let at = &start_derived_sources(served, &mut target, at);
 
-    // Choose the views to prepare, and the partitions to read for them.
     let mut partitions = request.partitions.clone();
-    let views: Vec<ViewPlan> = match request.import.as_ref().filter(|import| import.scope == ImportScope::Addition) {
-        Some(import) => {
-            // An import that only adds events affects all ladders of the source's views.
-            let affected = target.views.iter().filter(|view| target.sources.root_source(view.source) == import.source);
-            affected.map(|view| prepared(view, 0, index, &partitions)).collect()
-        }
-        None => {
-            let views = || target.served_views().filter(|view| view.is_backfilled_at(index));
-            for partition in at.offsets.0.keys() {
-                partitions.entry(*partition).or_insert(PartitionBackfill::from_offset(0));
-            }
-            partitions.retain(|partition, _| views().any(|view| view.source == partition.source()));
-            // New ladders follow the existing ones.
-            let is_existing = |ladder: &&LadderPlan| ladder.columns.iter().any(|column| column.since < index);
-            let existing = |view: &ViewPlan| view.ladders.iter().take_while(is_existing).count();
-            views().map(|view| prepared(view, existing(view), index, &partitions)).collect()
-        }
+    let views = if let Some(import) = &request.import
+        && import.scope == ImportScope::Addition
+    {
+        prepare_all_ladders(&target, import.source, &partitions)
+    } else {
+        select_backfilled_partitions(&mut partitions, &target, at);
+        prepare_new_ladders(&target, &partitions)
     };
-
-    // Drop the partitions that have nothing to read before the entry.
+    // Drop the partitions that have nothing to read between the start of the backfill and this entry.
     partitions.retain(|partition, read| partition.is_import() || read.start.next < at.offsets.get(*partition));
-    // The fill (the lookups of past events) waits until the event history has all records before the entry.
-    for (partition, read) in partitions.iter_mut().filter(|(id, _)| target.sources.is_derived(id.source())) {
-        read.history_end = at.offsets.get(*partition);
-        read.log_start = read.history_end;
-    }
+    read_derived_from_history(&mut partitions, &target, at);
 
     let mut plan = Plan { index, backfills: served.backfills.after_end(false), ..served.clone() };
     add_pending_sources(&mut plan, &target);
     hide_table_loads(&mut plan, &target, &views);
 
-    // Reserve an interval of virtual offsets for the backfill, large enough for its longest partition or import.
+    // Past events are delivered in separate backfill partitions, in which each backfill has its own interval of
+    // offsets. Reserve one that is large enough for the longest partition or import.
     let imported = target.sources.iter().filter_map(|source| source.past.import.as_ref()).map(ImportedPast::rows);
     let longest = at.offsets.0.values().copied().chain(imported).max().unwrap_or(0);
     let offsets = plan.backfills.begin(level, longest);
@@ -160,6 +147,68 @@ fn begin(served: &Plan, request: BackfillRequest, mut target: Plan, level: Forma
     plan
 }
 
+/// Records where the log was when the request's import began, because the files may lack the records that are appended
+/// later. Lower format levels have no such cutover.
+fn record_import_cutover(target: &mut Plan, request: &BackfillRequest, level: FormatLevel, at: &ActivationPoint) {
+    if level >= FormatLevel::IMPORT_INTERVALS
+        && let Some(import) = &request.import
+    {
+        let past = &mut target.sources[import.source].past;
+        past.import = past
+            .import
+            .as_ref()
+            .map(|imported| imported.cut_over(&LogCutover::new(import.source, at, &import.log_ends)));
+    }
+}
+
+/// The prepared views for an import that only adds events to `source`. The events affect every ladder in the views of
+/// that source and of its derived sources.
+fn prepare_all_ladders(
+    target: &Plan,
+    source: SourceId,
+    partitions: &BTreeMap<PartitionId, PartitionBackfill>,
+) -> Vec<ViewPlan> {
+    let affected = target.views.iter().filter(|view| target.sources.root_source(view.source) == source);
+    affected.map(|view| prepared(view, 0, target.index, partitions)).collect()
+}
+
+/// The prepared views for the ladders that `target` introduces. In each view, these follow the existing ladders.
+fn prepare_new_ladders(target: &Plan, partitions: &BTreeMap<PartitionId, PartitionBackfill>) -> Vec<ViewPlan> {
+    let index = target.index;
+    let is_existing = |ladder: &&LadderPlan| ladder.columns.iter().any(|column| column.since < index);
+    let existing = |view: &ViewPlan| view.ladders.iter().take_while(is_existing).count();
+    backfilled_views(target).map(|view| prepared(view, existing(view), index, partitions)).collect()
+}
+
+fn backfilled_views(target: &Plan) -> impl Iterator<Item = &ViewPlan> {
+    target.served_views().filter(move |view| view.is_backfilled_at(target.index))
+}
+
+/// Leaves in `partitions` exactly those that feed a backfilled view. One that the request lacks is read from offset 0.
+fn select_backfilled_partitions(
+    partitions: &mut BTreeMap<PartitionId, PartitionBackfill>,
+    target: &Plan,
+    at: &ActivationPoint,
+) {
+    for partition in at.offsets.0.keys() {
+        partitions.entry(*partition).or_insert(PartitionBackfill::from_offset(0));
+    }
+    partitions.retain(|partition, _| backfilled_views(target).any(|view| view.source == partition.source()));
+}
+
+/// A backfill reads a partition from the event history (the archive in the object store) up to `history_end`, and from
+/// the log from `log_start` on. For derived sources, both are moved to `at`, because the fill waits until the history
+/// has all earlier records.
+fn read_derived_from_history(
+    partitions: &mut BTreeMap<PartitionId, PartitionBackfill>,
+    target: &Plan,
+    at: &ActivationPoint,
+) {
+    for (partition, read) in partitions.iter_mut().filter(|(id, _)| target.sources.is_derived(id.source())) {
+        read.history_end = at.offsets.get(*partition);
+        read.log_start = read.history_end;
+    }
+}
 /// Adds the new sources of `target` to `plan` as pending: they are ingested, but not served before the switch.
 fn add_pending_sources(plan: &mut Plan, target: &Plan) {
     let pending = |source: &SourcePlan| SourcePlan {
@@ -175,6 +224,7 @@ fn add_pending_sources(plan: &mut Plan, target: &Plan) {
             let parent = &plan.sources[target.sources.root_source(id)];
             plan.sources[id] =
                 SourcePlan { format: parent.format.clone(), undated: parent.undated, ..pending(&target.sources[id]) };
+            // The target already names the fill of this backfill, which has yet to be computed.
             plan.sources[id].past.derived.fill = None;
         }
     }
@@ -186,11 +236,13 @@ fn hide_table_loads(plan: &mut Plan, target: &Plan, prepared_views: &[ViewPlan])
         let source = &mut plan.sources[table.source];
         // A row view is the internal table of a source with `row_key`.
         if table.is_row_view() {
-            // The source may be left from a cancelled attempt, and any of its settings may have changed since.
+            // The source may be left from a cancelled attempt, and any of its settings may have changed since. So take
+            // the target's settings and its key definitions (for erasures), and preserve the rest of `past`.
             let keys = target.source_of(table).past.keys.clone();
             *source =
                 SourcePlan { past: SourcePast { keys, ..source.past.clone() }, ..target.source_of(table).clone() };
         }
+        // Records that are loaded for a backfill in this set are not served.
         source.past.unserved_stages.insert(target.index);
     }
 }
@@ -201,6 +253,7 @@ fn start_derived_sources(served: &Plan, target: &mut Plan, at: &ActivationPoint)
     let mut at = at.clone();
     let lacks_loader = |id: &SourceId| served.derivations().declaring(*id).next().is_none();
     for source in target.derivations().derived_sources().into_iter().filter(lacks_loader) {
+        // Advance the source's partitions in `at` to those of its parent. The derived log begins there.
         at.raise_source(source, target.sources.root_source(source));
         let offsets = at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
         let start = offsets.map(|(partition, next)| {
@@ -220,6 +273,7 @@ fn prepared(
     partitions: &BTreeMap<PartitionId, PartitionBackfill>,
 ) -> ViewPlan {
     let id = prepared_id(view.id, index);
+    // Without the existing ladders, the others move to the front. Features of existing ladders are omitted.
     let moved =
         |feature: &FeaturePlan| Some(FeaturePlan { ladder: feature.ladder.checked_sub(existing)?, ..feature.clone() });
     let of_source = partitions.iter().filter(|(partition, _)| partition.source() == view.source);
@@ -235,6 +289,7 @@ fn prepared(
         ladders: view.ladders[existing..].to_vec(),
         features,
         derived: SharedVec::default(),
+        // `ids` is the id under which the view stores event ids for deduplication.
         backfilled: Some(ViewBackfill { since: index, ids: id, intervals }),
         ..view.clone()
     }

@@ -74,7 +74,7 @@ impl DefinitionSet {
             && !is_only
             && !merged.has_resolved_keys
         {
-            // A single file that needs no rewriting is stored verbatim.
+            // A single file is stored verbatim, unless the merge had to resolve its top-level `variables` or `owner`.
             let set = Self::of_text(&file.text, &file.name);
             if !errors.is_empty() {
                 // The compiler reports the same errors and possibly more.
@@ -224,7 +224,7 @@ impl DefinitionSet {
             }
             errors.conceal(CLUSTER_FILE, "this change removes or alters something that an object of another owner needs; keep it until that object has changed");
         }
-        // Prefer these errors, and fall back to those of the stored text.
+        // `check` fails if any errors were collected above. Otherwise, return those of the stored text.
         merged.check(errors, &self.name)?;
         compiled
     }

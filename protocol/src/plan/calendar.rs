@@ -50,7 +50,10 @@ impl CalendarWindow {
     }
 
     /// How far back the window reaches: the unit that contains `t` starts no earlier than `t - reach`, rounded down to
-    /// the hop. The rounding accounts for the hop that is subtracted here.
+    /// the hop.
+    ///
+    /// For example, an hour with a hop of 15 minutes has a reach of 45 minutes. At 10:59, `t - reach` is 10:14, which
+    /// rounds down to 10:00.
     #[must_use]
     pub fn reach(self) -> Span {
         Span(self.longest().0 - self.hop.0)

@@ -51,6 +51,7 @@ fn connection(effective: &EffectiveSettings, name: &str) -> Result<ConnectionSet
     let secret = |key| {
         text(key).as_deref().map(ReloadedValue::line).transpose().map_err(|why| refused(key, &format!("{why:#}")))
     };
+    // The whole list of headers may come from a file, and so may each value in it.
     let headers = text("headers").map(|lines| ReloadedValue::secret(&lines, parse_headers)).transpose();
     Ok(ConnectionSettings {
         user: text("user"),
@@ -75,6 +76,7 @@ fn parse_headers(lines: &str) -> anyhow::Result<ConnectionHeaders> {
             HttpDestination::check_header(&header_name, value).map_err(anyhow::Error::msg)?;
             Ok(value.parse::<HeaderValue>()?)
         })?;
+        // `check_header` has accepted the characters of the name, so only its length can be wrong.
         anyhow::Ok((name.trim().parse::<HeaderName>().context("it is too long")?, value))
     };
 

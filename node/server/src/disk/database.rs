@@ -27,8 +27,8 @@ pub(crate) struct DatabaseFile {
     path: PathBuf,
     cache_bytes: usize,
     state: Mutex<FileState>,
-    /// Held during a write, and while `replace` renames a copy over the file. Contains that rename until it is synced,
-    /// which must happen before the next write.
+    /// Held during a write, and while `replace` renames a copy over the file. The value records a rename that is not
+    /// yet synced to disk. The next write syncs it first, because a crash could otherwise bring back the old file.
     writing: Mutex<PendingRename>,
     /// Held while a copy is made.
     replacing: Mutex<()>,
@@ -89,6 +89,7 @@ impl DatabaseFile {
     pub(crate) fn write<T>(&self, act: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, redb::Error> {
         let mut writing = self.writing.lock();
         writing.sync()?;
+        // `read` does not restrict `act`, but only supplies the database and handles I/O errors.
         let value = self.read(act)?;
         self.obstacle.clear();
         Ok(value)

@@ -1,5 +1,9 @@
 //! Reports the status of each erasure. The status is read from the object store, so that all nodes give the same
 //! answer.
+//!
+//! An erasure is identified by its index in the control log. Each node stores its progress as two such indexes:
+//! `passed`, the last erasure whose offsets its replicas have reached, and `cleaned`, the last whose records are gone
+//! from its data folder. An *absent* node is a former member that is not live now.
 
 use std::sync::Arc;
 
@@ -40,13 +44,14 @@ impl ErasureService {
         let services = &self.services;
         let live = records::live_incarnations(services);
         let settled = self.settled.lock().clone();
+        // Erasures are only ever added, so the same number means the same erasures.
         let is_cache_valid = settled.live == live && settled.erasures.len() == all.len();
         if all.is_empty() || is_cache_valid {
             return Ok(settled.erasures);
         }
 
-        let store = records::read(services, ObjectKey::ErasureProgress).await?.unwrap_or_default();
-        let state = ErasureState { store, live: records::live_members(services).await? };
+        let store_progress = records::read(services, ObjectKey::ErasureProgress).await?.unwrap_or_default();
+        let state = ErasureState { store: store_progress, live: records::live_members(services).await? };
         let absent = records::absent_members(services).await?;
         let erasures = Vec::from_iter(all.iter().map(|erasure| status_of(erasure, &state, &absent)));
 

@@ -110,6 +110,8 @@ impl ReadSampler {
                 // Including the current second thins out a burst immediately.
                 let rows_per_second = counter.rows_before.load(Relaxed).max(seen + rows as u64);
                 let every = rows_per_second.div_ceil(rate.into()).max(1);
+                // The rows of a second are numbered from `phase` on, and the multiples of `every` are sampled. For
+                // example, if `every` is 10 and these rows begin at number 27, their indexes 3, 13, ... are sampled.
                 let since_last_sample = (seen + self.phase.load(Relaxed)) % every;
                 ((every - since_last_sample) % every, every)
             }
@@ -150,6 +152,7 @@ impl ReadSampler {
             let Some((rows, weight)) = self.pick(view, answers.len()) else { continue };
 
             let sampled = || rows.clone().map(|row| &answers[row]);
+            // `place` is a feature's index in the selection and in each answer. `result` is its index in the view.
             let column = |(place, result): (usize, &usize)| {
                 let values = sampled().map(|answer| {
                     let reading = answer.readings.at(place);

@@ -52,6 +52,7 @@ pub(super) struct StoreExchange {
 impl HealthMonitor {
     /// Stores the hours that have changed, and forgets the old ones.
     pub(super) async fn write(&self) {
+        // Add the queued samples to the profiles of this hour first.
         self.drain();
 
         let now = HealthHour::of(clock::wall());
@@ -103,6 +104,7 @@ impl HealthMonitor {
     async fn replace(&self, key: ObjectKey, body: Vec<u8>) -> Result<(), ClassifiedError> {
         let known = self.exchange.lock().await.versions.remove(&key);
         let written = overwrite(&*self.objects, &key, body.into(), known, WRITE_TIMEOUT).await?;
+        // Only one version is remembered, because the next write is usually to the same object.
         self.exchange.lock().await.versions = [(key, written)].into();
         Ok(())
     }
@@ -111,7 +113,8 @@ impl HealthMonitor {
     /// recent.
     pub(super) async fn read(&self, max_age: Duration) -> bool {
         let mut exchange = self.exchange.lock().await;
-        if !self.is_stored() || exchange.last_read.is_some_and(|last| last.elapsed() < max_age) {
+        let can_store = self.is_stored();
+        if !can_store || exchange.last_read.is_some_and(|last| last.elapsed() < max_age) {
             return true;
         }
 
@@ -158,6 +161,7 @@ impl HealthMonitor {
         let mut merged = StoredHour::default();
         for profiles in try_join_all(requests).await.ok()?.iter().flatten() {
             merged.profiles.merge(profiles);
+            // An empty object stands for profiles that were too large; see `encode_hour`.
             merged.is_partial |= profiles.0.is_empty();
         }
         Some(merged)

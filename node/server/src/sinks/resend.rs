@@ -1,6 +1,8 @@
-//! Stores the requests of `featuregrid sinks resend` in the object store, from format level 3 on. A request lists the
-//! key ranges that are left, and the node that owns a range removes it only when its records are delivered. After a
-//! crash or a move, the next owner therefore still finds the request.
+//! Stores the requests of `featuregrid sinks resend`, which makes a sink send a record for every entity, in the object
+//! store (from format level 3 on).
+//!
+//! A request lists the key ranges that are left, and the node that owns a range removes it only when its records are
+//! delivered. After a crash or a move, the next owner therefore still finds the request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -70,7 +72,7 @@ impl NodeSinks {
     /// last known numbers are returned.
     pub async fn ranges_left_to_resend(&self) -> BTreeMap<String, usize> {
         let plan = self.context.services.router.plan();
-        // Sinks that do not follow the event log record reads, which cannot be resent.
+        // Only a sink that follows the event log can resend. The others are triggered by reads.
         let sinks = plan.sinks.iter().filter(|sink| sink.follows_log() && self.stores_resends());
         // An update that changes nothing only reads the request, which refreshes `resends.left`.
         let _ =
@@ -88,6 +90,7 @@ impl NodeSinks {
             for sink in plan.sinks.iter().filter(|sink| sink.follows_log() && is_active) {
                 let without_done = |request: Option<&ResendRequest>| {
                     let ResendRequest { number, left, .. } = request?;
+                    // This also starts the resend in those of this node's ranges in which it has not begun.
                     let done = self.engine.lock().follow_resend(&sink.name, *number, left);
                     if done.is_empty() {
                         return None;

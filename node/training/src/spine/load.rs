@@ -50,21 +50,16 @@ struct SpineLoader<'a, 'b> {
     indexes: BTreeMap<String, (usize, bool)>,
 }
 
-/// Loads the spine at `budget.path`. Returns the columns in order of first appearance.
+/// Loads the spine at `budget.path`. `as_of` names the column with the time of each row. Returns the columns in order
+/// of first appearance.
 pub(super) fn load(
     plan: &Plan,
     budget: &mut Budget<'_>,
     notation: &TableNotation,
     as_of: &str,
 ) -> anyhow::Result<(SpineOrigin, Vec<SpineColumn>)> {
-    // These columns stay text even if their cells look like numbers.
-    let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
-    let text_values = plan
-        .reads()
-        .readable_views()
-        .flat_map(ReadableView::request)
-        .filter(|value| matches!(value.kind, FieldKind::Text | FieldKind::List(_) | FieldKind::Vector(_)));
-    let text_columns: Vec<String> = keys.chain(text_values.map(|value| value.name.clone())).collect();
+    let text_columns = text_column_names(plan);
+    // The reader recognizes a CSV header by these names.
     let known = [text_columns.as_slice(), &[as_of.to_owned()]].concat();
     let expected = ExpectedRows { columns: &known, types: ParquetTypes::Original, plain_lines: false };
 
@@ -72,8 +67,8 @@ pub(super) fn load(
     let mut loader =
         SpineLoader { budget, origin: SpineOrigin::default(), columns: Vec::new(), indexes: BTreeMap::new() };
     for file in files {
-        let first = loader.origin.rows;
-        loader.origin.files.push((first, file.path.clone()));
+        let first_row = loader.origin.rows;
+        loader.origin.files.push((first_row, file.path.clone()));
         match input::open(&file.path, &expected)? {
             FileRows::Json(rows) => loader.json(&file.path, rows)?,
             FileRows::Csv(mut table) => {
@@ -94,25 +89,41 @@ pub(super) fn load(
         for (name, value) in file.constants {
             let column = loader.column(&name, true);
             let value = Json::from(value).to_string();
-            for row in first..loader.origin.rows {
+            for row in first_row..loader.origin.rows {
                 loader.put(column, row, &value)?;
             }
         }
     }
 
-    // Pad the JSON columns to the full length, and infer the missing types.
-    for (name, (column, is_untyped)) in std::mem::take(&mut loader.indexes) {
-        let SpineCells::Json(cells) = &mut loader.columns[column].cells else { continue };
-        loader.budget.take((loader.origin.rows - cells.len()) * size_of::<Option<Box<str>>>())?;
-        cells.resize(loader.origin.rows, None);
-        if is_untyped && !text_columns.iter().any(|text| names::are_alike(text, &name)) {
-            infer_type(cells);
-        }
-    }
+    loader.finish_json_columns(&text_columns)?;
     Ok((loader.origin, loader.columns))
 }
 
+/// The columns that stay text even if their cells look like numbers: join keys, and request values that are texts,
+/// lists or vectors.
+fn text_column_names(plan: &Plan) -> Vec<String> {
+    let keys = plan.views.iter().flat_map(|view| &view.keys).map(|(name, _)| name.clone());
+    let text_values = plan
+        .reads()
+        .readable_views()
+        .flat_map(ReadableView::request)
+        .filter(|value| matches!(value.kind, FieldKind::Text | FieldKind::List(_) | FieldKind::Vector(_)));
+    keys.chain(text_values.map(|value| value.name.clone())).collect()
+}
+
 impl SpineLoader<'_, '_> {
+    /// Pads the JSON columns to the full length, and infers the missing types.
+    fn finish_json_columns(&mut self, text_columns: &[String]) -> anyhow::Result<()> {
+        for (name, (column, is_untyped)) in std::mem::take(&mut self.indexes) {
+            let SpineCells::Json(cells) = &mut self.columns[column].cells else { continue };
+            self.budget.take((self.origin.rows - cells.len()) * size_of::<Option<Box<str>>>())?;
+            cells.resize(self.origin.rows, None);
+            if is_untyped && !text_columns.iter().any(|text| names::are_alike(text, &name)) {
+                infer_type(cells);
+            }
+        }
+        Ok(())
+    }
     /// Returns the index of a column, and adds the column if it is new.
     fn column(&mut self, name: &str, is_untyped: bool) -> usize {
         if let Some((column, _)) = self.indexes.get(name) {
@@ -123,7 +134,8 @@ impl SpineLoader<'_, '_> {
         self.columns.len() - 1
     }
 
-    /// Sets a cell unless it is set: a column of the file takes precedence over the name of its folder.
+    /// Appends the cell of `row`, after empty cells for any skipped rows. Does nothing if the column already reaches
+    /// that row, so a column of the file takes precedence over the name of its folder.
     fn put(&mut self, column: usize, row: usize, json: &str) -> anyhow::Result<()> {
         if let SpineCells::Json(cells) = &mut self.columns[column].cells
             && let Some(gap) = row.checked_sub(cells.len())

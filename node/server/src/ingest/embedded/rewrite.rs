@@ -64,6 +64,7 @@ impl LocalLog for EmbeddedLog {
         let offsets = batch.map_err(|error| self.failed(&error))?;
         let Some(&last) = offsets.last() else { return Ok(0) };
 
+        // Publish the new start first, so that the partition's bounds never include deleted records.
         self.shared.earliest.lock().0.insert(partition, last + 1);
         file.delete(|database| trim::delete_through(database, partition, last)).map_err(|error| self.failed(&error))?;
         Ok(offsets.len() as u64)
@@ -113,10 +114,10 @@ impl LogCopy<'_, '_> {
 
         let mut bytes = 0;
         let per_source = self.partitions;
-        // Go through the partitions of source 0, 1 and so on until a table is missing, because the file may have more
-        // sources than this process has asked for.
-        for partition in (0..).map_while(|at: u32| PartitionId::of(SourceId((at / per_source) as u16), at % per_source))
-        {
+        // The file may have more sources than this process has asked for. So enumerate all possible partitions, first
+        // those of source 0, then those of source 1 and so on, and stop at the first that has no table.
+        let nth_partition = |n: u32| PartitionId::of(SourceId((n / per_source) as u16), n % per_source);
+        for partition in (0..).map_while(nth_partition) {
             let name = table_name(partition);
             let original = match reading.open_table(table(&name)) {
                 Err(TableError::TableDoesNotExist(_)) => break,

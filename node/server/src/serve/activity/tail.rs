@@ -1,5 +1,8 @@
 //! Reads the *tail* of a source: the last records of each partition. If the log has too few, the last rows of the
 //! source's import are added.
+//!
+//! The records come from up to three places, oldest first: the imported files, the event history (only for a derived
+//! source whose own log is too young), and the log.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -73,21 +76,33 @@ impl SourceTail {
             collector.take(record, decoder, &schemas)
         };
 
+        if lacking > 0 {
+            self.read_imported(services, lacking, is_cancelled, &mut take)?;
+        }
+        self.read_inherited(services, &mut tails, is_cancelled, &mut take)?;
+        read_log(services, tails, is_cancelled, take)
+    }
+
+    /// Reads up to `rows` rows from the end of the last imported file, if the source has one.
+    fn read_imported(
+        &self,
+        services: &NodeServices,
+        rows: u64,
+        is_cancelled: &AtomicBool,
+        mut take: impl FnMut(&PastRecord<'_>, &mut RecordDecoder) -> anyhow::Result<()>,
+    ) -> Result<(), PastError> {
+        let source = &self.plan.sources[self.source];
         // With `Timestamp::MAX`, only the newest interval of the import is opened.
-        if lacking > 0
-            && let Some(import) =
-                services.runtime.block_on(open_import_from(&*services.objects, source, Timestamp::MAX))?
+        if let Some(import) = services.runtime.block_on(open_import_from(&*services.objects, source, Timestamp::MAX))?
             && let Some(file) = import.index.files.last()
         {
-            let first = file.first_row + file.rows.saturating_sub(lacking);
+            let first = file.first_row + file.rows.saturating_sub(rows);
             let mut decoder = self.decoder(PartitionId::import(self.source), first);
             let take_row = &mut |row: &PastRecord<'_>| take(row, &mut decoder).map(ControlFlow::Continue);
             let reader = PastReader::new(&self.plan, services, is_cancelled);
             reader.read_import(self.source, &import, file, first, take_row).map(drop)?;
         }
-
-        self.read_inherited(services, &mut tails, is_cancelled, &mut take)?;
-        read_log(services, tails, is_cancelled, take)
+        Ok(())
     }
 
     /// Reads the records from before the start of a derived source, which are in the history of its parent.

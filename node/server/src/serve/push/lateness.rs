@@ -39,6 +39,7 @@ pub(super) struct AppendedEvent {
 
 /// The positions of one of the node's ranges, once it has reached `at_least`. Empty if the node has none.
 pub(super) async fn positions(node: &Node, at_least: &OffsetVector, deadline: Instant) -> PartitionPositions {
+    // Any one of the ranges that log readers feed will do, because lateness is decided per partition.
     let range = node.router.replicas().view().fed().iter().take(1).collect();
     let positions = tokio::time::timeout_at(deadline.into(), node.router.positions(&range, at_least)).await;
     positions.unwrap_or_default().into_values().next().unwrap_or_default()
@@ -49,6 +50,8 @@ impl PushLateness {
     /// event, and `is_admitted` means that the event bypasses the lateness check.
     pub(super) fn of_import(plan: &Plan, at: Position, oldest: Timestamp, is_admitted: bool) -> Option<Self> {
         let Position { partition, offset } = at;
+        // Both cases concern an event whose time an import covers. If the event arrived after the import began, the
+        // files may lack it, so it is stored as a dead letter. Otherwise it is dropped, because the files replace it.
         let is_stored = !is_admitted && plan.imports().arrives_after_import(partition, offset, oldest);
         let is_replaced = plan.source(partition.source())?.is_replaced(partition, offset, oldest);
         (is_stored || is_replaced)
@@ -78,6 +81,7 @@ impl PushLateness {
             return Self::Late;
         }
 
+        // Without a later position, nothing indicates that the event was late.
         let Some(after) = after else { return Self::InTime };
         let none_was_late = before.is_some_and(|before| before.counters.late == after.counters.late);
         if !is_behind(after.max) || none_was_late {
@@ -103,6 +107,7 @@ impl PushLateness {
         for &AppendedEvent { at, oldest, newest, logged, by_import } in events {
             let by_time =
                 logged.map_or(Self::InTime, |logged| match Self::of(source, oldest, logged, at, &before, after) {
+                    // A batch is judged more strictly than a single event: `InTime` needs a later position.
                     Self::InTime if !after.contains_key(&at.partition) => Self::Unknown,
                     verdict => verdict,
                 });
@@ -119,6 +124,7 @@ impl PushLateness {
             verdicts.push(by_import.unwrap_or(by_time));
         }
 
+        // If the events known to be late explain the whole counter, no other event of the partition was late.
         for (verdict, AppendedEvent { at, .. }) in verdicts.iter_mut().zip(events) {
             let counted = after.get(&at.partition).map(|position| &position.counters.late);
             if *verdict == Self::Unknown && counted == explained.get(&at.partition) {

@@ -60,6 +60,7 @@ async fn push_in_stages(
     deadline: Instant,
     stage: &mut PushStage,
 ) -> Result<v1::PushManyResponse, Status> {
+    // Refuse the call if this node's clock is known to be wrong.
     node.clock.require_right()?;
     // Lateness is inferred from the positions of this node, so its initial replay must have finished.
     if tokio::time::timeout_at(deadline.into(), node.rebuilt()).await.is_err() {
@@ -78,11 +79,13 @@ async fn push_in_stages(
         return Ok(reply);
     }
 
+    // Ingest does not report which events were late. This is inferred from each partition's maximum event time and
+    // count of late records, before the append and after the events are applied.
     let before = lateness::positions(node, &OffsetVector::default(), deadline).await;
-    let positions = stage.append_all(Arc::clone(&node.log), records, deadline).await?;
+    let appended_at = stage.append_all(Arc::clone(&node.log), records, deadline).await?;
     // The offsets that a state must have reached to include all events.
     let mut token = OffsetVector::default();
-    for at in &positions {
+    for at in &appended_at {
         let next = token.0.entry(at.partition).or_default();
         *next = (at.offset + 1).max(*next);
     }
@@ -97,7 +100,7 @@ async fn push_in_stages(
     let after = lateness::positions(node, &token, deadline).await;
 
     let history = node.plans.history();
-    let appended = events.iter().zip(positions).map(|(&ValidEvent { oldest, newest, logged, .. }, at)| {
+    let appended = events.iter().zip(appended_at).map(|(&ValidEvent { oldest, newest, logged, .. }, at)| {
         let plan_at_event = history.plan_at(at.partition, at.offset);
         let by_import = PushLateness::of_import(plan_at_event, at, oldest, /* is_admitted */ logged.is_none());
         AppendedEvent { at, oldest, newest, logged, by_import }

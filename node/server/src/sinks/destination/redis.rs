@@ -143,7 +143,8 @@ fn script_call(
 
     let guard = format!("_fg:{}", sink.name);
     let parts = key::parts(&record.key);
-    // A slot is one value of a record. Only the first `sink.columns` slots are sent.
+    // A record is a list of values, and the sink's slot with the same index has the name and type of each. Only the
+    // first `sink.columns` values are sent. `features` and `flag` yield them as (view, slot, value).
     let slot_indexes = sink.views.iter().flat_map(|view| view.current.slots.iter().map(move |at| (view, *at)));
     let features =
         slot_indexes.filter(|(_, at)| *at < sink.columns).map(|(view, at)| (view, &sink.slots[at], &record.values[at]));

@@ -8,6 +8,9 @@
 //! A row is what one event contributes to a view. A hop is the length of a tile, and `floor_hop` rounds a time down to
 //! a multiple of it. The tail of a window is its old end, and the head its new end. A tick is one microsecond.
 //!
+//! For example, windows of 5m and 24h can use one level with a hop of 5s and a span of 5m, and one with 30m and 24h. A
+//! read may be evaluated up to the *slack* before T, so tiles stay in each level that much longer than its span.
+//!
 //! The control log is the numbered list of all changes to the definitions. The activation of an entry is the point in
 //! the event log from which the entry applies.
 //!
@@ -262,6 +265,7 @@ pub struct SourcePlan {
     /// after its event time.
     #[serde(default)]
     pub dedup_window: Option<Span>,
+    /// What does not follow from the current definition, such as the lateness rules of earlier versions.
     #[serde(skip)]
     pub past: SourcePast,
     #[serde(skip)]
@@ -468,8 +472,8 @@ pub struct LadderPlan {
     /// Finest first; level 0 has a hop that divides [`limits::EVALUATION_TIME_STEP`]; each hop divides the next; no
     /// span is shorter than the one before.
     pub levels: Vec<LadderLevel>,
-    /// Whether lifetime features use it. If so, tiles that leave level 0 are also merged into a permanent aggregate in
-    /// the header.
+    /// Whether lifetime features use the ladder. If so, tiles that leave level 0 are also merged into one permanent
+    /// aggregate per entity.
     pub lifetime: bool,
     /// Whether its windows are exact. If so, a tile also stores its rows, up to [`limits::EXACT_ROWS_MAX`].
     pub exact: bool,
@@ -550,6 +554,9 @@ pub struct LadderLevel {
 impl LadderLevel {
     /// Whether this level and the finer ones can compute a window of this length and `hop`. Rounding to a longer hop
     /// than the level's moves the tail back by up to the difference of the hops, which the span must include.
+    ///
+    /// For example, a window of 60m with a hop of 10m starts at 11:00 when read at 12:09. A level with a hop of 1m
+    /// needs a span of 69m to reach that far.
     #[must_use]
     pub fn covers(self, window: Span, hop: Span) -> bool {
         hop.0 % self.hop.0 == 0 && self.span.0 >= window.0.saturating_add(hop.0 - self.hop.0)
@@ -758,8 +765,8 @@ pub enum WindowShift {
 }
 
 impl WindowShift {
-    /// How far before the evaluation time a window of this span starts. Excluding the current event adds nothing,
-    /// because the earlier tick must itself be a supported evaluation time.
+    /// How far before the evaluation time a window of this span starts. `Current` adds nothing: it acts as a read one
+    /// tick earlier, and that time must itself lie within the slack.
     #[must_use]
     pub fn reach(self, span: Span) -> Span {
         match self {

@@ -63,6 +63,15 @@ pub enum SeamPass {
 }
 
 /// The state of the comparison between a proposed import and the topic.
+///
+/// The topic events that matter are those which no earlier import supplies. For example, earlier imports reach until
+/// 10:00, with an allowed gap from 08:00 to 09:00, and the proposal is for 07:00 to 12:00:
+///
+/// ```text
+/// 08:00 compared_from .. 09:00 gaps_end        compared, because the earlier files lacked events
+/// 09:00 gaps_end      .. 10:00 replaces_from   skipped, because the earlier files have these events
+/// 10:00 replaces_from .. 12:00 until           compared, because the topic supplies these events now
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct ImportSeam {
     proposal: ImportProposal,
@@ -146,7 +155,8 @@ impl ImportSeam {
         if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// The latest `until` that is certain to be safe, if there is such a bound.
+    /// If the files end early, the `until` just after their last row, with which the topic would supply the later
+    /// events.
     #[must_use]
     pub fn safe_until(&self) -> Option<Timestamp> {
         self.files_end_early.then(|| self.proposal.newest_in_files + Span::TICK)
@@ -206,10 +216,16 @@ impl ImportSeam {
         let Self { newest_missing, replaces_from, compared_from, .. } = *self;
         let ImportProposal { until, oldest_in_files: oldest, newest_in_files: newest, .. } = self.proposal;
         let advice = "or add --allow-gap";
-        match self.safe_until() {
-            _ if replaces_from < until && until <= newest_missing => Some(format!(
+
+        // The topic would take over at `until`, but no longer has all events from then on.
+        if replaces_from < until && until <= newest_missing {
+            return Some(format!(
                 "events from {until} to {newest_missing} may be missing, because the topic has deleted them; export files that reach further, and set --until after {newest_missing}, {advice}"
-            )),
+            ));
+        }
+
+        // If the files end early, a lower `until` helps only if the topic still has all events from that time on.
+        match self.safe_until() {
             Some(safe) if safe > newest_missing => Some(format!(
                 "events from {newest} to {until} would be missing, because the files end there and the topic has more; set --until to {safe}, {advice}"
             )),

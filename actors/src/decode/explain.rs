@@ -66,6 +66,8 @@ impl RecordExplainer<'_> {
         let source = self.reader.source_plan();
         let payload = record.payload.unwrap_or_default();
         let time = self.event_time;
+        // Raising `allowed_lateness` does not admit the times that were late already, because the event ids that would
+        // reveal their duplicates are gone. `edge` is where those times end.
         let edge = source.stays_late_before(self.reader.partition);
 
         Some(match outcome {
@@ -122,6 +124,7 @@ impl RecordExplainer<'_> {
                 RECORD_ROW_BYTES_MAX >> 20
             ),
             RecordOutcome::Unmatched if self.finds_no_rows(outcome) => {
+                // A stand-in field with the path of the list gets the same advice as any missing field.
                 let list = FieldPlan {
                     path: source.explode.clone()?,
                     rules: FieldRules::of(source.reading),
@@ -171,6 +174,9 @@ impl RecordExplainer<'_> {
     }
 
     /// Whether neither this record nor an earlier one had a row, which suggests that `explode` has the wrong path.
+    ///
+    /// `Unmatched` means that the list was empty or that no view's filter held. In the second case, a row would have
+    /// set the event time.
     #[must_use]
     pub fn finds_no_rows(&self, outcome: RecordOutcome) -> bool {
         outcome == RecordOutcome::Unmatched && self.event_time == Timestamp::MIN
@@ -205,7 +211,9 @@ impl RecordExplainer<'_> {
             declared => declared,
         };
 
-        // Only the decoded time is available, so try each unit to recover the number that the record contained.
+        // Only the decoded time is available, so the record's number must be recovered. Convert the time back with each
+        // unit, and accept the number if the decoder would have read it in that same unit. For example, a time on
+        // 1970-01-21 that was read as milliseconds yields about 1,750,000,000, which is plausible as seconds.
         for unit in TimeUnit::ALL {
             let number = count_since_epoch(self.event_time, unit);
             // Without a fixed unit, the decoder infers one from the number's size.

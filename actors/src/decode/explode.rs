@@ -73,10 +73,16 @@ impl JsonExploder {
     /// Returns `None` if the source has no `explode`.
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
         let path = source.explode.as_deref()?;
-        // Each level is identified by a prefix of the path. For `orders.items` these are: empty (level 0), empty again
-        // (the payload itself may be a list), `orders` and `orders.items`.
-        let lists = (0..=path.len()).filter(|depth| !matches!(path.get(*depth), Some(PathStep::Index(_))));
-        let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(lists).map(|depth| &path[..depth]).collect();
+        // Each level is identified by a prefix of the path. For `orders.items`:
+        //
+        //   level  prefix        elements
+        //   0      (empty)       the whole payload
+        //   1      (empty)       the elements of the payload if it is a list, or else the payload again
+        //   2      orders        the orders
+        //   3      orders.items  the items, which are the rows
+        let is_followed_by_index = |depth: usize| matches!(path.get(depth), Some(PathStep::Index(_)));
+        let list_depths = (0..=path.len()).filter(|depth| !is_followed_by_index(*depth));
+        let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(list_depths).map(|depth| &path[..depth]).collect();
 
         let level_of = |path: &[PathStep]| prefixes.iter().rposition(|prefix| path.starts_with(prefix));
         let levels = prefixes.iter().enumerate().map(|(level, prefix)| {
@@ -87,6 +93,7 @@ impl JsonExploder {
             // The decoder's paths are relative to an element of this level.
             let (slots, mut paths): (Vec<_>, Vec<_>) =
                 level_fields.map(|(slot, field)| (slot, Some(&field.path[prefix.len()..]))).unzip();
+            // The extra field, which has no path in the last level.
             paths.push(prefixes.get(level + 1).map(|next| &next[prefix.len()..]));
             ListLevel { slots, decoder: JsonDecoder::new(paths, source.reading) }
         });
@@ -111,6 +118,9 @@ impl JsonExploder {
 
     /// Adds the rows of one element of `level`. `found` is the output of the level's decoder. `keep` converts a value
     /// for storage in `rows`: it copies a value that borrows from a temporary string rather than from the payload.
+    ///
+    /// Rows are filled from the inside out: the last level creates them, and each level adds its own values as the
+    /// recursion returns.
     fn add_element<'t, 'a>(
         &self,
         level: usize,
@@ -121,12 +131,17 @@ impl JsonExploder {
         let slots = &self.levels[level].slots;
         let first_new_cell = rows.cells.len();
         // The extra field after the slots is the list of the next level.
-        match self.json_of(std::mem::take(&mut found[slots.len()])) {
-            // An element of the last level is a row. All its cells start at index 0, which is `Missing`.
-            _ if level + 1 == self.levels.len() => rows.cells.resize(first_new_cell + self.slots, 0),
-            Some(Cow::Borrowed(list)) => self.add_list(level + 1, list, keep, rows),
-            Some(Cow::Owned(list)) => self.add_list(level + 1, &list, |field| field.into_owned(), rows),
-            None => {}
+        let next_list = self.json_of(std::mem::take(&mut found[slots.len()]));
+        let is_last_level = level + 1 == self.levels.len();
+        if is_last_level {
+            // The element is a row. All its cells start at index 0, which is `Missing`.
+            rows.cells.resize(first_new_cell + self.slots, 0);
+        } else {
+            match next_list {
+                Some(Cow::Borrowed(list)) => self.add_list(level + 1, list, keep, rows),
+                Some(Cow::Owned(list)) => self.add_list(level + 1, &list, |field| field.into_owned(), rows),
+                None => {}
+            }
         }
 
         // Share this element's values with the rows that were just added, if any.

@@ -284,6 +284,8 @@ fn add_snapshot(
         next.parts.truncate(1);
     }
 
+    // The parts can end before the committed offsets. A delta must continue the parts without a gap, and no snapshot
+    // may be behind the committed offsets.
     let parts_end = next.parts_offsets();
     let snapshot_offsets = all_offsets(&snapshot.positions);
     let committed_offsets = all_offsets(&next.positions);
@@ -300,8 +302,9 @@ fn add_snapshot(
     next.positions = snapshot.positions;
     next.index = snapshot.index;
 
-    // An erasure (the removal of a key's data) is complete only when the name of every part records that erasure. A
-    // delta only has changes since its base, so it inherits the erasure of the base.
+    // A part's name ends with the last erasure (removal of a key's data) applied to it, so that a listing shows which
+    // parts may still contain erased keys. A delta is newer than its base, and so is also free of the keys that were
+    // erased before the base.
     let is_delta = snapshot.since.is_some();
     let erasure = match next.base_erasure() {
         Some(base_erasure) if is_delta => snapshot.erasure.max(base_erasure),

@@ -10,6 +10,13 @@
 //! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
 //! (trace C3 in docs/internals/protocols.md).
 //!
+//! For example, scans at the offsets 100, 200 and 300 start the generations 2, 3 and 4. If the first is committed and
+//! the second is not, the third writes a delta since offset 100, with the pages of the generations 2 and 3.
+//!
+//! A range's `marks` are the starts of its generations. A page's `mark` has the generation of its last change, and
+//! tells whether the running scan has visited the page. An *evicted* entity has no pages in memory: they are in a
+//! numbered *record* on disk, which the scan reads separately.
+//!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
@@ -37,7 +44,7 @@ use crate::window::LadderBounds;
 
 /// Generation starts retained besides the oldest. After more consecutive failed commits, the next delta may be larger
 /// than necessary.
-const MARKS_MAX: usize = 16;
+const GENERATION_STARTS_MAX: usize = 16;
 
 /// The start offsets of a range's generations, oldest first. Never empty.
 #[derive(Clone, Debug)]
@@ -49,16 +56,16 @@ impl GenerationStarts {
         Self(vec![(FIRST_GENERATION, all_offsets(positions))])
     }
 
-    /// Returns the newest generation that started at or before `v`. Drops older ones, because committed offsets never
-    /// decrease.
-    fn trim_to(&mut self, v: &OffsetVector) -> Option<(u32, OffsetVector)> {
-        let found = self.0.iter().rposition(|(_, at)| v.covers(at))?;
+    /// Returns the newest generation that started at or before `committed`. Drops older ones, because committed offsets
+    /// never decrease.
+    fn trim_to(&mut self, committed: &OffsetVector) -> Option<(u32, OffsetVector)> {
+        let found = self.0.iter().rposition(|(_, at)| committed.covers(at))?;
         self.0.drain(..found);
         self.0.first().cloned()
     }
 
     fn begin(&mut self, generation: u32, at: OffsetVector) {
-        if self.0.len() > MARKS_MAX {
+        if self.0.len() > GENERATION_STARTS_MAX {
             // Retain the oldest start, from which a delta is always possible.
             self.0.remove(1);
         }
@@ -87,6 +94,7 @@ impl From<Option<OffsetVector>> for SnapshotScope {
 pub(crate) struct BaseStart {
     generation: u32,
     offsets: OffsetVector,
+    /// The version of the plan under which that scan ran.
     index: ControlIndex,
 }
 
@@ -102,14 +110,15 @@ pub(crate) struct SnapshotScan {
     replaces_deltas: bool,
     /// The index of the last erasure that the range has passed, or 0.
     erasure: ControlIndex,
+    /// The generation that this scan has started, with which it marks pages as visited.
     generation: u32,
     /// The scan includes pages changed in or after this generation.
-    from: u32,
-    /// The bounds of each ladder at the scan's offsets.
+    oldest_included: u32,
+    /// The time limits to which the pages of each ladder are folded, fixed at the start of the scan.
     bounds: Vec<LadderBounds>,
-    /// Unvisited pages per ladder.
-    left: Vec<usize>,
-    /// `ladder` and `bucket` are where the next slice continues in the page indexes.
+    /// The number of pages still to visit in each ladder.
+    unvisited: Vec<usize>,
+    /// Each ladder has a hash table of pages. `ladder` and `bucket` are where the next slice continues in these tables.
     ladder: usize,
     bucket: usize,
     pages: Vec<(KeyHash, SnapshotPage)>,
@@ -166,7 +175,7 @@ pub struct RangeScanner<'s> {
     ranges: &'s mut ShardRanges,
     frontiers: &'s FrontierTable,
     slab: &'s mut PageSlab,
-    records: &'s mut EvictionState,
+    eviction: &'s mut EvictionState,
 }
 
 impl Shard {
@@ -176,16 +185,17 @@ impl Shard {
             ranges: &mut self.ranges,
             frontiers: &self.frontiers,
             slab: &mut self.slab,
-            records: &mut self.records,
+            eviction: &mut self.records,
         }
     }
 
-    /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
+    /// Whether a range received rows after `offsets`; `None` if that is no longer known or the range is absent.
     #[must_use]
-    pub fn has_changed_since(&self, range: RangeId, v: &OffsetVector) -> Option<bool> {
+    pub fn has_changed_since(&self, range: RangeId, offsets: &OffsetVector) -> Option<bool> {
         let state = &self.ranges[self.ranges.find_range(range)?];
-        let (generation, _) = state.marks.0.iter().rev().find(|(_, at)| v.covers(at))?;
-        Some(state.changed >= *generation)
+        let (generation, _) = state.marks.0.iter().rev().find(|(_, at)| offsets.covers(at))?;
+        let generation_of_last_row = state.changed;
+        Some(generation_of_last_row >= *generation)
     }
 }
 
@@ -207,7 +217,7 @@ impl<'s> RangeScanner<'s> {
         let state = &mut self.ranges[at];
         let clocks = self.frontiers.clocks(state.frontier);
         let all_buckets = 0..state.evicted.buckets();
-        self.records.discard_expired(state, clocks, all_buckets);
+        self.eviction.discard_expired(state, clocks, all_buckets);
 
         let positions = self.frontiers.positions(state.frontier).clone();
         let mut bounds = Vec::new();
@@ -279,8 +289,9 @@ impl SnapshotScan {
         let delta_start = match scope {
             SnapshotScope::All => None,
             SnapshotScope::Since(since) => state.marks.trim_to(since),
-            // The base must have the current plan: a switch of plans changes pages without marking them, and a restore
-            // repeats it between two parts.
+            // The base must have the current plan. A switch of plans changes pages without marking them, so no delta
+            // has these changes. A restore reproduces them by switching between the same two parts, which it could not
+            // do if one delta replaced those parts.
             SnapshotScope::SinceBase(offsets) => state
                 .base
                 .clone()
@@ -288,7 +299,9 @@ impl SnapshotScan {
                 .map(|base| (base.generation, base.offsets)),
         };
 
-        // `deletions` has the expiry times of table tombstones, by generation. Forget those that are already stored.
+        // A deleted table row leaves a *tombstone*, a page that hides the row in older parts and later expires.
+        // `deletions` has the expiry times by generation and table. Tombstones from before the delta's first generation
+        // are in committed parts already, and need no more tracking.
         if let Some((from, _)) = &delta_start {
             let stored_deletions = state.deletions.extract_if(.., |(generation, _), _| generation < from).count();
             if stored_deletions > 0 {
@@ -297,8 +310,9 @@ impl SnapshotScan {
             }
         }
 
-        // A delta cannot remove a page. So if a tombstone has expired before any part stored it, a base is needed
-        // (trace T7 in docs/internals/protocols.md).
+        // A delta can replace a page, but cannot remove one. If a tombstone has expired before any part stored it, a
+        // restore would bring the deleted row back, so a base is needed (trace T7 in docs/internals/protocols.md).
+        // Expiry is measured by `t_max`, the table's maximum event time.
         let has_expired_tombstone =
             state.deletions.iter().any(|((_, table), expires_at)| *expires_at <= t_max(positions, *table));
         if has_expired_tombstone && !mutations::enabled(Mutation::T7DeltaLacksDeletion) {
@@ -323,17 +337,17 @@ impl SnapshotScan {
         }
 
         let replaces_deltas = delta_start.is_some() && matches!(scope, SnapshotScope::SinceBase(_));
-        let (mut from, since) = match delta_start {
+        let (mut oldest_included, since) = match delta_start {
             Some((generation, offsets)) => (generation, Some(offsets)),
             // Generation 0 includes all pages.
             None => (0, None),
         };
         let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
         if mutations::enabled(Mutation::C3DirtySincePromotion) && is_first_delta {
-            from = state.generation;
+            oldest_included = state.generation;
         }
 
-        let ids = ids(state, &positions, since.as_ref());
+        let ids = retained_event_ids(state, &positions, since.as_ref());
         let mut head = RangeHead { range: state.range, index, positions, since, rows: state.rows_by_view(), ids };
         if mutations::enabled(Mutation::TornSnapshot)
             && let Some(position) = head.positions.values_mut().find(|position| position.next > 0)
@@ -347,20 +361,20 @@ impl SnapshotScan {
             plan: Arc::clone(&state.layout.plan),
             replaces_deltas,
             generation: state.generation,
-            from,
+            oldest_included,
             bounds,
-            left: state.tables.iter().map(PageTable::len).collect(),
+            unvisited: state.tables.iter().map(PageTable::len).collect(),
             ladder: 0,
             bucket: 0,
             pages: Vec::new(),
-            records: state.evicted.changed_since(from),
+            records: state.evicted.changed_since(oldest_included),
             bytes: 0,
             leaving: Vec::new(),
         }
     }
 
     fn is_done(&self) -> bool {
-        self.ladder >= self.left.len() && self.records.is_empty()
+        self.ladder >= self.unvisited.len() && self.records.is_empty()
     }
 
     /// Whether the scan still needs records of evicted entities.
@@ -379,13 +393,14 @@ impl SnapshotScan {
     ) {
         // Check the count first. After the scan has visited all pages, the range may switch plans or start another
         // scan, and then neither `ladder` nor the page's mark is meaningful here.
-        let has_unvisited = self.left.get(ladder).is_some_and(|left| *left > 0);
+        let has_unvisited = self.unvisited.get(ladder).is_some_and(|count| *count > 0);
         if has_unvisited && !entry.mark.is_visited(self.generation) {
             self.visit(ladder, layout, entry, slab);
-            self.left[ladder] -= 1;
+            self.unvisited[ladder] -= 1;
         }
     }
 
+    /// Visits further pages until the budget of `words` is spent, and frees those that folding leaves empty.
     fn slice(
         &mut self,
         layout: &PlanLayout,
@@ -395,22 +410,23 @@ impl SnapshotScan {
     ) -> ScanProgress {
         // The cost is one word per bucket, plus the in-memory size of each encoded page.
         let mut spent = 0;
-        // A finished scan may be given the tables of a later plan.
-        while let (Some(left), Some(table)) = (self.left.get(self.ladder), tables.get_mut(self.ladder)) {
-            if *left == 0 {
+        // A finished scan may be given the tables of a later plan, so the two lists can differ in length.
+        while let (Some(unvisited), Some(table)) = (self.unvisited.get(self.ladder), tables.get_mut(self.ladder)) {
+            if *unvisited == 0 {
                 self.ladder += 1;
                 self.bucket = 0;
                 continue;
             }
             if self.bucket >= table.num_buckets() {
-                // The table grew during the scan and its entries moved.
+                // Pages remain although the end is reached: the table has grown, and moved them to buckets already
+                // passed.
                 self.bucket = 0;
             }
 
             if let Ok(mut occupied) = table.get_bucket_entry(self.bucket)
                 && !occupied.get().mark.is_visited(self.generation)
             {
-                self.left[self.ladder] -= 1;
+                self.unvisited[self.ladder] -= 1;
                 let page_words = slab.words(occupied.get().slot).len();
                 let before = self.bytes;
                 let is_empty = self.visit(self.ladder, layout, occupied.get_mut(), slab);
@@ -434,13 +450,14 @@ impl SnapshotScan {
 
     /// Encodes a page if it belongs to the scan. Returns true if folding left it empty.
     fn visit(&mut self, ladder: usize, layout: &PlanLayout, entry: &mut PageEntry, slab: &mut PageSlab) -> bool {
-        let is_included = entry.mark.generation() >= self.from;
+        let is_included = entry.mark.generation() >= self.oldest_included;
         entry.mark = entry.mark.visited(self.generation);
         if !is_included {
             return false;
         }
 
         let bounds = &self.bounds[ladder];
+        // `canonical` folds and encodes the page, and returns `None` if nothing remains.
         let Some(page) = canonical(layout, ladder, bounds, &mut entry.slot, slab, &mut self.leaving) else {
             return true;
         };
@@ -450,8 +467,9 @@ impl SnapshotScan {
     }
 }
 
-/// The event ids retained at `positions`, of records at or after `since`.
-fn ids(state: &RangeState, positions: &PartitionPositions, since: Option<&OffsetVector>) -> Vec<IdList> {
+/// The event ids that the range remembers at `positions` to detect duplicates, grouped by partition and view. A delta
+/// needs only those of the log records at or after `since`.
+fn retained_event_ids(state: &RangeState, positions: &PartitionPositions, since: Option<&OffsetVector>) -> Vec<IdList> {
     let mut ids: Vec<IdList> = Vec::new();
     for (partition, view, known) in state.known_ids(positions) {
         if since.is_some_and(|since| known.place.offset() < first_id_after(&state.layout.plan, partition, view, since))

@@ -102,6 +102,7 @@ impl InferredSource {
     /// The number of records that should have a key and a time.
     pub(crate) fn expected_rows(&self) -> usize {
         match &self.kind {
+            // A record without a row needs neither. The result is never less than the number that do have a time.
             KindRoles::ChangingRows { time, rowless, .. } => time.present.max(self.rows - rowless),
             KindRoles::Events(_) | KindRoles::Table { .. } => self.rows,
         }
@@ -188,7 +189,8 @@ impl RecordEnvelopes {
             }
             // Only a plain record key has an empty path.
             let name = if inner_path.is_empty() { "key".to_owned() } else { inner_path.join("_") };
-            columns.push((name, TypedColumn { of: sampled.infer(zone, false), sampled }));
+            let is_event_time = false;
+            columns.push((name, TypedColumn { of: sampled.infer(zone, is_event_time), sampled }));
         }
         columns
     }
@@ -308,8 +310,10 @@ fn named(columns: &[(String, TypedColumn)], flag: &str, wanted: &str) -> anyhow:
     found.with_context(|| format!("`{flag}`: there is no column `{wanted}`; the columns are {}", listed(labels())))
 }
 
-/// The index of the only payload column that `is_candidate`. For the error message, the array has the role to fill, the
-/// flag that chooses a column, and the description of a candidate.
+/// The index of the only payload column for which `is_candidate` holds, given its field name and the column.
+///
+/// The array words the error. For example, `["time", "--time", "has times"]` yields "no column is clearly the time,
+/// because none has times", with the advice to use `--time`.
 fn only(
     columns: &[(String, TypedColumn)],
     [role, flag, sign]: [&str; 3],
@@ -385,6 +389,7 @@ fn take_time(
             .map_err(|choice| with_zone_advice(choice, columns))?,
     };
     let time = read_time(columns, at, sample, options);
+    // Remove the column even after an error, because the caller goes on to choose the keys among the rest.
     columns.remove(at);
     time
 }
@@ -406,7 +411,9 @@ fn read_time(
     let sampled = columns[at].1.sampled.clone();
     let label = sampled.label();
     let example = || sampled.present(&NULL_SPELLINGS).next().and_then(|value| value.text()).unwrap_or_default();
-    let of = sampled.infer(zone, true);
+    // Infer the type again: in the event time, numbers are times whatever the column's name is.
+    let is_event_time = true;
+    let of = sampled.infer(zone, is_event_time);
     let ColumnType::Time(notation) = of.clone() else {
         bail!(
             "`--time`: `{label}` has values such as {:.60?}, which are no times from 1980 to 2069; write them as 2026-01-01T12:00:00Z, or write the definitions by hand, with a `pattern`",

@@ -42,7 +42,7 @@ impl FormatLevel {
     pub const PEER_CLOCKS: Self = Self::THREE;
     /// A node can ask a peer to explain a value.
     pub const REMOTE_EXPLAIN: Self = Self::THREE;
-    /// The resend of a sink is stored.
+    /// A request that a sink send its entities again is stored.
     pub const STORED_RESENDS: Self = Self::THREE;
     /// The id of a very late event is remembered from its arrival.
     pub const LATE_EVENT_IDS: Self = Self::THREE;
@@ -55,7 +55,7 @@ impl FormatLevel {
     pub const TYPED_TABLE_KEYS: Self = Self::FOUR;
     /// A table keeps rows that are dated in the future.
     pub const FUTURE_TABLE_ROWS: Self = Self::FOUR;
-    /// A segment records what was loaded, so that rows can be withdrawn and pruned.
+    /// Each segment (stored piece) of a table's log records what was loaded, so that rows can be withdrawn and pruned.
     pub const TABLE_LEDGERS: Self = Self::FOUR;
     /// A changed table is loaded before the switch to its new definitions.
     pub const STAGED_TABLES: Self = Self::FOUR;
@@ -75,7 +75,8 @@ impl FormatLevel {
     pub const DEAD_LETTER_BATCHES: Self = Self::FOUR;
     /// An import can add or replace an interval, and records its cutover offsets.
     pub const IMPORT_INTERVALS: Self = Self::FOUR;
-    /// A backfill reserves only as many offsets as it needs.
+    /// The offset interval that a backfill reserves is sized by its longest partition, instead of having a fixed
+    /// length.
     pub const COMPACT_BACKFILL_OFFSETS: Self = Self::FOUR;
     /// A source can enrich the events of another one with lookups.
     pub const DERIVED_SOURCES: Self = Self::FOUR;
@@ -88,7 +89,8 @@ impl FormatLevel {
     /// Nodes exchange and store when each feature was last read.
     pub const USAGE_RECORDS: Self = Self::FOUR;
 
-    /// An activation relies on the nodes' reports, and reads no manifests while ingest is paused.
+    /// A change of the definitions trusts the offsets that the nodes report, and so need not read the stored offsets of
+    /// every range while ingest is paused.
     pub const TRUSTED_REPORTS: Self = Self::FIVE;
     /// The local log can be trimmed and compacted.
     pub const LOCAL_LOG_RETENTION: Self = Self::FIVE;

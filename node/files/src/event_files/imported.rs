@@ -95,6 +95,7 @@ struct TablePlaces<'p> {
 
 impl<'p> ImportReader<'p> {
     pub fn new(plan: &'p Plan, source: SourceId, tables: &[ImportTable]) -> Self {
+        // A derived source reads the records of its parent, so the parent declares the fields.
         let declared = &plan.sources[plan.sources.root_source(source)];
         let places = |table: &ImportTable| TablePlaces {
             typed: table.typed,
@@ -115,7 +116,7 @@ impl<'p> ImportReader<'p> {
         encoded: &[u8],
         offset: Offset,
         time: Timestamp,
-        row: RowOfBlock<'_>,
+        location: RowOfBlock<'_>,
         visitor: &mut impl RecordVisitor,
     ) -> anyhow::Result<()> {
         let metadata = FileRecord {
@@ -133,7 +134,7 @@ impl<'p> ImportReader<'p> {
                 visitor.record(
                     self.source,
                     &FileRecord { payload, is_json, key, headers, log_timestamp, ..metadata },
-                    row,
+                    location,
                 )
             }
             ImportedRow::Cells { table, cells } => {
@@ -143,12 +144,13 @@ impl<'p> ImportReader<'p> {
                     let is_untyped = place.column >= *typed;
                     Some(place.read_cell(cells.get(place.column)?.clone(), is_untyped))
                 };
+                // The visitor gets one list: the current fields, followed by the key fields of earlier definitions.
                 let current_places = slots.iter().map(|place| place.as_ref().ok());
                 let former_places = former.iter().map(Option::as_ref);
                 let fields = current_places
                     .chain(former_places)
                     .map(|place| place.and_then(field).unwrap_or(DecodedField::Missing));
-                visitor.event(self.source, &metadata, &fields.collect::<Vec<_>>(), row)
+                visitor.event(self.source, &metadata, &fields.collect::<Vec<_>>(), location)
             }
         }
     }
@@ -181,7 +183,7 @@ impl<'p> ImportBlock<'p> {
         Ok(Self { reader, path, first_row, frames, rows })
     }
 
-    /// Keeps only these rows. The first of them takes over the number of the block's first row.
+    /// Retains only the rows at these indexes, and renumbers them: row `rows.start` gets the number `first_row`.
     pub fn slice(mut self, rows: Range<usize>) -> Self {
         self.rows.truncate(rows.end);
         self.rows.drain(..rows.start.min(self.rows.len()));

@@ -1,6 +1,7 @@
 //! Runs the fills of a backfill (`docs/internals/protocols.md`, section L, rule R12). A *fill* computes the lookups of
-//! a derived source's past events from the event history, and stores the values with an index. The backfill's readers
-//! wait for that index.
+//! a derived source's past events from the event history, and stores the values. The last object that it stores is the
+//! *fill index*, for which the backfill's readers wait. By contrast, the `index` of a plan or a backfill is the number
+//! of its entry in the control log.
 //!
 //! Only the coordinator, the owner of the first range, starts a fill. The fill first waits until the history contains
 //! everything that the lookups depend on.
@@ -151,8 +152,11 @@ impl RunningFill<'_> {
         Ok(StoredFills::find(&*self.services.objects, self.name, self.backfill.index).await?.is_some())
     }
 
-    /// A lookup with `wait` is repeated that much later if it misses. Waits until this time has passed for the newest
-    /// events.
+    /// Lets the rows arrive that a live lookup would still find: after a miss, a lookup with `wait` reads again that
+    /// much later.
+    ///
+    /// A `wait` is skipped if even the newest event is older than that. The longest remaining one is counted from
+    /// `began`, by when all events had arrived.
     async fn await_second_reads(&self) {
         let target = &self.backfill.target;
         // If the time of the newest event is unknown, the age is negative, so that every `wait` applies.
@@ -199,6 +203,7 @@ impl RunningFill<'_> {
         let table = self.backfill.target.table_of(view.source);
         let end = match table.and_then(|table_view| TableStaging::of(self.served, &table_view.name)) {
             Some(staging) => log.stage(staging.index).and_then(|stage| stage.end),
+            // The table is not loaded separately before the switch, so its log is needed as far as it reaches now.
             None => Some(log.end()),
         };
         let end = end.ok_or_else(|| {
@@ -263,19 +268,19 @@ impl RunningFill<'_> {
             let memory = memory::share(8, 4 << 30);
             let job =
                 FillJob { history: &history, backfill: &backfill, source, reader, registry, memory, threads: cores() };
-            let index = job.run(&job_progress).map_err(PastError::of)?;
+            let fill_index = job.run(&job_progress).map_err(PastError::of)?;
             // An *addition* is a backfill that only adds imported rows to the served views. An addition cannot update
             // the events that those views already contain, so it fails if the fill has `corrected` any of their
             // lookups.
-            if backfill.is_addition() && index.corrected > 0 {
+            if backfill.is_addition() && fill_index.corrected > 0 {
                 return Err(ClassifiedError::refused(
                     "events have arrived whose lookups see the new rows; repeat the import",
                 ));
             }
 
             crash::at(CrashPoint::InFill);
-            tracing::info!(source = fills.source, lookups = index.computed, "the fill is complete");
-            Ok(fills.publish(backfill.index, &index)?)
+            tracing::info!(source = fills.source, lookups = fill_index.computed, "the fill is complete");
+            Ok(fills.publish(backfill.index, &fill_index)?)
         }));
 
         loop {

@@ -4,6 +4,9 @@
 //! *pass* visits all objects in path order, and stores checkpoints from which it can resume. A pass is invalid if it
 //! overlaps a *fill*, the stage of a backfill that stores the lookups of past events.
 //!
+//! The *event history* is the copy of the log's records in the store. By contrast, `plans.history()` and `pass.history`
+//! list the *activations*: the versions of the plan.
+//!
 //! An erasure applies to the records before its *activation offsets*, and is identified by its index in the control
 //! log.
 
@@ -130,15 +133,19 @@ async fn check_sinks(services: &NodeServices, plan: &Plan, erasure: &Erasure) ->
 
 /// Runs a pass for this erasure and all earlier ones. Dropping the future ends the pass.
 pub(super) async fn rewrite(services: &Arc<NodeServices>, erasure: ControlIndex) -> RewriteOutcome {
-    let history = services.plans.wait_for(erasure).await;
-    let began = history.latest().index;
-    if has_fill(&history, began) {
+    let activations = services.plans.wait_for(erasure).await;
+    let index_at_start = activations.latest().index;
+    if has_fill(&activations, index_at_start) {
         return RewriteOutcome::AwaitsFill;
     }
 
     let node = Arc::clone(services);
-    match run(services, history, move |pass| resume(&node, pass, erasure)).await {
-        _ if has_fill(&services.plans.history(), began) => RewriteOutcome::AwaitsFill,
+    let outcome = run(services, activations, move |pass| resume(&node, pass, erasure)).await;
+    // A fill that began during the pass invalidates any outcome.
+    if has_fill(&services.plans.history(), index_at_start) {
+        return RewriteOutcome::AwaitsFill;
+    }
+    match outcome {
         Ok(problems) if problems.is_empty() => RewriteOutcome::Complete,
         Ok(problems) => RewriteOutcome::Incomplete(problems),
         Err(error) => RewriteOutcome::Interrupted(error.to_string()),
@@ -168,9 +175,11 @@ fn resume(services: &NodeServices, pass: &ObjectPass<'_>, erasure: ControlIndex)
     pass.rewrite(plan, &PassCheckpoints { done: &done.unwrap_or_default(), save: &save, on_erased: &on_erased })
 }
 
-/// Whether a fill has run at or after the control entry `since`. A fill copies looked-up values into new objects, which
-/// a running pass has not listed and would miss. A checkpoint from before the fill stays valid, because the values of
-/// the records before that checkpoint were already erased when the fill copied them.
+/// Whether a fill has run at or after the control entry `since`.
+///
+/// A fill copies looked-up values into new objects. A running pass has listed its objects earlier, and would miss
+/// erased values in the new ones. A checkpoint from before the fill stays valid: the objects up to that checkpoint were
+/// already clean, so the fill cannot have copied erased values from them.
 fn has_fill(history: &ActivationHistory, since: ControlIndex) -> bool {
     let activations = history.iter().filter(|activation| activation.index >= since);
     activations.filter_map(|activation| activation.plan.backfill()).any(|backfill| !backfill.fills.is_empty())
@@ -184,12 +193,12 @@ pub(super) async fn search(services: &NodeServices, keys: &[ErasureKey]) -> Eras
 
 async fn run<T: Send + 'static>(
     services: &NodeServices,
-    history: Arc<ActivationHistory>,
+    activations: Arc<ActivationHistory>,
     work: impl FnOnce(&ObjectPass<'_>) -> Result<T, PastError> + Send + 'static,
 ) -> Result<T, PastError> {
     let objects = Arc::clone(&services.objects);
     let pass = read_in_background(move |is_cancelled| {
-        work(&ObjectPass { objects: &objects, runtime: &background::handle(), history: &history, is_cancelled })
+        work(&ObjectPass { objects: &objects, runtime: &background::handle(), history: &activations, is_cancelled })
     });
     pass.await
 }

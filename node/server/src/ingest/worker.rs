@@ -6,6 +6,13 @@
 //! *frame* is a chunk addressed to a set of key ranges. An *activation* is a version of the definitions, with the
 //! offsets at which it takes effect.
 //!
+//! A record passes these steps:
+//!
+//! 1. `read` decodes it into a chunk, or makes it a *dead letter* (a stored copy of a rejected record).
+//! 2. `release` hands the chunk to the feed, which answers with actions.
+//! 3. `perform` sends the frames to other nodes and to local shards. If the source has sinks, the local frames are
+//!    *paced*: each waits in a queue until the sinks admit it.
+//!
 //! Nothing is dropped or reordered. A frame with dead letters waits until they are written, and so do all later frames
 //! of its partition; if that takes long, the partition is not fetched meanwhile. A shard whose queue is full blocks the
 //! loop, and with it fetching.
@@ -70,6 +77,7 @@ pub struct Inbox {
 /// One reading thread.
 pub struct IngestWorker {
     context: IngestContext,
+    /// Lets a change of the definitions stop all reader threads and learn the offsets that they have reached.
     barrier: BarrierParticipant,
     /// The activations that this thread decodes with and has sent to the shards.
     plans: Arc<ActivationHistory>,
@@ -83,8 +91,10 @@ pub struct IngestWorker {
     /// The ranges to feed, with their positions when they were attached. The positions are retained because a snapshot
     /// may be ahead in a partition that this node discovers later.
     attached: RangePositions,
-    /// In sequential mode, the partitions still to read, each with the offset it must reach before the next one starts.
-    later: VecDeque<(PartitionId, Offset)>,
+    /// Empty unless `sequential_partitions` is set. Then only the front partition is read, until it reaches the offset
+    /// beside it. When the queue is empty, all partitions are read together.
+    sequential_queue: VecDeque<(PartitionId, Offset)>,
+    /// Additional reads of the log, for subscribers that need older rows than the ring buffer has.
     replays: ActiveReplays,
     outbox: FeedOutbox,
     /// Whether the last poll was full. Throughput matters more than freshness then.
@@ -101,7 +111,7 @@ struct PartitionState {
     meter: Option<Arc<PartitionMeter>>,
     /// Records before this offset are already counted in the metrics. `Offset::MAX` while nothing is to be counted.
     counted: Offset,
-    /// Records before this offset belong to the initial replay.
+    /// Records before this offset belong to the *rebuild*, in which a starting node catches up with the log.
     rebuild_end: Offset,
     /// The outcomes of records that have not been added to the metrics yet.
     tally: PollTally,
@@ -131,10 +141,10 @@ impl IngestWorker {
             .iter()
             .map(|partition| (*partition, PartitionState::new(&context, &plans, *partition)))
             .collect();
-        let mut later = VecDeque::new();
+        let mut sequential_queue = VecDeque::new();
         if context.sequential_partitions {
             for partition in feeds.keys() {
-                later.push_back((*partition, context.progress.rebuild.until(*partition)));
+                sequential_queue.push_back((*partition, context.progress.rebuild.until(*partition)));
             }
         }
 
@@ -149,7 +159,7 @@ impl IngestWorker {
             inbox,
             feeds,
             attached: RangePositions::new(),
-            later,
+            sequential_queue,
             replays: ActiveReplays::default(),
             outbox: FeedOutbox::default(),
             has_backlog: false,
@@ -168,7 +178,7 @@ impl IngestWorker {
             watched.mark_iteration();
             tasks::panic_if_requested(TaskKind::Reader);
             self.context.progress.mark_iteration();
-            if self.is_stopped() {
+            if self.wait_at_barrier() {
                 continue;
             }
 
@@ -268,8 +278,8 @@ impl IngestWorker {
         }
     }
 
-    /// Whether this iteration must be skipped because definitions are about to change.
-    fn is_stopped(&self) -> bool {
+    /// While definitions are about to change, reports this thread's offsets, blocks briefly and returns `true`.
+    fn wait_at_barrier(&self) -> bool {
         let begin = clock::monotonic();
         let reached = self.feeds.iter().filter_map(|(partition, state)| Some((partition, state.feed.reached()?)));
         let is_stopped = self.barrier.is_stopped(|| ActivationPoint::furthest(reached));
@@ -294,6 +304,8 @@ impl IngestWorker {
         }
         self.with_feeds(|feed, _, actions| feed.activate(now(), &plans, actions));
 
+        // Frames of a source without sinks are not paced, so its first sink must be told how far the ranges are. A
+        // partition with queued frames is still paced, and needs no such update.
         for (partition, state) in self.feeds.iter().filter(|(_, state)| state.paced.is_empty()) {
             let had_sinks = self.plans.latest().plan.triggers_sinks(partition.source());
             let has_sinks = plans.latest().plan.triggers_sinks(partition.source());
@@ -306,7 +318,7 @@ impl IngestWorker {
 
     /// Assigns partitions at their decoders' offsets: all of them, or only the current one in sequential mode.
     fn assign(&mut self) {
-        let first = self.later.front().map(|(partition, _)| *partition);
+        let first = self.sequential_queue.front().map(|(partition, _)| *partition);
         let selected = |partition: &PartitionId| first.is_none_or(|first| first == *partition);
         let from = self
             .feeds
@@ -318,15 +330,16 @@ impl IngestWorker {
     }
 
     fn advance_sequential_partition(&mut self) {
-        let Some((partition, end)) = self.later.front().copied() else { return };
+        let Some((partition, end)) = self.sequential_queue.front().copied() else { return };
         let has_read = |state: &PartitionState| state.feed.next().is_none_or(|next| next >= end);
         let done = |state: &PartitionState| state.halted || (has_read(state) && state.decoded.is_empty());
         if self.feeds.get(&partition).is_none_or(done) {
-            self.later.pop_front();
+            self.sequential_queue.pop_front();
             self.needs_assignment = true;
         }
     }
 
+    /// Suspends the partitions whose decoders wait for a schema, and resumes those whose schema has arrived.
     fn update_schema_waits(&mut self) {
         for (partition, state) in &mut self.feeds {
             let decoder = state.feed.decoder().filter(|_| !state.halted);
@@ -378,9 +391,11 @@ impl IngestWorker {
             return std::thread::park_timeout(wait.min(pause.to_duration()));
         }
 
-        // Other threads cannot interrupt a poll of the embedded log, so the thread parks instead when it waits for
-        // them. A consumer without partitions must still be polled, because it queues log lines.
-        let parks = self.is_idle() || self.feeds.values().any(|state| !state.paced.is_empty());
+        // An idle thread waits for messages, and one with paced frames waits for a sink. Other threads signal both by
+        // unparking this one, which cannot interrupt a poll of the embedded log. So the thread polls without waiting,
+        // and parks afterwards. Even a consumer without partitions must be polled, because it queues log lines.
+        let awaits_other_threads = self.is_idle() || self.feeds.values().any(|state| !state.paced.is_empty());
+        let timeout = if awaits_other_threads { Duration::ZERO } else { wait };
         let feeds = &mut self.feeds;
         let schemas = &self.context.schemas;
         let progress = &self.context.progress;
@@ -388,38 +403,35 @@ impl IngestWorker {
         let traced = &self.context.metrics.traced;
         let mut dead_letters = Vec::new();
         // When the first record of this poll arrived, by the monotonic clock and by the wall clock.
-        let mut begun = None;
+        let mut first_arrival = None;
         // The log timestamp of the last record. `Timestamp::MAX` means none, here as in a record.
-        let mut newest = Timestamp::MAX;
-        let mut replayed = 0;
+        let mut last_log_timestamp = Timestamp::MAX;
+        let mut rebuild_records = 0;
         let mut records = 0;
 
-        let timeout = if parks { Duration::ZERO } else { wait };
         let polled = self.consumer.poll_originals(timeout, &mut |event| match event {
             LogEvent::Record(partition, record) => {
                 records += 1;
                 let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
                 let Some(decoder) = state.feed.decoder() else { return };
-                begun.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
+                first_arrival.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
                 if !decoder.record_decoder().source_plan().is_derived() {
-                    newest = record.log_timestamp;
+                    last_log_timestamp = record.log_timestamp;
                 }
                 if let Some(traced) = traced {
                     traced.read(partition, record.offset, record.log_timestamp, &record.headers.to_vec());
                 }
 
                 let outcome = decoder.record_with_schemas(&record, |needed| schemas.get(needed).ok());
-                replayed += u64::from(outcome.is_some() && record.offset < state.rebuild_end);
-                let late = decoder.late_policy();
+                rebuild_records += u64::from(outcome.is_some() && record.offset < state.rebuild_end);
+                let late_policy = decoder.late_policy();
 
                 if record.log_timestamp == Timestamp::MAX
                     && !state.has_warned_of_undated
                     && outcome.is_some_and(RecordOutcome::is_accepted)
                 {
                     state.has_warned_of_undated = true;
-                    let advice = "let the producer set timestamps, or set `undated: reject` for the source";
-                    let offset = record.offset;
-                    tracing::warn!(%partition, offset, advice, "`max_skew` cannot check a record without a timestamp");
+                    warn_of_undated(partition, record.offset);
                 }
 
                 let record_decoder = decoder.record_decoder();
@@ -429,9 +441,10 @@ impl IngestWorker {
                 if !is_selected {
                     return;
                 }
+                // A record that is read a second time must not be counted again.
                 let is_new = record.offset >= state.counted;
                 if is_new {
-                    state.tally.add(outcome, late);
+                    state.tally.add(outcome, late_policy);
                 }
 
                 let explanation = self
@@ -441,7 +454,7 @@ impl IngestWorker {
                     .observe(record_decoder, &record, outcome, is_new)
                     .map(InputQuotation::reveal);
                 if writes_dead_letters {
-                    dead_letters.extend(dead_letter(partition, &record, outcome, late, explanation));
+                    dead_letters.extend(dead_letter(partition, &record, outcome, late_policy, explanation));
                 }
             }
             LogEvent::End(partition, end) => {
@@ -454,18 +467,19 @@ impl IngestWorker {
             }
         });
 
-        if parks && records == 0 {
+        if awaits_other_threads && records == 0 {
             std::thread::park_timeout(wait);
         }
 
         self.has_backlog = records >= POLL_RECORDS_MAX;
-        self.context.progress.rebuild.add_records(replayed);
+        self.context.progress.rebuild.add_records(rebuild_records);
         self.context.metrics.unverified_starts.inc_by(self.consumer.take_unverified());
-        if let Some((at, wall)) = begun {
+        if let Some((at, wall)) = first_arrival {
             self.context.metrics.record_stage(PipelineStage::Decode, clock::monotonic() - at);
-            // Queue time is meaningless during the initial replay and for records without timestamps.
-            if self.context.freshness.is_live() && newest < Timestamp::MAX {
-                self.context.metrics.record_stage(PipelineStage::Queue, wall - newest);
+            // The time that a record spent in the log is meaningless during the rebuild, and unknown without a
+            // timestamp.
+            if self.context.freshness.is_live() && last_log_timestamp < Timestamp::MAX {
+                self.context.metrics.record_stage(PipelineStage::Queue, wall - last_log_timestamp);
             }
         }
 
@@ -503,6 +517,7 @@ impl IngestWorker {
     /// Pauses the partitions that have too many chunks waiting for the dead-letter writer.
     fn hold_for_dead_letters(&mut self) {
         let Some(writer) = &self.context.dead_letters else { return };
+        // All partitions share this time for blocking on the writer. Each call subtracts what it has used.
         let mut patience = if writer.is_failing() { Duration::ZERO } else { DEAD_LETTER_WAIT };
         for state in self.feeds.values_mut() {
             let has_changed = state.waits.update_dead_letters(&self.context, &state.decoded, &mut patience);
@@ -567,7 +582,8 @@ impl IngestWorker {
             }
             ReaderCommand::Discovered(partition) => self.discovered(partition),
             ReaderCommand::Attach(positions) => self.attach(positions),
-            ReaderCommand::Detach(ranges, _token) => {
+            // The caller waits until `_confirmation` is dropped, at the end of this arm.
+            ReaderCommand::Detach(ranges, _confirmation) => {
                 // The attached ranges may predate a split, so first divide them as finely as `ranges`.
                 split_keys(&mut self.attached, ranges.iter().next().map_or(0, |range| range.bits));
                 self.attached.retain(|range, _| !ranges.contains(*range));
@@ -576,7 +592,7 @@ impl IngestWorker {
                 }
                 self.with_feeds(|feed, _, actions| feed.detach(now(), &ranges, actions));
             }
-            ReaderCommand::Halted(partition) => self.halted(partition),
+            ReaderCommand::Halted(partition) => self.on_halted_elsewhere(partition),
         }
     }
 
@@ -593,14 +609,15 @@ impl IngestWorker {
         state.feed.attach(now(), &self.attached, self.context.progress.start_offset(partition), &mut actions);
         self.context.sinks.attach(partition, &self.attached);
         self.feeds.insert(partition, state);
-        if !self.later.is_empty() {
-            self.later.push_back((partition, 0)); // read together, after all initial partitions
+        if !self.sequential_queue.is_empty() {
+            // With an end of 0, the partition only waits for the initial ones, and is then read together with them.
+            self.sequential_queue.push_back((partition, 0));
         }
         self.perform(partition, actions);
     }
 
     /// Stops reading a partition that another thread has halted, and discards its decoded chunks.
-    fn halted(&mut self, partition: PartitionId) {
+    fn on_halted_elsewhere(&mut self, partition: PartitionId) {
         let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
         state.halted = true;
         state.decoded.clear();
@@ -616,6 +633,7 @@ impl IngestWorker {
         }
     }
 
+    /// Starts feeding ranges that were restored from their snapshots, each from its position.
     fn attach(&mut self, mut positions: RangePositions) {
         // Either set of ranges may predate a split, so both are brought to the finer division. The ranges of one set
         // all have the same number of hash `bits`, and more bits mean smaller ranges.
@@ -669,6 +687,7 @@ impl IngestWorker {
                 FeedAction::PullReplay(id) => self.replays.request_chunk(partition, id),
                 FeedAction::CloseReplay(id) => self.replays.close(partition, id),
                 FeedAction::Send(to, message) => self.outbox.push(to, message),
+                // Reading restarts at the decoder's position, or ends. In both cases, the queued chunks are obsolete.
                 FeedAction::Read | FeedAction::StopReading => {
                     self.needs_assignment = true;
                     if let Some(state) = self.feeds.get_mut(&partition) {
@@ -746,6 +765,10 @@ impl PartitionState {
     }
 }
 
+fn warn_of_undated(partition: PartitionId, offset: Offset) {
+    let advice = "let the producer set timestamps, or set `undated: reject` for the source";
+    tracing::warn!(%partition, offset, advice, "`max_skew` cannot check a record without a timestamp");
+}
 /// Sends activations to a shard; idempotent. A stopped shard gets them after its restart.
 fn send_activations<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &'a PlanActivation>) {
     for PlanActivation { at, plan, .. } in activations {

@@ -85,8 +85,9 @@ impl LocalChange<'_> {
     }
 
     fn check_untrimmed(&self, tables: &[&ViewPlan]) -> Result<(), ClassifiedError> {
-        // A table shares an event source's records only because of a source with `row_key`. Check such sources first,
-        // so that the error names the cause.
+        // Only the records of event sources are trimmed. An event source becomes the holder for the tables of its topic
+        // only if one of them is a source with `row_key`. Check such sources first, so that the error names the cause
+        // rather than another table of the topic.
         let (with_row_key, others): (Vec<_>, Vec<_>) = tables.iter().copied().partition(|table| table.is_row_view());
         for table in with_row_key.into_iter().chain(others) {
             let checked = self.services.table_sources.check_untrimmed(&self.target, table.source);
@@ -137,8 +138,8 @@ impl LocalChange<'_> {
             return readers.iter().any(|reader| self.has_same_key(table, plan, *reader));
         }
 
-        // No reader is known, but holders are computed from today's log. Any table of the topic may have been the
-        // reader under `plan`, so all must have the same key.
+        // `readers` chooses holders by which sources have records today, so it can miss a table that read `holder`
+        // while `plan` was in force. Any table of the topic may have done so, and therefore all must have the same key.
         let topic = plan.source(holder).map(|source| &source.topic);
         let mut of_topic = plan.tables().filter(|other| Some(&plan.source_of(other).topic) == topic);
         of_topic.all(|other| self.has_same_key(table, plan, other.source))
@@ -161,6 +162,9 @@ impl LocalChange<'_> {
     }
 
     /// Counts the rows whose last record the table would newly reject, while compaction deletes their earlier records.
+    ///
+    /// For example, a key has the records 1 and 2, and compaction has deleted record 1. If the changed table rejects
+    /// record 2, the row should come from record 1, and is lost instead.
     fn count_rejected_rows(&self, table: &ViewPlan) -> Result<usize, ClassifiedError> {
         let holder = self.holder(table);
         let mut rejected = NewlyRejectedRows::new(&self.target, table.source, clock::wall());

@@ -2,6 +2,10 @@
 //!
 //! The cluster's definitions win: a supervisor that restarts a node with an outdated file must not undo an `apply`,
 //! which would delete the state of the new features. Only an edit of the file counts as a request.
+//!
+//! To recognize an edit, each start records a hash of the file. The start also records the current *control entry*, the
+//! number of the cluster's latest change. An edited file that was in force at that entry or later has already been
+//! applied by other means, and is ignored too.
 
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -55,8 +59,9 @@ impl LastStart {
     pub(crate) fn record_start(path: &Path, files: &DefinitionSet, plans: &PlanRegistry) {
         let active = plans.latest();
         let mut index = active.revision();
-        // During a backfill of the files, the previous version is still in force. Recording the next index places that
-        // version before this start, so that an edit back to it is treated as a request.
+        // Suppose that the file has version B, which is being backfilled while version A of entry 5 is still in force.
+        // With 5 recorded, an edit back to A would look like a file that was applied since this start, and be ignored.
+        // With 6 recorded, A lies before this start, and the edit is a request.
         if let Some(backfill) = active.backfill() {
             // `is_in` holds if applying the files to the given definitions would change nothing.
             let targets_files = files.is_in(&backfill.request.definitions) && backfill.request.import.is_none();
@@ -129,7 +134,8 @@ impl DifferingFile<'_> {
                 .then_some("the file was given to `apply` since the last start of this node");
         }
 
-        // The request to add a source stays open until the active definitions change.
+        // An unedited file is still applied if it adds a source, because `apply` cannot do that in this cluster, and an
+        // earlier start may have ignored the file. Any later change of the active definitions overrides that request.
         if self.adds_source && last.active_hash == current.active_hash {
             return None;
         }

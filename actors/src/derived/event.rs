@@ -46,7 +46,7 @@ pub(super) enum LookupStep {
 pub(super) struct InputState {
     /// The current value and its mark.
     pub(super) known: LookupValue,
-    /// Whether a read replaces the value.
+    /// Whether the value is still to be computed. Reads leave the other inputs unchanged.
     pub(super) is_open: bool,
     /// Whether the record already had a value.
     pub(super) is_recorded: bool,
@@ -84,7 +84,8 @@ impl EventLookups {
             let is_outdated = fill.outdated.get(&stored.id).is_some_and(|times| times.contains(&self.time));
 
             // An outdated value comes from a view that the backfill changes, so it is at least `Inexact` unless a new
-            // read replaces it.
+            // read replaces it. `Awaited` is preserved: it tells the evaluator that the row arrived after the event, so
+            // that a miss at the event's time is expected.
             let is_inexact = is_outdated && stored.mark != Some(LookupMark::Awaited);
             let mark = if is_inexact { stored.mark.max(Some(LookupMark::Inexact)) } else { stored.mark };
             // An unfilled null is only a placeholder for a lookup that was never made.

@@ -18,8 +18,10 @@
 //! ... end       raw rows, newest first, so that the newest is written where the free words end
 //! ```
 //!
-//! Fields within a word are listed from the low bits. A *place* is a record's offset and the number of a row in it.
-//! Column 0 counts all rows.
+//! Fields within a word are listed from the low bits. A *position* records how far the page has applied one partition
+//! of the log, and a *place* is a record's offset and the number of a row in it. The *lifetime* cells serve the
+//! features that have no window. Column 0 counts all rows. A function named `*_at` returns the index of the word at
+//! which a section starts.
 //!
 //! Cells start in a narrow form, and are widened before they can overflow. [`super::weight`] explains how weight and
 //! magnitude decide that. `Mutation` branches are deliberate bugs that only tests enable.
@@ -83,10 +85,14 @@ impl PageMemory for StandalonePage {
 
 // The word indexes and masks of the layout above.
 const NEWEST_TILED: usize = 0;
+/// The word with the numbers of raw rows, key bytes and positions, and with the flags.
 pub(super) const COUNTS: usize = 1;
 pub(super) const WEIGHT: usize = 2;
+/// The word with the magnitude and the end of the tiles.
 pub(super) const END: usize = 3;
+/// The bits of the word `END` that hold the end of the tiles.
 pub(super) const END_BITS: u64 = !(u32::MAX as u64);
+/// The first word of the tile counts. Each word has the counts of four levels.
 const LEVELS: usize = 4;
 pub(super) const POSITION_WORDS: usize = 3;
 /// The flag in word 1 that marks wide cells.
@@ -106,10 +112,15 @@ pub(crate) fn initial_words(shape: &LadderShape, key: &[u8]) -> usize {
     LEVELS + shape.level_words() + key.len().div_ceil(8) + POSITION_WORDS + lifetime + 2 * shape.row_words()
 }
 
+/// The length of the key in bytes, in a page whose second word is `counts`.
+#[inline]
+fn key_len(counts: u64) -> usize {
+    usize::from((counts >> 16) as u16)
+}
 /// Whether the page in `words` has this key.
 #[inline]
 pub(crate) fn has_key(shape: &LadderShape, words: &[u64], key: &[u8]) -> bool {
-    if usize::from((words[COUNTS] >> 16) as u16) != key.len() {
+    if key_len(words[COUNTS]) != key.len() {
         return false;
     }
     let stored = &words[LEVELS + shape.level_words()..];
@@ -120,11 +131,11 @@ pub(crate) fn has_key(shape: &LadderShape, words: &[u64], key: &[u8]) -> bool {
 
 /// The key of the page in `words`.
 pub(crate) fn key_in(shape: &LadderShape, words: &[u64]) -> Vec<u8> {
-    let len = usize::from((words[COUNTS] >> 16) as u16);
+    let len = key_len(words[COUNTS]);
     words[LEVELS + shape.level_words()..].iter().flat_map(|word| word.to_le_bytes()).take(len).collect()
 }
 
-/// The number of trailing words that hold raw rows. They must stay at the end when the page moves.
+/// The number of trailing words that hold raw rows, which must stay at the end when the page moves.
 #[inline]
 pub(crate) fn tail_words(shape: &LadderShape, words: &[u64]) -> usize {
     usize::from(words[COUNTS] as u16) * shape.row_words()
@@ -133,7 +144,7 @@ pub(crate) fn tail_words(shape: &LadderShape, words: &[u64]) -> usize {
 /// Index of the first position, in a page whose second word is `counts`.
 #[inline]
 pub(super) fn positions_at(shape: &LadderShape, counts: u64) -> usize {
-    LEVELS + shape.level_words() + usize::from((counts >> 16) as u16).div_ceil(8)
+    LEVELS + shape.level_words() + key_len(counts).div_ceil(8)
 }
 
 /// Raises the position of a partition to an event that was applied.
@@ -168,12 +179,12 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         words[NEWEST_TILED] = Timestamp::MIN.0 as u64;
         words[COUNTS] = (key.len() as u64) << 16;
 
-        let at = LEVELS + shape.level_words();
-        for (chunk, word) in key.chunks(8).zip(&mut words[at..]) {
+        let key_at = LEVELS + shape.level_words();
+        for (chunk, word) in key.chunks(8).zip(&mut words[key_at..]) {
             *word = pack(chunk);
         }
 
-        let lifetime = at + key.len().div_ceil(8);
+        let lifetime = key_at + key.len().div_ceil(8);
         let end = lifetime + if shape.lifetime { shape.cells.words(CellForm::Narrow) } else { 0 };
         words[lifetime..end].fill(0);
         words[END] = (end as u64) << 32;
@@ -326,6 +337,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         self.tiles().first_from(ts, 0..self.tiles_len())
     }
 
+    /// The size of a tile: one word for its start time, and its cells.
     #[inline]
     pub(super) fn tile_words(&self) -> usize {
         1 + self.shape.cells.words(self.form())
@@ -347,6 +359,7 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         (tiles.start(index), tiles.cells(index))
     }
 
+    /// The cells of tile `index`, without the start time that precedes them.
     pub(super) fn tile_mut(&mut self, index: usize) -> &mut [u64] {
         let at = self.tiles_at();
         let words = self.tile_words();
@@ -465,7 +478,8 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
     pub(super) fn prune_positions(&mut self, boundary: Timestamp) {
         for index in (0..self.positions_len()).rev() {
             let at = self.positions_at() + index * POSITION_WORDS;
-            if (self.word(at + 2) as i64) < boundary.0 {
+            let newest_event = Timestamp(self.word(at + 2) as i64);
+            if newest_event < boundary {
                 let end = self.tiles_end();
                 self.memory.words_mut().copy_within(at + POSITION_WORDS..end, at);
                 self.set_tiles_end(end - POSITION_WORDS);

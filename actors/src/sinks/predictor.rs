@@ -102,6 +102,7 @@ impl ModelPredictor {
         answer
     }
 
+    /// Fails the questions that can no longer be answered, and sends as many batches as are allowed, retries first.
     pub(super) fn tick(&mut self, context: &mut TickContext<'_>) {
         let now = context.now;
         let rights = &context.view.rights;
@@ -146,7 +147,7 @@ impl ModelPredictor {
 
     pub(super) fn on_reply(&mut self, now: MonotonicTime, ticket: SinkTicket, reply: &Result<Vec<f64>, SinkError>) {
         let Some(mut questions) = self.in_flight.remove(&ticket) else { return };
-        let is_bisecting =
+        let is_overdue_internal_error =
             matches!(reply, Err(SinkError::Internal(_))) && questions.iter().any(|question| question.deadline <= now);
         for question in &mut questions {
             match reply {
@@ -165,16 +166,25 @@ impl ModelPredictor {
                     let _ = question.answer.set(Ok(*value));
                 }
             }
-            Err(SinkError::Unavailable(why) | SinkError::Internal(why)) if !is_bisecting => {
-                self.retry.fail(now, why.clone());
-                self.failed.push_back(questions);
-            }
-            // The record that causes the failure is found.
-            Err(SinkError::Permanent(_, why) | SinkError::Internal(why)) if questions.len() == 1 => {
-                _ = questions[0].answer.set(Err(why.clone()))
-            }
-            // Retry the halves separately, so that one bad record does not fail the others.
-            Err(_) => self.failed.extend([questions.split_off(questions.len() / 2), questions]),
+            Err(SinkError::Unavailable(why)) => self.retry_whole(now, questions, why),
+            Err(SinkError::Internal(why)) if !is_overdue_internal_error => self.retry_whole(now, questions, why),
+            Err(SinkError::Permanent(_, why) | SinkError::Internal(why)) => self.bisect(questions, why),
+        }
+    }
+
+    fn retry_whole(&mut self, now: MonotonicTime, questions: Vec<Question>, why: &str) {
+        self.retry.fail(now, why.to_owned());
+        self.failed.push_back(questions);
+    }
+
+    /// Retries the halves of a batch separately, so that one bad record does not fail the others. A batch of one record
+    /// has isolated the cause, and fails for good.
+    fn bisect(&mut self, mut questions: Vec<Question>, why: &str) {
+        if let [culprit] = questions.as_slice() {
+            let _ = culprit.answer.set(Err(why.to_owned()));
+        } else {
+            let second_half = questions.split_off(questions.len() / 2);
+            self.failed.extend([second_half, questions]);
         }
     }
 }

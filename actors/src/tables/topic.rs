@@ -44,34 +44,53 @@ struct TopicCursor {
 }
 
 impl TableLoader {
+    /// Follows the topic if that is safe, and otherwise compares it with the table.
     pub(super) fn load_topic(&mut self, ports: &impl LoaderPorts, mode: LoadMode) -> Result<(), LoadError> {
         let now = ports.now();
         let topic = ports.topic()?;
-        // Try to follow, unless the mode demands a comparison. The two empty arms fall through to the comparison.
+        // The modes below `Compare` are `Periodic` and `Requested`. All others demand a comparison.
         if mode < LoadMode::Compare
             && let Some(from) = self.continuation(&self.head.cursor.position, &topic, now)
         {
-            match self.follow(ports, &topic, &from, now) {
-                Ok(()) if self.may_lack_tombstones(&topic, &from, ports.now()) => {}
-                Err(LoadError::RecordsLost) => {}
-                result => return result,
+            let result = self.follow(ports, &topic, &from, now);
+            let may_have_missed_records = match &result {
+                // Following may have taken so long that tombstones expired before they were read.
+                Ok(()) => self.may_lack_tombstones(&topic, &from, ports.now()),
+                Err(error) => matches!(error, LoadError::RecordsLost),
+            };
+            if !may_have_missed_records {
+                return result;
             }
             self.head.cursor.position = SourcePosition::Unknown;
         }
+        self.compare_and_resume(ports, mode, &topic, now)
+    }
 
+    /// Compares the topic with the table, and then follows the topic from the old position if that is still usable.
+    ///
+    /// For example, the loader has followed up to offset 100, and the topic ends at 120. The comparison skips the keys
+    /// that have records from 100 on, and following then loads these records one by one.
+    fn compare_and_resume(
+        &mut self,
+        ports: &impl LoaderPorts,
+        mode: LoadMode,
+        topic: &TopicState,
+        now: Timestamp,
+    ) -> Result<(), LoadError> {
         // If this comparison fails, the next load must compare too. The call moves the position to `self.followed`,
         // where following resumes afterwards if that is still possible.
         self.require_comparison();
         let has_rows = self.head.cursor.first_load.is_some() && !self.starts_over();
-        let followed = if has_rows { self.continuation(&self.followed, &topic, now) } else { None };
-        if followed.is_none() {
+        let resume_from = if has_rows { self.continuation(&self.followed, topic, now) } else { None };
+        if resume_from.is_none() {
             self.followed = SourcePosition::Unknown;
         }
 
         // A refused comparison is not repeated by periodic loads within the same period.
         let period = now.floor(RETRY_AFTER).0 as u64;
-        self.unless_refused(period, mode, |this| this.compare_topic(ports, mode, followed.as_ref()))?;
+        self.unless_refused(period, mode, |this| this.compare_topic(ports, mode, resume_from.as_ref()))?;
         match std::mem::take(&mut self.followed) {
+            // The comparison has restored the old position, so this load follows the topic from there.
             SourcePosition::Topic { .. } => self.load_topic(ports, LoadMode::Requested),
             _ => Ok(()),
         }
@@ -95,6 +114,7 @@ impl TableLoader {
         from.next != topic.ends && now - from.at_end > safe_absence && !enabled(Mutation::T2NeverCompares)
     }
 
+    /// The clock that assigns times to the versions of an undated table, for the records after `from`.
     fn version_clock(&self, from: &TopicCursor, now: Timestamp) -> VersionClock {
         VersionClock::new(self.head.cursor.ledger.versions.newest.unwrap_or(self.head.load_time), from.at_end, now)
     }
@@ -122,8 +142,9 @@ impl TableLoader {
             ends.keys().map(|number| (*number, saved_offsets.get(number).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
 
-        let last_before = last.clone();
-        let mut take = |number: u32, record: &RawRecord<'_>| {
+        // `read_topic` checks the topic against the fingerprints of the previous load, while `last` is being updated.
+        let saved_fingerprints = last.clone();
+        let mut copy_record = |number: u32, record: &RawRecord<'_>| {
             let since = is_undated.then(|| clock.time(number, record.log_timestamp));
             if is_undated {
                 writer.cursor.ledger.versions.newest = Some(clock.newest());
@@ -151,10 +172,10 @@ impl TableLoader {
         // The changes of a row must be applied in time order, even if they are in different partitions.
         if plan.sources.has_row_key(source) && ends.iter().filter(|(number, end)| next[number] < **end).count() > 1 {
             let mut merge = PartitionMerge::new(ports.sort()?);
-            ports.read_topic(&next, &last_before, ends, &mut |number, record| merge.push(number, record))?;
-            merge.finish(take)?;
+            ports.read_topic(&next, &saved_fingerprints, ends, &mut |number, record| merge.push(number, record))?;
+            merge.finish(copy_record)?;
         } else {
-            ports.read_topic(&next, &last_before, ends, &mut take)?;
+            ports.read_topic(&next, &saved_fingerprints, ends, &mut copy_record)?;
         }
 
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
@@ -176,14 +197,14 @@ impl TableLoader {
         writer.finish_unless_empty()
     }
 
-    /// Compares the whole topic with the table, except for the keys that have records after `followed`. Those are
-    /// loaded by following the topic afterwards, so that each version gets its own time (trace T21 in
+    /// Compares the whole topic with the table, except for the keys that have records after `resume_from`. These keys
+    /// are loaded by following the topic afterwards, so that each version gets its own time (trace T21 in
     /// `docs/internals/protocols.md`).
     fn compare_topic(
         &mut self,
         ports: &impl LoaderPorts,
         mode: LoadMode,
-        followed: Option<&TopicCursor>,
+        resume_from: Option<&TopicCursor>,
     ) -> Result<(), LoadError> {
         let at_end = ports.now();
         let mut next = ports.earliest_offsets()?;
@@ -204,13 +225,14 @@ impl TableLoader {
             ports.read_topic(&next, &last.clone(), &ends, &mut |number, record| {
                 last.extend(record.fingerprint(self.source_plan().level).map(|fingerprint| (number, fingerprint)));
                 let Some(mut row) = decoder.decode(ports, number, record, None)? else { return Ok(()) };
-                let is_later =
-                    followed.is_some_and(|cursor| cursor.next.get(&number).is_none_or(|next| record.offset >= *next));
-                if is_later && row.effect == RowEffect::Nothing {
+                let will_be_followed = resume_from
+                    .is_some_and(|cursor| cursor.next.get(&number).is_none_or(|next| record.offset >= *next));
+                if will_be_followed && row.effect == RowEffect::Nothing {
+                    // Following this rejected record will not change its row, so the key must still be compared.
                     return Ok(());
                 }
                 // The origin is the partition, or a marker that makes the comparison skip this key.
-                row.origin = if is_later { SpooledRecord::FOLLOWED_NEXT } else { number };
+                row.origin = if will_be_followed { SpooledRecord::FOLLOWED_NEXT } else { number };
                 row.time = record.log_timestamp;
                 rows.push(row.key_order(), &row.to_bytes())
             })?;
@@ -227,14 +249,16 @@ impl TableLoader {
 
         // A source with `row_key` that is added again keeps the rows that only its history has.
         let drops_rows = self.starts_over() && !self.source_plan().has_row_key();
-        let deletes_all = mode == LoadMode::Accept || drops_rows || enabled(Mutation::T17RetentionDeletes);
-        // Rows that retention has removed from the topic stay in the table: zeroing `missing` prevents their deletion.
-        let retained_rows = (has_lost_records && !deletes_all).then(|| std::mem::take(&mut comparison.missing));
+        let deletes_missing_rows = mode == LoadMode::Accept || drops_rows || enabled(Mutation::T17RetentionDeletes);
+        // `missing` counts the rows that the table has and the topic lacks. If retention may have removed them from the
+        // topic, they stay in the table: zeroing the count prevents their deletion.
+        let retained_rows =
+            (has_lost_records && !deletes_missing_rows).then(|| std::mem::take(&mut comparison.missing));
         let warnings = warnings(&comparison.report);
-        comparison.since = followed.map(|from| self.version_clock(from, at_end).newest());
+        comparison.since = resume_from.map(|from| self.version_clock(from, at_end).newest());
 
         let mut writer = self.write_comparison(ports, comparison, mode)?;
-        let resume = followed.cloned().unwrap_or(TopicCursor { next, last, at_end });
+        let resume = resume_from.cloned().unwrap_or(TopicCursor { next, last, at_end });
         writer.cursor.position =
             SourcePosition::Topic { id: topic.id, next: resume.next, last: resume.last, at_end: resume.at_end };
         writer.cursor.retained_rows = retained_rows;
@@ -253,6 +277,7 @@ impl TableLoader {
         let LoadReport { loaded, changed, rejected, .. } = *report;
         let source = self.source_plan();
         if source.row_key().is_some() {
+            // A source that was removed from the definitions and is now added again is never refused.
             let is_new = !source.past.was_removed;
             return (is_new && changed == 0 && rejected > 0)
                 .then(|| format!("none of its {rejected} rows can be used; correct the definitions"));

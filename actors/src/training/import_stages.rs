@@ -81,6 +81,9 @@ impl ImportStages {
 
     /// Whether the last import may have happened after a token (the offsets of a reply) was issued. `source` is the id
     /// of the source in the token.
+    ///
+    /// Offsets only grow. So a token that is past `changed_at` in any partition was certainly issued after the import,
+    /// and any other token may be older.
     #[must_use]
     pub fn may_follow(&self, token: &OffsetVector, source: SourceId) -> bool {
         let mut offsets = token.0.iter().filter(|(partition, _)| partition.source() == source);

@@ -9,6 +9,9 @@
 //! once: when the pass crosses a window's tail edge, the running cells are that window's result. *Panes* are disjoint
 //! windows of equal length, so the running cells are reset after each.
 //!
+//! For example, with windows of 5m and 1h at 12:00, the pass adds up everything back to 11:55 and stores a copy as the
+//! first result. The pass then continues with the same sums back to 11:00, which yields the second.
+//!
 //! A `Mutation` is a deliberate bug that only tests enable.
 
 use std::ops::Range;
@@ -129,12 +132,13 @@ impl WindowResults {
     }
 }
 
-/// The interval between two window edges that contains a given time.
+/// How to treat a given time, and all older times down to the next window edge. The caller need not call `advance_to`
+/// again before that edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PassInterval {
-    /// Whether the time is inside the current window, rather than at or after its end.
+    /// Whether such times count for the current window. If not, they are too new and must be skipped.
     pub(crate) is_within: bool,
-    /// The inclusive start of the interval.
+    /// The oldest such time: the window's tail edge if `is_within`, and otherwise its head.
     pub(crate) down_to: Timestamp,
 }
 
@@ -144,7 +148,8 @@ pub(crate) struct WindowPass<'a> {
     out: &'a mut WindowResults,
     /// The length of each window, if the windows are disjoint panes.
     panes: Option<Span>,
-    /// The end of the current window.
+    /// Rows and tiles from this time on are too new for the current window. Unlike `out.end`, which is the end that
+    /// results report, this moves back with each pane, and excludes newer sessions.
     head: Timestamp,
     /// The index of the current window in `out.edges`.
     next: usize,
@@ -193,6 +198,8 @@ impl<'a> WindowPass<'a> {
 
         out.edges.reserve(group.windows.len());
         for (index, window) in group.windows.iter().enumerate() {
+            // The tail edge of an *exact* window may lie within a hop, whose rows are then read individually. If that
+            // hop has too many rows, the edge is rounded down to the start of the hop.
             let crowded_hop = window.edge_hop(from).filter(&is_crowded);
             out.rounded.push(crowded_hop.is_some());
             let edge = match crowded_hop {

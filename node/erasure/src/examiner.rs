@@ -136,13 +136,15 @@ impl<'a> ObjectExaminer<'a> {
     }
 
     /// Whether the object that begins at `first` concerns its own source or a source that inherits its records.
-    fn is_needed(&self, partition: PartitionId, first: Offset) -> bool {
+    fn concerns_own_or_derived(&self, partition: PartitionId, first: Offset) -> bool {
         self.is_concerned(partition, first) || !self.inheriting(partition, first).is_empty()
     }
 
     /// Registers the index or a block of a fill, if its source can be affected.
     pub(crate) fn note_fill(&mut self, key: &ObjectKey) -> anyhow::Result<()> {
         let (ObjectKey::FillIndex(name, _) | ObjectKey::LookupBlock(name, _)) = key else { return Ok(()) };
+        // The key of a fill names no partition or offset. The first imported row stands for the earliest record that
+        // the source can have.
         let is_concerned =
             |id: &SourceId| self.fills.contains_key(id) || self.is_concerned(PartitionId::import(*id), 0);
         let Some(source) = self.plan.sources.id_of(name).filter(is_concerned) else { return Ok(()) };
@@ -166,11 +168,11 @@ impl<'a> ObjectExaminer<'a> {
     pub(crate) fn must_read(&mut self, key: &ObjectKey) -> anyhow::Result<bool> {
         Ok(match key {
             ObjectKey::History(name) => {
-                self.partition_of(name)?.is_some_and(|partition| self.is_needed(partition, name.from))
+                self.partition_of(name)?.is_some_and(|partition| self.concerns_own_or_derived(partition, name.from))
             }
-            ObjectKey::Import(name, _, Some(first)) => {
-                self.source(name)?.is_some_and(|source| self.is_needed(PartitionId::import(source), *first))
-            }
+            ObjectKey::Import(name, _, Some(first)) => self
+                .source(name)?
+                .is_some_and(|source| self.concerns_own_or_derived(PartitionId::import(source), *first)),
             ObjectKey::Segment(source, first) => self.is_concerned(PartitionId::of_table(*source), *first),
             ObjectKey::DerivedSegment(partition, first) => self.is_concerned(*partition, *first),
             ObjectKey::SinkFile(name, path) => path.ends_with(".parquet") && self.sink(name).is_some(),
@@ -249,6 +251,8 @@ impl<'a> ObjectExaminer<'a> {
             if is_rewrite && let Some(fills) = finder.fills {
                 fills.erase_found()?;
             }
+            // Only the last result, for the object's own source, is needed. The earlier rounds serve to find fill
+            // entries.
             found = FoundRecords { replacements: finder.found, mentions: finder.mentions };
         }
         Ok(found)
@@ -359,14 +363,17 @@ impl<'a> ObjectExaminer<'a> {
         self.report(found, |replacements| import_file::encode(content, &block, &replacements))
     }
 
-    /// Handles an import file that is unreadable because its index, which has the column names, is missing. If the file
-    /// belongs to an unfinished upload that may predate the erasure, it is deleted, since the upload can be repeated.
+    /// Handles an import file that is unreadable because its index, which has the column names, is missing.
+    /// `was_in_force` tells whether any definitions have used the import.
     fn without_index(&self, object: &ListedObject, was_in_force: bool) -> anyhow::Result<ObjectReport> {
         if was_in_force || self.search.is_some() {
-            // `update` reads the file again, so this fails only if the file has not been deleted along with its index.
+            // The whole import may have been deleted since the listing. `update` reads the file again and returns an
+            // empty report if it is gone. Only a file that still exists reaches the closure, and is an error.
             return self.store.update(&object.key, |_| bail!("the index of its import is gone, or is not written yet"));
         }
 
+        // The file belongs to an unfinished upload. If it was written before every node knew the erasure, it may have
+        // erased records. Deleting it is safe, since the upload can be repeated.
         let written = self.listed_at - object.age;
         if self.plan.erasures.all().last().is_some_and(|last| written < last.request.time + ERASURE_KNOWN_AFTER) {
             self.store.delete(&object.key)?;

@@ -5,8 +5,9 @@
 //!
 //! - `decode` and `replay` compute the values, with the same code as on a single machine.
 //! - `spine` has the steps that run for each part of the spine, and `driver` those that run as a single task.
-//! - `clocks` finds the newest event time that each as-known query can see.
-//! - `lookups` computes the lookups of derived sources.
+//! - `clocks` serves *as-known* queries, which see only the records that had arrived by a *cutoff*. The step finds the
+//!   newest event time among these records.
+//! - `lookups` computes the values that derived sources read from other views and add to their events.
 //!
 //! ```text
 //! begin, then for each round of joins:
@@ -15,6 +16,9 @@
 //!     decode -> lookups -> decode -> link -> answer -> decode
 //! and at the end: finish, table
 //! ```
+//!
+//! For lookups, `decode` runs three times. The first run only sends the reads that its events need. The second decodes
+//! the looked-up sources, from which `answer` evaluates these reads. The third repeats the first with the answers.
 //!
 //! Invariant: the content that a step sends to a target depends only on the rows that it gets, not on their order in
 //! the spine. Queries are named by their content. So a task that is retried changes nothing.
@@ -109,6 +113,8 @@ impl StepTask<'_> {
         let read_spine = self.spine;
         let spine = |plan: &Plan| {
             let mut spine = read_spine(plan)?;
+            // A spine row with a *token* reproduces a past read, and must not see rows that were appended to an import
+            // later.
             past.limit_tokens(&mut spine, &[]);
             Ok(spine)
         };

@@ -4,6 +4,11 @@
 //! of its keys has such a value. Definitions can change how a key is read from a record, so each source also remembers
 //! earlier definitions of its keys. Otherwise a changed path would make erased records reappear.
 //!
+//! Earlier definitions are remembered in two ways. Suppose that the path of `user_id` changes from `uid` to `user.id`:
+//!
+//! - `uid` becomes a *fallback*, by which later erasures find the old records that have no `user.id`.
+//! - For the erasures from before the change, `uid` is a *former* key, so what they have erased stays erased.
+//!
 //! Each erasure is an entry of the control log, and is identified by its `ControlIndex`. A source's `past` is what it
 //! carries over from earlier entries, and its slots are the fields that are read from each record.
 
@@ -128,8 +133,9 @@ impl SourcePlan {
     /// The key definitions that a reader of this source's past must apply for `erasures`.
     fn former_keys_for(&self, erasures: &ErasureList) -> Vec<FormerKeys> {
         let mut source = self.clone();
-        // The cluster also erases from its files by its current key definitions, so these are included. See
-        // `note_erasure` for why a source with `row_key` is an exception.
+        // The cluster also erases from its files by its current key definitions. Noting the latest erasure again, in a
+        // copy of the source, adds these definitions to the former ones. With `row_key`, definitions never apply to
+        // earlier erasures (see `note_erasure`).
         if !source.has_row_key() && !erasures.is_empty() {
             source.note_erasure(erasures.last_index());
         }
@@ -163,9 +169,10 @@ impl SourcePlan {
         let current_fallbacks = self.past.keys.fallbacks.clone();
         let fallbacks = former.iter().flat_map(|earlier| &earlier.fallbacks).chain(&current_fallbacks);
         let former_keys = former.iter().flat_map(|earlier| earlier.keys.iter().map(|key| (&earlier.source, key)));
-        let all = former_keys.chain(fallbacks.map(|fallback| (&fallback.source, &fallback.key)));
+        let fallback_keys = fallbacks.map(|fallback| (&fallback.source, &fallback.key));
 
-        for (source, key) in all.filter(|(_, key)| erased.contains(&key.join_key)) {
+        // Each key comes with the version of the source whose fields it refers to.
+        for (source, key) in former_keys.chain(fallback_keys).filter(|(_, key)| erased.contains(&key.join_key)) {
             for field in key.fields(source) {
                 if field.from != RecordPart::Lookups && self.slot_like(field).is_none() {
                     self.past.keys.former_fields.push(field.clone());

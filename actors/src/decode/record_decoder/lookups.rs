@@ -6,6 +6,9 @@
 //! marked value decides which entity an event belongs to, the event is counted as a *doubt*, which flags reads of the
 //! view.
 //!
+//! For example, a view counts payments by the looked-up country of the merchant. If that lookup is marked, the payment
+//! may be counted for the wrong country and be missing from any other, so no single entity can carry the flag.
+//!
 //! The *derived log* stores the records with that header. A *repair* is an automatic backfill that corrects marked
 //! values. `row` is the number of an event within its record. `Mutation` branches are deliberate bugs that only tests
 //! enable.
@@ -42,7 +45,7 @@ pub(super) struct LookupSlots {
 #[derive(Debug)]
 struct DoubtRule {
     /// The lookups that the view's key or filter uses.
-    by: Vec<LookupId>,
+    deciding_lookups: Vec<LookupId>,
     doubt_counters: Vec<DoubtCounters>,
 }
 
@@ -50,8 +53,8 @@ impl LookupSlots {
     pub(super) fn new(plan: &Plan, partition: PartitionId, derived: &DerivedPlan) -> Self {
         let source = source_of(plan, partition);
         let rules = plan.views.iter().filter(|view| view.source == partition.source()).map(|view| DoubtRule {
-            // By convention, the inputs of measure 0 are those of the view's key and filter.
-            by: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
+            // A view's first aggregate (measure 0) counts all its rows, and so depends only on its key and filter.
+            deciding_lookups: derived.inputs_of_measure(view, 0).iter().map(|input| input.id).collect(),
             doubt_counters: view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder)).collect(),
         });
 
@@ -137,8 +140,9 @@ impl LookupSlots {
     pub(super) fn count_doubts(&self, row: usize, time: Timestamp, counters: &mut PartitionCounters) {
         // Doubts are stored as the row counts of synthetic view ids.
         let mut count = |id: ViewId| counters.views.entry(id).or_default().rows += 1;
-        for DoubtRule { by, doubt_counters } in &self.doubt_rules {
-            let Some(mark) = by.iter().filter_map(|id| self.flagged_mark(row, *id)).max() else { continue };
+        for DoubtRule { deciding_lookups, doubt_counters } in &self.doubt_rules {
+            let most_severe = deciding_lookups.iter().filter_map(|id| self.flagged_mark(row, *id)).max();
+            let Some(mark) = most_severe else { continue };
             for ids in doubt_counters {
                 // A doubt lasts until a repair or, if no repair would help, until the windows have passed its day.
                 count(if mark.needs_repair() { ids.until_repair() } else { ids.of_day(time) });
@@ -153,8 +157,8 @@ impl LookupSlots {
 }
 
 impl RawRecord<'_> {
-    /// Whether this is the replay of a record that the views of its source rejected. Derived sources already include
-    /// the original (trace L3).
+    /// Whether this is a replayed dead letter: a second copy of a record that the views of its source rejected. Derived
+    /// sources already include the original, and would count the event twice (trace L3).
     pub(crate) fn repeats_rejected(&self) -> bool {
         self.headers.rejected_offset().is_some() && !enabled(Mutation::L3CopiesReplay)
     }
@@ -180,14 +184,17 @@ impl RecordDecoder {
         self.kind.lookups_mut().map(|lookups| std::mem::take(&mut lookups.current)).unwrap_or_default()
     }
 
-    /// Like [`Self::advance_to`], but also adopts the starting event time if the `later` plan re-adds a removed source
-    /// at `next`.
+    /// Moves past the offsets before `next`, which have no records, like [`Self::advance_to`].
+    ///
+    /// If the `later` plan re-adds a removed source, its derived log may start anew at `next`. The decoder's own plan
+    /// does not have that start, so the maximum event time there is taken from `later`.
     pub fn advance_towards(&mut self, next: Offset, later: &Plan) {
         let partition = self.reader.partition;
         let Some(source) = later.source(partition.source()) else { return self.advance_to(next) };
         let start = source.past.derived.start_of(partition);
         let reaches_start = start.next == next && self.chunk.position.next < next;
         if reaches_start && !enabled(Mutation::L6StartsWithoutMaximum) {
+            // Advances to `start.next`, and raises the maximum event time to `start.max`.
             self.skip_to(start);
         } else {
             self.advance_to(next);

@@ -2,6 +2,10 @@
 //! rule R3). A change retracts the old version of a row from the aggregates and adds the new one. A hidden *row view*
 //! stores the newest record of each key.
 //!
+//! A *row* is a row of the source database, such as one order. The *rows of the chunk* are the decoder's output: the
+//! additions and retractions, which one *projector* per view computes. If an order's amount changes from 10 to 12, a
+//! view gets a retraction of 10 and an addition of 12.
+//!
 //! A record of the table log is *linked*: its headers name its row and the version that it replaces. That version is
 //! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a
 //! file is not linked, and yields only its additions.
@@ -37,7 +41,7 @@ pub struct ChangedRow {
     pub is_deleted: bool,
     /// When the change was made, or [`Timestamp::MIN`] if the record has no timestamp.
     pub since: Timestamp,
-    /// Whether the rows of the record include its retractions.
+    /// Whether the record is linked, so that the chunk also has the retractions of the version that it replaces.
     pub is_linked: bool,
 }
 
@@ -85,6 +89,7 @@ pub(super) struct ChangeClassifier<'d> {
 }
 
 impl ChangeClassifier<'_> {
+    /// Decodes a change and adds its effects to the chunk. `inspect` sees a record that is accepted or changes a row.
     pub(super) fn classify(
         &mut self,
         record: &RawRecord<'_>,
@@ -95,18 +100,27 @@ impl ChangeClassifier<'_> {
         let extracted = extract_row(&self.reader.extractor, record, &mut fields);
         let event = record.parsed(self.reader.event_time(&fields), &fields);
 
-        // An unlinked record has no key header. An empty key marks a record that the loader refused.
-        let outcome = match (record.headers.last(RecordHeaders::ROW_KEY), extracted) {
+        let row_key_header = record.headers.last(RecordHeaders::ROW_KEY);
+        let is_tombstone = record.payload.is_none();
+        let outcome = if is_unserved(self.reader.source_plan(), record) {
             // The record was loaded for a backfill whose definitions are not served.
-            _ if is_unserved(self.reader.source_plan(), record) => RecordOutcome::Unmatched,
-            (None | Some([]), Err(reason)) => RecordOutcome::Dead(reason),
-            (None, Ok(())) => self.classify_unlinked(&event, record.payload.is_none()),
-            (Some([]), Ok(())) => match self.find_row(&event, record.payload.is_none()) {
+            RecordOutcome::Unmatched
+        } else if let Some(key) = row_key_header
+            && !key.is_empty()
+        {
+            // A linked record retracts the old version even if the new one cannot be extracted.
+            self.classify_linked(record, &event, key)
+        } else if let Err(reason) = extracted {
+            RecordOutcome::Dead(reason)
+        } else if row_key_header.is_none() {
+            self.classify_unlinked(&event, is_tombstone)
+        } else {
+            // An empty key marks a record that the loader refused.
+            match self.find_row(&event, is_tombstone) {
                 // The record is readable only under definitions that are newer than its load, so it changes no row.
                 Some(_) => RecordOutcome::Unmatched,
                 None => RecordOutcome::Dead(DeadReason::Rejected),
-            },
-            (Some(key), _) => self.classify_linked(record, &event, key),
+            }
         };
 
         if outcome.is_accepted() || self.row_key.changed_row.is_some() {
@@ -141,6 +155,7 @@ impl ChangeClassifier<'_> {
 
         match remains.headers.last(RecordHeaders::ROW_KEY) {
             Some(_) => self.classify(remains, inspect),
+            // Neither a header nor any field identifies the row.
             None if original.fields.is_empty() => RecordOutcome::Unmatched,
             // Treat the erased change as a tombstone for its row.
             None => self.classify_unlinked(original, true),

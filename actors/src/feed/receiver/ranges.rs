@@ -1,7 +1,8 @@
 //! Adds ranges to a feed receiver and removes them, switches its log reader, and dispatches the reader's messages.
 //!
-//! Ranges at the same position form a group with one subscription, whose id is a *generation*. Any change to a group's
-//! set of ranges creates a new generation.
+//! The *log reader* is the node that decodes a partition, and sends its rows in *frames* to the nodes that subscribe
+//! for some key ranges. Ranges at the same position form a group with one subscription, whose id is a *generation*. Any
+//! change to a group's set of ranges creates a new generation.
 //!
 //! The node's main group is the *frontier*, and `shared` is its generation. `join_equals` merges the groups at the
 //! frontier's offset, and subscribes for the result. `reconcile` also makes a group wait for one that is close behind.
@@ -47,6 +48,8 @@ impl FeedReceiver {
 
         self.remove_from_groups(now, set, out);
         let generation = self.open(now, Arc::new(set.clone()), position);
+        // The first group becomes the frontier. A later one at the frontier's offset is merged into it, and the merged
+        // group is already subscribed.
         self.shared.get_or_insert(generation);
         let has_merged = self.join_equals(now, out);
         if !has_merged {
@@ -153,7 +156,8 @@ impl FeedReceiver {
         self.groups.iter().max_by_key(|(_, group)| size(group)).map(|(generation, _)| *generation)
     }
 
-    /// Requests a resend for every group that dropped a frame during a temporary stop.
+    /// Asks the reader to send again the frames that groups have dropped because they could not apply them yet. A group
+    /// that still waits for another to catch up is left out.
     pub(super) fn request_skipped(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) {
         let skipped: Vec<Generation> =
             self.groups.iter().filter(|(_, group)| group.skipped).map(|(generation, _)| *generation).collect();

@@ -94,6 +94,9 @@ impl StoredImport {
     }
 
     /// Appends the files of `index` that overlap the interval, trimmed to it and renumbered.
+    ///
+    /// For example, an interval covers the rows 150..400 of its upload, and begins at row 1000 of the sequence. A file
+    /// with the upload's rows 100..200 then supplies the rows 1000..1050, and its first 50 rows are skipped.
     fn add(&mut self, interval: &ImportInterval, index: ImportIndex) {
         let tables: Arc<[ImportTable]> = index.tables.into();
         let new: Vec<ImportTable> = tables.iter().filter(|table| !self.index.tables.contains(table)).cloned().collect();
@@ -142,7 +145,8 @@ impl StoredImport {
 
         // The cut lies in this file, before its first row from `time` on.
         let mut row = file.first_row;
-        for row_time in stored.block(plan, id, file, &stored.read(store, file).await?)?.times() {
+        let content = stored.read(store, file).await?;
+        for row_time in stored.block(plan, id, file, &content)?.times() {
             if row_time >= time {
                 return Ok(ImportCut { row, newest_before, oldest_after: Some(row_time) });
             }
@@ -172,6 +176,7 @@ impl StoredImport {
         check(store, self.key(file), file.checksum, found)
     }
 
+    /// Decodes the `content` of `file`, without the rows outside its interval.
     pub fn block<'p>(
         &self,
         plan: &'p Plan,
@@ -194,7 +199,11 @@ async fn read_index(
 ) -> anyhow::Result<ImportIndex> {
     match unstored {
         Some((new, index)) if new == id => Ok(index.clone()),
-        _ => Ok(codec::decode(&read_checked(store, ObjectKey::Import(source.to_owned(), id, None), id.0).await?)?),
+        _ => {
+            let key = ObjectKey::Import(source.to_owned(), id, None);
+            let checksum = id.0;
+            Ok(codec::decode(&read_checked(store, key, checksum).await?)?)
+        }
     }
 }
 
@@ -256,7 +265,7 @@ pub async fn damaged_imports(
     Ok(damaged)
 }
 
-/// Writes a file or the index. Its name follows from its content, so an existing one stays.
+/// Writes a file or the index. The name follows from the content, so an existing object stays.
 pub async fn put_file(store: &dyn ObjectStore, key: ObjectKey, content: Vec<u8>) -> Result<(), StoreTimeoutError> {
     create(store, &key, content.into(), WRITE_TIMEOUT).await.map(drop)
 }

@@ -340,6 +340,7 @@ impl ClusterMembers {
     /// Announces departure, so that peers need not wait for failure detection.
     pub async fn announce_departure(&self) {
         let gossip = self.gossip.lock().take();
+        // The service announces the departure as it stops. Dropping it waits for its thread, and so blocks.
         if tokio::task::spawn_blocking(move || drop(gossip)).await.is_err() {
             tracing::warn!("cannot announce the departure of this node");
         }
@@ -359,6 +360,8 @@ impl ClusterMembers {
         self.links.send(owner, PeerMessage::Transfer { range, to });
     }
 
+    /// This node's current state. Until `accept` has attached the node, it reports no held ranges, no snapshotted
+    /// offsets, and 0 as the control index (the version of the definitions).
     fn heartbeat(&self, me: Incarnation) -> Heartbeat {
         let ServingState { serves, address } = self.serving.lock().clone();
         let owned = self.ownership.get().map(|ownership| ownership.owned().all()).unwrap_or_default();
@@ -431,6 +434,8 @@ impl ClusterView for ClusterMembers {
         Ok(())
     }
 
+    /// Whether this starting node knows enough of the other members. Each call also sends a heartbeat, so that they
+    /// learn of this node while it waits.
     fn is_discovery_done(&self) -> bool {
         let Some((me, since)) = self.joined.get() else { return false };
         self.send_heartbeat(*me);
@@ -440,7 +445,11 @@ impl ClusterView for ClusterMembers {
         let has_lasting_peer =
             self.all().iter().any(|peer| peer.serves && peer.is_up() && peer.member.intent == MemberIntent::Stay);
         let has_heard_enough = self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT;
-        has_heard_enough && !self.awaited.lock().are_missing(waited, &self.members(), has_lasting_peer)
+        if !has_heard_enough {
+            return false;
+        }
+        // Even after the timeout, the leases in the store may show members that have not been heard yet.
+        !self.awaited.lock().are_missing(waited, &self.members(), has_lasting_peer)
     }
 
     fn members(&self) -> Vec<PlacementMember> {

@@ -104,6 +104,7 @@ impl RetentionTask {
     /// Trims the event partitions of the embedded log, and compacts the partitions that tables read.
     async fn clean_log(&self, keep: Span) -> anyhow::Result<()> {
         let plan = self.services.plans.latest();
+        // With Kafka there is no embedded log, and a running backfill may still need old records.
         if self.services.log.local().is_none() || plan.backfill().is_some() {
             return Ok(());
         }
@@ -144,19 +145,20 @@ impl RetentionTask {
         has_only_events: impl Fn(SourceId) -> bool,
         cutoff: Timestamp,
     ) -> anyhow::Result<()> {
-        // The offsets up to which all ranges are snapshotted; unknown while a range has no owner.
-        let Some(mut durable) = self.services.durable() else { return Ok(()) };
-        self.sinks.limit_to_delivered(&mut durable).await;
+        // Start from the offsets up to which all ranges are snapshotted, which are unknown while a range has no owner.
+        // Then lower them to what the sinks have delivered.
+        let Some(mut processed) = self.services.durable() else { return Ok(()) };
+        self.sinks.limit_to_delivered(&mut processed).await;
 
-        for partition in durable.0.keys().copied().filter(|partition| has_only_events(partition.source())) {
-            let mut needed_from = durable.get(partition).min(self.needed_by_history(plan, partition).await?);
+        for partition in processed.0.keys().copied().filter(|partition| has_only_events(partition.source())) {
+            let mut needed_from = processed.get(partition).min(self.needed_by_history(plan, partition).await?);
             // A derived source reads the events of its parent, with the same partition numbers and offsets.
             for derived in plan
                 .derivations()
                 .loaded_derived()
                 .filter(|derived| plan.sources.root_source(*derived) == partition.source())
             {
-                needed_from = needed_from.min(durable.get(partition.in_source(derived)));
+                needed_from = needed_from.min(processed.get(partition.in_source(derived)));
             }
 
             let services = Arc::clone(&self.services);

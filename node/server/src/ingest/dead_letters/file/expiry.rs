@@ -1,5 +1,7 @@
 //! Deletes old dead letters from the dead-letter file.
 //!
+//! An *entry* of the file holds several dead letters of one partition, and is rewritten without the expired ones.
+//!
 //! A record is *undated* if its timestamp is missing or in the future. The age of its dead letter counts from the first
 //! pass that has seen it: each pass notes the last such offset of each partition in the table `first_seen`.
 
@@ -75,7 +77,8 @@ impl DeadLetterFile {
             undated_ends.raise(&examined.undated_ends);
 
             let Some(last) = examined.last else {
-                // The whole file is examined. `note_first_seen` also removes old notes, so it must run as a deletion.
+                // The whole file is examined. `note_first_seen` also removes old notes, which a running copy of the
+                // file would miss. `delete` waits for such a copy to finish.
                 let note = |database: &Database| note_first_seen(database, &undated_ends, now, limit.cutoff);
                 return self.file.delete(note).map_err(failed);
             };
@@ -112,7 +115,8 @@ fn examine(database: &Database, from: Bound<EntryKey>, limit: &ExpiryLimit) -> R
         }
         // A missing timestamp is stored as `Timestamp::MAX`.
         let is_undated = |dead_letter: &DeadLetter| dead_letter.timestamp > limit.now;
-        if let Some(undated) = letters.iter().rfind(|entry| is_undated(entry) && !limit.has_expired(entry)) {
+        if let Some(undated) = letters.iter().rfind(|candidate| is_undated(candidate) && !limit.has_expired(candidate))
+        {
             examined.undated_ends.0.insert(undated.partition, undated.offset + 1);
         }
 

@@ -6,6 +6,16 @@
 //! A *raw* row is stored individually. Raw rows lie at the end of the page's words, newest first. A *hop* is the length
 //! of a tile, and *folding* merges old tiles into coarser ones. The *lifetime* aggregate covers the rows that have left
 //! level 0. `Mutation` branches are deliberate bugs that only tests enable.
+//!
+//! A new row takes free words at the front of the raw rows, and `raw(index)` counts from the back. With three rows:
+//!
+//! ```text
+//! ... free words | raw(2), the newest | raw(1) | raw(0), the oldest |
+//!                ^ raw_at()                                         ^ end of the words
+//! ```
+//!
+//! `tile(index).0` is the start time of a tile. Texts and *collections* (sketches and lists) vary in size, so they are
+//! not in the words but in the page's `heap`.
 
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
 use featuregrid_protocol::mutations;
@@ -30,8 +40,8 @@ struct TargetTile {
 
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Applies one row. `bounds` must be those after the row's whole batch, so that no row is tiled earlier than a read
-    /// or snapshot would tile it. `leaving` is a scratch buffer.
-    pub(crate) fn apply_row(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>, arrival: IncomingRow<'_>) {
+    /// or snapshot would tile it. `scratch` is a reusable buffer for the rows that move into tiles.
+    pub(crate) fn apply_row(&mut self, bounds: &LadderBounds, scratch: &mut Vec<u64>, arrival: IncomingRow<'_>) {
         let IncomingRow { partition, row, .. } = arrival;
         // The page of a table stores row versions instead of aggregates.
         if let Some(table) = &self.shape.table {
@@ -39,14 +49,15 @@ impl<M: PageMemory> EntityPage<'_, M> {
             return self.fold_versions(table, bounds.raw);
         }
 
-        // Switch to wider counters if this row could overflow the narrow ones.
+        // The page tracks a bound on its counts and sums, the weight. If this row takes the bound beyond what narrow
+        // counters hold, recount the rows, and switch to wide counters if necessary.
         let fits_narrow = self.add_weight(raw::magnitude(self.shape, row));
         if !fits_narrow {
             self.recount_or_widen();
         }
         self.record_position(partition.0, row.head.place.word(), row.head.ts);
         if self.raw_len() >= RAW_FLUSH_THRESHOLD {
-            self.flush_raw_rows(bounds, leaving);
+            self.flush_raw_rows(bounds, scratch);
         }
 
         let shape = self.shape;
@@ -78,7 +89,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Moves raw rows into tiles: those older than `bounds.raw`, and the oldest beyond the row limit.
-    pub(super) fn flush_raw_rows(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
+    pub(super) fn flush_raw_rows(&mut self, bounds: &LadderBounds, scratch: &mut Vec<u64>) {
         let len = self.raw_len();
         let old_count = (0..len).position(|index| self.raw(index).ts() >= bounds.raw).unwrap_or(len);
         let flush_count = old_count.max(len.saturating_sub(RAW_ROWS_MAX));
@@ -91,23 +102,24 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let raw_at = self.raw_at();
         let flushed_at = self.memory.words().len() - flushed_words;
         let all = self.memory.words_mut();
-        leaving.clear();
-        leaving.extend_from_slice(&all[flushed_at..]);
+        scratch.clear();
+        scratch.extend_from_slice(&all[flushed_at..]);
         all.copy_within(raw_at..flushed_at, raw_at + flushed_words);
         self.set_raw_len(len - flush_count);
         let texts =
             if self.shape.text_columns > 0 { self.memory.heap_mut().take_texts(flush_count) } else { Vec::new() };
 
-        // The oldest row is last. Levels above 0 must be folded before rows are added to them.
-        let rows = RawRows::new(self.shape, leaving, flush_count);
+        let rows = RawRows::new(self.shape, scratch, flush_count);
         let times = rows.iter().map(RawRow::ts);
         let newest = times.clone().fold(self.newest_tiled(), Ord::max);
         let oldest = times.clone().next_back();
+        // A row from before the start of level 0 goes directly to a coarser level, which must be folded first.
         if oldest.is_some_and(|oldest| oldest < bounds.levels[0]) {
             self.fold_tiles(bounds);
         }
         self.set_newest_tiled(newest);
         self.tile_rows(bounds, rows, &texts);
+
         // Folding is deferred until the oldest tile of level 0 is old enough to justify the cost.
         if self.level_len(0) > 0 && self.tile(self.level_start(0)).0 < bounds.overdue {
             self.fold_tiles(bounds);
@@ -116,16 +128,16 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     /// Adds `rows` (newest first) to their tiles in one batch per tile, starting with the oldest.
     pub(super) fn tile_rows(&mut self, bounds: &LadderBounds, rows: RawRows<'_>, texts: &[RowTexts]) {
-        let mut left = rows;
-        let mut done = 0;
-        while let Some(oldest) = left.iter().next_back() {
+        let mut remaining = rows;
+        let mut tiled_count = 0;
+        while let Some(oldest) = remaining.iter().next_back() {
             let (target, end) = self.tile_of(bounds, oldest.ts());
             // Always include the oldest row, since `end` may have saturated.
-            let batch_len = 1 + left.iter().rev().skip(1).take_while(|row| row.ts() < end).count();
-            let (newer, batch) = left.split_at(left.iter().len() - batch_len);
-            self.add_to_tile(target, batch, texts.get(done..done + batch_len).unwrap_or_default());
-            left = newer;
-            done += batch_len;
+            let batch_len = 1 + remaining.iter().rev().skip(1).take_while(|row| row.ts() < end).count();
+            let (newer, batch) = remaining.split_at(remaining.iter().len() - batch_len);
+            self.add_to_tile(target, batch, texts.get(tiled_count..tiled_count + batch_len).unwrap_or_default());
+            remaining = newer;
+            tiled_count += batch_len;
         }
     }
 

@@ -56,7 +56,8 @@ pub fn revision(record: &SinkRecord) -> Option<String> {
     record.event.filter(|_| record.is_correction).map(|event| format!("{}/{}", event.partition.number(), event.offset))
 }
 
-/// The time in the record's last column.
+/// The event timestamp, which is always the last column that a sink sends. Records hold it as an integer of
+/// microseconds. If the column has no value, returns the time of the record itself.
 #[must_use]
 pub fn event_time(sink: &SinkPlan, record: &SinkRecord) -> Timestamp {
     if let Value::Int(micros) = record.values[sink.columns - 1] { Timestamp(micros as i64) } else { record.at }
@@ -69,7 +70,7 @@ pub(super) fn with_row<T>(
     inputs: &ExpressionInputs,
     read: impl FnOnce(&ExpressionRow<'_>) -> T,
 ) -> T {
-    let cell = |(slot, of): &(usize, ValueType)| match (&record.values[*slot], of) {
+    let cell = |(slot, value_type): &(usize, ValueType)| match (&record.values[*slot], value_type) {
         (Value::Int(micros), ValueType::Timestamp) => ExpressionCell::Timestamp(Timestamp(*micros as i64)),
         (value, _) => of_result(value),
     };
@@ -104,7 +105,8 @@ pub fn headers(plan: &Plan, sink: &SinkPlan, record: &SinkRecord) -> Vec<(&'stat
         ("featuregrid-epoch", record.epoch.0.to_string()),
     ];
     headers.extend(revision(record).map(|revision| ("featuregrid-revision", revision)));
-    // A sink that reads a table or a joined view records the time and offsets of each read, for training sets.
+    // A sink that reads a table or a joined view has an extra value, at the index `tokens`, with the time and offsets
+    // of each read. Training sets need these to repeat the reads.
     if let Some(slot) = sink.tokens {
         headers.push((SinkPlan::TOKENS, to_text(&record.values[slot])));
         // Nodes send a backlog at different speeds, so a source that reads this topic would reject events as late. This

@@ -2,6 +2,9 @@
 //! and the *tail* its old end. The windows of a group share an *anchor*, which determines their head. A *hop* is the
 //! step in which an edge moves.
 //!
+//! For example, unshifted rolling windows of 5m and 1h both end at the evaluation time, so they form one group with two
+//! tails. With a hop of 1m and a read at 12:00:30, the tails are at 11:55:00 and 11:00:00.
+//!
 //! The *reference time*, `from`, is the evaluation time minus the group's shift. *Panes* are disjoint windows of one
 //! hop each, such as each of the last seven days. A `LadderLevel` is just a pair of `hop` and `span`.
 //!
@@ -47,9 +50,12 @@ impl WindowGroup {
     pub(crate) fn end(&self, from: Timestamp) -> Timestamp {
         match (self.anchor.head, self.windows.first()) {
             (WindowHead::Hop { hop, .. }, _) => from.floor(hop),
+            // Each pane ends one hop after its start.
             (WindowHead::Panes { hop, .. }, _) => {
                 self.windows.iter().map(|tail| tail.edge(from) + hop).max().unwrap_or(from)
             }
+            // The previous calendar unit, such as yesterday, ends where the current one starts. All tails of the group
+            // have the same units.
             (WindowHead::Calendar(_), Some(WindowTail::Calendar { units, .. })) => units.start(from),
             _ => from,
         }
@@ -104,7 +110,8 @@ impl WindowTail {
 /// The reference time and end that the windows of a group share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WindowAnchor {
-    /// Whether the group is evaluated one tick before the read's evaluation time.
+    /// Whether the group is evaluated one tick (a microsecond) before the read's evaluation time, which excludes the
+    /// current event.
     pub(crate) is_before: bool,
     head: WindowHead,
 }

@@ -15,6 +15,7 @@ use featuregrid_files::stored::control_log::read_definitions_in_force;
 use featuregrid_kafka::{KafkaCluster, KafkaLog, check_topics, probe_brokers, unknown_topics, wait_for_topics};
 use featuregrid_lab::chaos::node_faults::NodeFaults;
 use featuregrid_object_store::crashing::CrashingStore;
+use featuregrid_object_store::object::ObjectStore;
 use featuregrid_object_store::open::open;
 use featuregrid_object_store::selftest;
 use featuregrid_object_store::settings::{StoreLocation, StoreSettings};
@@ -117,28 +118,18 @@ impl<'c> PreparedNode<'c> {
         let Self { config, file, definitions, kafka, tls, faults } = self;
         let schema_registry = config.schema_registry.clone().map(RegistryClient::new).transpose()?;
         let store = config.store(data_path);
-        let definitions = match definitions {
+        // An error in the local definitions is not returned yet, because those of the cluster may replace them below.
+        let local_definitions = match definitions {
             Ok(files) => StartDefinitions::new(files, &store).await,
             Err(error) => Err(error),
         };
 
-        let cluster_members = match &config.grid {
-            None => None,
-            Some(grid) => {
-                let mut keyring =
-                    grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load)?;
-                // A chaos run simulates network faults by dropping messages between nodes.
-                if let Some(faults) = faults.clone() {
-                    keyring = keyring.with_loss(faults);
-                }
-                Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
-            }
-        };
+        let cluster_members = listen_for_peers(config, tls.as_ref(), faults.as_ref()).await?;
 
         let waits_for_kafka = outage_policy == OutagePolicy::Wait;
         let outage = match &kafka {
             Some(kafka) if waits_for_kafka => {
-                let local_plan = definitions.as_ref().ok().map(|start| &start.plan);
+                let local_plan = local_definitions.as_ref().ok().map(|start| &start.plan);
                 find_outage(config, kafka, local_plan, &store).await?
             }
             _ => None,
@@ -147,9 +138,9 @@ impl<'c> PreparedNode<'c> {
         let available_kafka = if outage.is_some() { None } else { kafka.as_ref() };
         let StartDefinitions { files, plan } = match &cluster_members {
             Some(members) if kafka.is_some() => {
-                usable_definitions(&file, definitions, members, available_kafka, &store).await?
+                usable_definitions(&file, local_definitions, members, available_kafka, &store).await?
             }
-            _ => definitions?,
+            _ => local_definitions?,
         };
         if waits_for_kafka && let Some(kafka) = available_kafka {
             wait_for_topics(kafka, &source_topics(&plan)).await?;
@@ -164,32 +155,11 @@ impl<'c> PreparedNode<'c> {
             check_topics(kafka, &plan).await?;
         }
 
-        let mut objects = open(&store).await?;
-        selftest::check(&objects).await?;
-        tracing::info!(store = objects.location(), "the object store supports conditional writes");
-        if let Some(faults) = &faults {
-            objects = faults.wrap_store(objects);
-        }
-        // Half for the snapshot cache, half for evicted entities.
-        let disk = disk_budget(config.disk_budget, &data)? / 2;
-        if disk > 0 && matches!(store.location, StoreLocation::Bucket { .. }) {
-            objects = Arc::new(SnapshotCache::open(objects, &data.parts(), disk)?);
-        }
-        // Only in test builds with deliberate faults: lets a test crash the node during a store operation.
-        if mutations::AVAILABLE {
-            objects = Arc::new(CrashingStore::new(objects));
-        }
-
-        let mut log: Box<OpenLog> = match &kafka {
-            Some(kafka) => KafkaLog::for_plans(kafka, config.group.clone()),
-            None => {
-                data.require_log()?;
-                EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans()
-            }
-        };
-        if let Some(faults) = &faults {
-            log = faults.wrap_log(log);
-        }
+        let checked_store = open_checked_store(&store, faults.as_ref()).await?;
+        // The snapshot cache and the evicted entities each get half of the disk budget.
+        let half_disk_budget = disk_budget(config.disk_budget, &data)? / 2;
+        let objects = add_store_layers(checked_store, &store, &data, half_disk_budget)?;
+        let log = log_opener(config, kafka.as_ref(), &data, &plan, faults.as_ref())?;
 
         let dead_letters = match (&kafka, &config.dead_letters) {
             (Some(kafka), Some(name)) => Some(DeadLetterTopicName { cluster: kafka.clone(), name: name.clone() }),
@@ -214,7 +184,7 @@ impl<'c> PreparedNode<'c> {
             shards: config.shards,
             max_reads: config.max_reads,
             memory_budget: memory_budget(config.memory_budget),
-            eviction_disk_bytes: disk,
+            eviction_disk_bytes: half_disk_budget,
             sequential_partitions: config.one_after_the_other,
             dead_letters,
             snapshot_interval: config.snapshot_interval,
@@ -244,6 +214,72 @@ impl<'c> PreparedNode<'c> {
     }
 }
 
+/// Listens for the other nodes of the cluster. Returns `None` for a single node.
+async fn listen_for_peers(
+    config: &NodeConfig,
+    tls: Option<&Arc<TlsContext>>,
+    faults: Option<&Arc<NodeFaults>>,
+) -> anyhow::Result<Option<Arc<ClusterMembers>>> {
+    let Some(grid) = &config.grid else { return Ok(None) };
+    let mut keyring = grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::load)?;
+    // A chaos run simulates network faults by dropping messages between nodes.
+    if let Some(faults) = faults.cloned() {
+        keyring = keyring.with_loss(faults);
+    }
+    Ok(Some(ClusterMembers::listen(grid.clone(), keyring, tls).await?))
+}
+
+/// Opens the object store, and tests its conditional writes before any faults are injected.
+async fn open_checked_store(
+    settings: &StoreSettings,
+    faults: Option<&Arc<NodeFaults>>,
+) -> anyhow::Result<Arc<dyn ObjectStore>> {
+    let mut objects = open(settings).await?;
+    selftest::check(&objects).await?;
+    tracing::info!(store = objects.location(), "the object store supports conditional writes");
+    if let Some(faults) = faults {
+        objects = faults.wrap_store(objects);
+    }
+    Ok(objects)
+}
+
+/// Puts a local snapshot cache in front of a bucket. Test builds add a layer that can crash the node during a store
+/// operation.
+fn add_store_layers(
+    mut objects: Arc<dyn ObjectStore>,
+    settings: &StoreSettings,
+    data: &DataDir,
+    cache_bytes: u64,
+) -> anyhow::Result<Arc<dyn ObjectStore>> {
+    if cache_bytes > 0 && matches!(settings.location, StoreLocation::Bucket { .. }) {
+        objects = Arc::new(SnapshotCache::open(objects, &data.parts(), cache_bytes)?);
+    }
+    if mutations::AVAILABLE {
+        objects = Arc::new(CrashingStore::new(objects));
+    }
+    Ok(objects)
+}
+
+/// Returns the function that opens the event log for a plan: Kafka, or else the embedded log in the data folder.
+fn log_opener(
+    config: &NodeConfig,
+    kafka: Option<&KafkaCluster>,
+    data: &DataDir,
+    plan: &Plan,
+    faults: Option<&Arc<NodeFaults>>,
+) -> anyhow::Result<Box<OpenLog>> {
+    let mut log = match kafka {
+        Some(kafka) => KafkaLog::for_plans(kafka, config.group.clone()),
+        None => {
+            data.require_log()?;
+            EmbeddedLog::open(&data.log(), plan.sources.len())?.for_plans()
+        }
+    };
+    if let Some(faults) = faults {
+        log = faults.wrap_log(log);
+    }
+    Ok(log)
+}
 /// The files of a node, and the plan whose topics it waits for.
 struct StartDefinitions {
     files: DefinitionSet,

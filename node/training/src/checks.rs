@@ -107,6 +107,7 @@ impl HistoryChecks {
                 findings.incomplete =
                     Some(self.wait_for(CompletenessCheck::new(plan, spine, mode, reader, &replaced))?);
                 findings.other_definitions = rows_of_other_definitions(plan, spine, reader)?;
+                // Only this mode reproduces served values, by using just the events that were visible at each read.
                 if mode == TrainingMode::AsKnown {
                     let imports = ServedImports::find(plan, spine, reader, self.passes_max)?;
                     findings.passes = imports.passes;
@@ -129,17 +130,14 @@ impl HistoryChecks {
 
         let mut warnings = Vec::new();
         match &findings.incomplete {
-            // The history is the only input, so the warning below does not apply.
-            None if events.len() == 1 => {}
-            None => warnings
-                .push("with several --events, nothing checks that the event history covers the spine".to_owned()),
             Some(incomplete) => {
-                let refused = match self.incomplete {
+                let policy = self.incomplete;
+                let refused_rows = match policy {
                     IncompletePolicy::Auto => incomplete.by_token,
                     IncompletePolicy::Refuse => incomplete.count(),
                     IncompletePolicy::Allow => 0,
                 };
-                if refused > 0 {
+                if refused_rows > 0 {
                     let advice =
                         format!("{} is behind the spine (use --wait 10m, or --incomplete allow)", reader.place());
                     return Err(anyhow::Error::new(incomplete.clone()).context(advice));
@@ -148,6 +146,10 @@ impl HistoryChecks {
                     warnings.push(format!("{incomplete}; their values may lack events"));
                 }
             }
+            None if events.len() > 1 => warnings
+                .push("with several --events, nothing checks that the event history covers the spine".to_owned()),
+            // `find` always checks a history that is the only input, so these findings cover no part of a spine.
+            None => {}
         }
 
         warnings.extend(findings.other_definitions.iter().map(|(index, rows)| {

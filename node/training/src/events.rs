@@ -7,7 +7,7 @@
 //! decode the blocks, and the calling thread adds the results in order.
 //!
 //! - `groups` lists the files. For the event history, `needed_files` selects them and `history` checks for gaps.
-//! - `draft` decodes a block in advance.
+//! - `draft` decodes a block in advance, out of order. A record that gets no such *draft* is decoded when it is added.
 //! - `sink` adds the decoded records, and collects the reasons why some are not used.
 //! - `records` reads files that are to be appended to a topic, and `table_files` reads the files of a table.
 
@@ -82,19 +82,27 @@ pub(crate) fn read(
     options: &TrainingOptions,
     sink: &mut EventSink<'_>,
 ) -> anyhow::Result<()> {
+    // The files are read with the whole `plan`. Rows are decoded only for the views of the sink, which may be fewer.
     let decoding_plan = &Arc::clone(sink.plan());
     parallel::pipeline(
         options.threads.min(DECODING_THREADS_MAX),
+        // The reading thread produces the pieces.
         |send| split(plan, inputs, groups, options, send),
+        // Each decoding thread calls this when it starts, and applies the returned function to its pieces.
         || {
             let mut drafter = RecordDrafter::new(Arc::clone(decoding_plan));
-            move |piece| match &piece {
-                InputPiece::Records(block) => (draft::draft(plan, &mut drafter, block), piece),
-                _ => (DraftBatch::default(), piece),
-            }
+            move |piece| (draft_piece(plan, &mut drafter, &piece), piece)
         },
+        // The calling thread receives the pieces with their drafts, in the original order.
         |(drafts, piece)| sink.add(piece, &drafts),
     )
+}
+
+fn draft_piece(plan: &Plan, drafter: &mut RecordDrafter, piece: &InputPiece<'_>) -> DraftBatch {
+    match piece {
+        InputPiece::Records(block) => draft::draft(plan, drafter, block),
+        _ => DraftBatch::default(),
+    }
 }
 
 /// Reads the groups, and passes their records to `send` in undecoded blocks.

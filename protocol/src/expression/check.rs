@@ -116,6 +116,7 @@ pub(crate) fn check_result(
 ) -> Option<Expression> {
     let mut checker = TypeChecker::new(names, errors);
     let checked = if checker.is_list(tree) {
+        // A result may be a list of plain values, but not a list of records.
         checker.values(tree)?
     } else {
         let wanted = if checker.class(tree).is_none() { fallback } else { None };
@@ -211,9 +212,15 @@ impl<'c> TypeChecker<'c> {
         None
     }
 
+    /// Checks a tree that must be a single value, of the class `wanted` if that is set.
     fn check(&mut self, tree: &SyntaxTree, wanted: Option<TypeClass>) -> Option<Expression> {
+        // Not only a list literal is a list: a name or a call can be one too.
+        if self.is_list(tree) {
+            return self.reject_list(tree);
+        }
+
         let checked = match &tree.shape {
-            _ if self.is_list(tree) => return self.reject_list(tree),
+            // A loop variable and an indexed list both stand for one item.
             SyntaxKind::Variable(_) => self.item_value(tree)?,
             SyntaxKind::Call(name, _) if name == "[]" => self.item_value(tree)?,
             SyntaxKind::Field(record, field) => self.field(tree.at, record, field)?,
@@ -370,45 +377,58 @@ impl<'c> TypeChecker<'c> {
         let number = Some(TypeClass::Number);
         let left = self.check(left, number);
         let right = self.check(right, number);
-        let left = left?;
-        let right = right?;
-        let is_float = left.of == ValueType::Float || right.of == ValueType::Float;
-        // `widened` converts both sides to a common type. Integers and decimals are divided and multiplied without that
-        // conversion.
+        self.numeric_operation(at, sign, left?, right?)
+    }
+
+    /// Applies an arithmetic operator to two checked numbers. `widened` converts both to a common type. Exact numbers
+    /// (integers and decimals) are divided and multiplied without that conversion.
+    fn numeric_operation(
+        &mut self,
+        at: TextLocation,
+        sign: &str,
+        left: Expression,
+        right: Expression,
+    ) -> Option<Expression> {
+        let has_float = left.of == ValueType::Float || right.of == ValueType::Float;
         match sign {
-            "/" if !is_float => Some(Expression::call(ExpressionFunction::Divide, vec![left, right], ValueType::Float)),
+            "+" => call_in_common_type(ExpressionFunction::Add, left, right),
+            "-" => call_in_common_type(ExpressionFunction::Subtract, left, right),
             "/" => {
-                Some(Expression::call(ExpressionFunction::Divide, unify::widened(vec![left, right])?, ValueType::Float))
+                let sides = if has_float { unify::widened(vec![left, right])? } else { vec![left, right] };
+                Some(Expression::call(ExpressionFunction::Divide, sides, ValueType::Float))
             }
-            "%" if (left.of, right.of) == (ValueType::Int, ValueType::Int) => {
+            "%" => {
+                if left.of != ValueType::Int || right.of != ValueType::Int {
+                    return self.reject(at, "`%` needs whole numbers; write int(...)");
+                }
                 Some(Expression::call(ExpressionFunction::Remainder, vec![left, right], ValueType::Int))
             }
-            "%" => self.reject(at, "`%` needs whole numbers; write int(...)"),
-            "*" if !is_float => {
-                let of = match left.of.scale()? + right.of.scale()? {
-                    0 => ValueType::Int,
-                    scale if scale <= crate::number::SCALE_MAX => ValueType::Decimal(scale),
-                    scale => {
-                        let message = format!("this product has {scale} digits after the point; the limit is 18");
-                        return self.reject(at, format!("{message}; round a factor, for example decimal(x, 2)"));
-                    }
-                };
-                Some(Expression::call(ExpressionFunction::Multiply, vec![left, right], of))
-            }
-            _ => {
-                let sides = unify::widened(vec![left, right])?;
-                let function = match sign {
-                    "+" => ExpressionFunction::Add,
-                    "-" => ExpressionFunction::Subtract,
-                    _ => ExpressionFunction::Multiply,
-                };
-                let of = sides.first()?.of;
-                Some(Expression::call(function, sides, of))
-            }
+            "*" if !has_float => self.exact_product(at, left, right),
+            // Only a product with a float remains.
+            _ => call_in_common_type(ExpressionFunction::Multiply, left, right),
         }
+    }
+
+    /// Multiplies exact numbers. The scales (digits after the point) add up, as in 1.5 * 0.25 = 0.375.
+    fn exact_product(&mut self, at: TextLocation, left: Expression, right: Expression) -> Option<Expression> {
+        let product_type = match left.of.scale()? + right.of.scale()? {
+            0 => ValueType::Int,
+            scale if scale <= crate::number::SCALE_MAX => ValueType::Decimal(scale),
+            scale => {
+                let message = format!("this product has {scale} digits after the point; the limit is 18");
+                return self.reject(at, format!("{message}; round a factor, for example decimal(x, 2)"));
+            }
+        };
+        Some(Expression::call(ExpressionFunction::Multiply, vec![left, right], product_type))
     }
 }
 
+/// Calls `function` with two numbers that are converted to a common type, which is also the type of the result.
+fn call_in_common_type(function: ExpressionFunction, left: Expression, right: Expression) -> Option<Expression> {
+    let sides = unify::widened(vec![left, right])?;
+    let common_type = sides.first()?.of;
+    Some(Expression::call(function, sides, common_type))
+}
 /// A null literal of the given class.
 fn null(wanted: TypeClass) -> Expression {
     let of = match wanted {

@@ -15,6 +15,8 @@ use crate::decode::explode::ExplodedRows;
 use crate::decode::record::{DeadReason, ParsedRecord, RawRecord, RecordOutcome};
 
 impl EventClassifier<'_> {
+    /// Checks the times of all `rows`, and then *projects* each one: turns it into an output row for each view that
+    /// matches. `inspect` sees the fields of each exploded row after its projection.
     pub(super) fn classify_rows(
         &mut self,
         record: &RawRecord<'_>,
@@ -30,6 +32,7 @@ impl EventClassifier<'_> {
         let mut times = Vec::with_capacity(rows.len());
         for row in 0..rows.len() {
             rows.load(row, &mut fields);
+            // Add the fields that come from outside the payload, such as the record's key.
             self.reader.extractor.complete(record, &mut fields);
             match self.reader.event_time(&fields) {
                 Some(ts) => times.push(ts),
@@ -43,6 +46,7 @@ impl EventClassifier<'_> {
         let oldest = if mutations::enabled(Mutation::NewestRowDecidesLateness) { newest } else { oldest };
         // Only the record's offset and log metadata, without an event time or fields.
         let metadata = record.parsed(None, &[]);
+        // Accepting the times advances the partition's maximum event time. `max_before` is the previous maximum.
         let max_before = match self.chunk.accept_times(&metadata, oldest, newest) {
             Ok(max_before) => max_before,
             Err(outcome) => {
@@ -55,7 +59,7 @@ impl EventClassifier<'_> {
 
         // Second pass: project the rows, and roll back if they become too large.
         let counters_before = self.chunk.open.views.clone();
-        let rows_before = self.chunk.open.rows.len();
+        let output_rows_before = self.chunk.open.rows.len();
         let triggers_before = self.chunk.triggers.as_ref().map_or(0, |triggers| triggers.rows.len());
         let bytes_before = self.chunk.open.rows.bytes();
         let mut is_rejected = false;
@@ -69,10 +73,12 @@ impl EventClassifier<'_> {
             inspect(&event);
 
             if self.chunk.open.rows.bytes() - bytes_before > RECORD_ROW_BYTES_MAX {
-                // Two things are not rolled back. The maximum event time stays advanced, because lateness must not
-                // depend on the views, as this size does. Approximate lookups stay counted, because with exact values
-                // the rows might have fitted.
-                self.chunk.open.rows = first_rows(&self.chunk.open.rows, rows_before);
+                // The maximum event time is not rolled back. The size of the output depends on which views exist, so a
+                // rollback would let the views decide which later records are late.
+                //
+                // The counts of approximate lookups (of a derived source) are not rolled back either, because with
+                // exact values the rows might have fitted.
+                self.chunk.open.rows = first_rows(&self.chunk.open.rows, output_rows_before);
                 self.chunk.open.views = counters_before;
                 if let Some(triggers) = &mut self.chunk.triggers {
                     triggers.rows = first_rows(&triggers.rows, triggers_before);
@@ -81,10 +87,10 @@ impl EventClassifier<'_> {
             }
         }
 
-        match self.chunk.open.rows.len() - rows_before {
+        match self.chunk.open.rows.len() - output_rows_before {
             0 if is_rejected => RecordOutcome::Dead(DeadReason::Rejected),
             0 => RecordOutcome::Unmatched,
-            taken => RecordOutcome::Routed(taken),
+            output_rows => RecordOutcome::Routed(output_rows),
         }
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! A `LogCursor` is an offset (`next`) with the maximum event time before it (`max`). Decoded rows accumulate in a
 //! decoder until `replay.take` applies them.
+//!
+//! A *derived source* has the events of a parent source, with looked-up fields added. The *gap* of a report is the
+//! reason why the replay may lack events.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -44,6 +47,8 @@ pub(super) fn read(
     for of_partition in stretches.chunk_by(|one, other| one.partition == other.partition) {
         let mut files = past.fetch(of_partition.iter().filter_map(ScanStretch::history_file).collect());
         for stretch in of_partition {
+            // An import is read with this decoder. The history and the log replace it in `start_decoder`, because their
+            // records need the definitions of their time.
             let decoder = replay.decoder_of_events(&bounds.plan, stretch.partition, stretch.cursors.start);
             let mut reader =
                 StretchReader { services, bounds, stretch, schemas: &schemas, filled, replay, report, decoder };
@@ -139,8 +144,17 @@ impl StretchReader<'_> {
         history.next_switch(root, start.next).map_or(Offset::MAX, |(at, _)| at)
     }
 
-    /// Reads a stretch of the log from `first`, which is past the start of the stretch if the record limit has cut it.
-    fn read_log(&mut self, past: &mut PastReader<'_>, first: Offset) -> Result<ControlFlow<()>, PastError> {
+    /// Reads a stretch of the log. The oldest records are skipped if they exceed the scan's record limit, or if the log
+    /// no longer has them.
+    ///
+    /// For example, take the stretch 0..1000. If the limit allows only the offsets from 400 and the log begins at 100,
+    /// reading starts at 400, and a gap is blamed on the limit. If the log begins at 600, reading starts there, and a
+    /// gap is blamed on the deletion.
+    fn read_log(
+        &mut self,
+        past: &mut PastReader<'_>,
+        first_within_limit: Offset,
+    ) -> Result<ControlFlow<()>, PastError> {
         let log = &self.services.log;
         let ScanStretch { partition, ref cursors, .. } = *self.stretch;
         let name = self.bounds.plan.sources.partition_name(partition);
@@ -153,9 +167,10 @@ impl StretchReader<'_> {
         }
 
         // The log of a derived source begins at the offset at which that source was added.
-        let earliest = retained.earliest.max(self.bounds.source().past.derived.start_of(partition).next);
-        let start = first.max(earliest).min(end);
+        let first_in_log = retained.earliest.max(self.bounds.source().past.derived.start_of(partition).next);
+        let start = first_within_limit.max(first_in_log).min(end);
         let mut next_switch_at = self.start_decoder(LogCursor { next: start, ..cursors.start }, DecoderInput::Log);
+
         // An upper bound for the event times of the skipped records, which are those before `start`. The first record
         // that is read tightens the bound: no earlier event is more than `max_skew` ahead of its log timestamp.
         let mut newest_skipped = cursors.end.max;
@@ -182,10 +197,11 @@ impl StretchReader<'_> {
             }
         });
 
-        // Report a gap if the skipped records may have affected the value.
+        // Events before the time `skip_before` cannot affect the value. Report a gap if a newer one may have been
+        // skipped.
         let has_skipped = start > cursors.start.next;
         if has_skipped && newest_skipped >= self.bounds.skip_before() {
-            let is_cut_by_limit = first > earliest;
+            let is_cut_by_limit = first_within_limit > first_in_log;
             self.report.gap = Some(match is_cut_by_limit {
                 true => limit_reason(self.bounds),
                 false => format!(
@@ -198,7 +214,9 @@ impl StretchReader<'_> {
         result
     }
 
-    /// Decodes one record for the replay. Returns `Break` at the first record beyond the bounds.
+    /// Decodes one record for the replay. Returns `Break` instead if the record is past the end of the stretch, if it
+    /// became visible after the explained read (`known_at`), or if the partition's time has advanced so far that any
+    /// further event for the value would be late (`stop_after`).
     fn decode_record(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {
         if record.offset >= self.stretch.cursors.end.next
             || record.visible_at.is_some_and(|time| time > self.bounds.known_at)

@@ -1,4 +1,9 @@
 //! The `featuregrid.v1.Admin` service, for operators.
+//!
+//! A caller may have its roles only for some objects, and replies then hide the others. `CallerRights::of(.., SEEING)`
+//! covers the objects for which the caller has `read`, `define` or `operate`.
+//!
+//! A *dead letter* is a record that ingest has refused. A *token* has the next offset of each partition.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -57,27 +62,27 @@ impl AdminService {
 }
 
 /// Encodes the usage and cost of the object store.
-fn store(StoreStatus { location: place, usage: used }: StoreStatus) -> v1::StoreStatus {
+fn store(StoreStatus { location, usage }: StoreStatus) -> v1::StoreStatus {
     // `ANSWERS` names the request and the outcome of each counter in `outcomes`.
-    let counted = ANSWERS.iter().zip(used.outcomes).filter(|(_, count)| *count > 0);
+    let counted = ANSWERS.iter().zip(usage.outcomes).filter(|(_, count)| *count > 0);
     let requests = counted.map(|((request, outcome), count)| v1::StoreRequests {
         request: (*request).to_owned(),
         outcome: (*outcome).to_owned(),
         count,
     });
     v1::StoreStatus {
-        place,
-        seconds: used.total.time.as_secs_f64(),
+        place: location,
+        seconds: usage.total.time.as_secs_f64(),
         requests: requests.collect(),
-        bytes_read: used.bytes_read,
-        bytes_written: used.bytes_written,
-        billed_writes: used.total.billed_writes,
-        billed_reads: used.total.billed_reads,
-        requests_per_minute: used.recent.per_minute(used.recent.requests),
-        bytes_per_minute: used.recent.per_minute(used.recent.bytes),
-        dollars: used.prices.map(|prices| prices.dollars(&used.total)),
-        dollars_per_month: used.prices.and_then(|prices| prices.monthly(&used)),
-        prices: used.prices.map_or_else(String::new, |prices| prices.name().to_owned()),
+        bytes_read: usage.bytes_read,
+        bytes_written: usage.bytes_written,
+        billed_writes: usage.total.billed_writes,
+        billed_reads: usage.total.billed_reads,
+        requests_per_minute: usage.recent.per_minute(usage.recent.requests),
+        bytes_per_minute: usage.recent.per_minute(usage.recent.bytes),
+        dollars: usage.prices.map(|prices| prices.dollars(&usage.total)),
+        dollars_per_month: usage.prices.and_then(|prices| prices.monthly(&usage)),
+        prices: usage.prices.map_or_else(String::new, |prices| prices.name().to_owned()),
     }
 }
 
@@ -99,11 +104,11 @@ fn memory(MemoryStatus { limit, needed, uses }: MemoryStatus) -> v1::MemoryStatu
 
 fn durability(node: &Node, facts: SnapshotStats) -> v1::DurabilityStatus {
     let largest_bytes = node.ownership.owned().snapshot_bytes().into_values().max().unwrap_or(0);
-    let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes: debt, oldest, alarm } = facts;
+    let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes, oldest, alarm } = facts;
     v1::DurabilityStatus {
         oldest_micros: oldest.0,
         alarm,
-        debt_bytes: debt,
+        debt_bytes: pending_bytes,
         bases,
         deltas,
         quiet,
@@ -148,7 +153,7 @@ impl Admin for AdminService {
         let name = |partition: PartitionId| {
             plan.source(partition.source()).map_or_else(String::new, |source| source.name.clone())
         };
-        let micros = |percent| self.node.freshness.percentile(percent).map(|age| age.0.unsigned_abs());
+        let freshness_micros = |percent| self.node.freshness.percentile(percent).map(|age| age.0.unsigned_abs());
 
         let partitions = state.partitions.into_iter().map(|partition| {
             let counters = &partition.position.counters;
@@ -214,8 +219,8 @@ impl Admin for AdminService {
             schema_conflicts: self.node.schemas.census().conflicts.iter().map(ToString::to_string).collect(),
             obstacles: obstacles::visible(policy),
             accounting_holds: state.accounting_holds,
-            freshness_micros_p50: micros(50),
-            freshness_micros_p99: micros(99),
+            freshness_micros_p50: freshness_micros(50),
+            freshness_micros_p99: freshness_micros(99),
             store: Some(store(state.store)),
             durability: Some(durability(&self.node, state.durability)),
             recovery: Some(recovery(state.recovery)),
@@ -226,6 +231,7 @@ impl Admin for AdminService {
         Ok(Response::new(reply))
     }
 
+    /// Returns a hash of the entity state, with the offsets at which it was computed.
     async fn get_digest(
         &self,
         request: Request<v1::GetDigestRequest>,
@@ -252,6 +258,7 @@ impl Admin for AdminService {
         }))
     }
 
+    /// Waits until the snapshots, or with `history` the event history, cover the present end of the log.
     async fn wait_durable(
         &self,
         request: Request<v1::WaitDurableRequest>,
@@ -343,22 +350,7 @@ impl Admin for AdminService {
             // With `newest_first`, the scan only collects the newest dead letters, which are sent afterwards.
             let mut newest = BTreeMap::new();
             let newest_max = if limit == 0 { NEWEST_MAX } else { limit.min(NEWEST_MAX) };
-            let mut eraser = DeadLetterEraser::latest(&node.plans, &node.objects);
-            let mut erasure_check = Ok(());
-            // The callback returns whether to continue.
-            let listed = node.dead_letters.for_each(&mut |dead_letter| {
-                if !filter.matches(&dead_letter) {
-                    return true;
-                }
-                let dead_letter = match eraser.filter(dead_letter) {
-                    Ok(Some(dead_letter)) => dead_letter,
-                    // The dead letter belongs to an erased key, and is skipped.
-                    Ok(None) => return erasure_check.is_ok(),
-                    Err(error) => {
-                        erasure_check = Err(error);
-                        return false;
-                    }
-                };
+            let listed = scan_dead_letters(&node, &filter, |dead_letter| {
                 if !newest_first {
                     return send(dead_letter);
                 }
@@ -369,9 +361,9 @@ impl Admin for AdminService {
                 }
                 !sender.is_closed()
             });
-            if let Err(error) = listed.and(erasure_check) {
+            if let Err(error) = listed {
                 // The client may have disconnected.
-                let _ = sender.blocking_send(Err(ClassifiedError::from(error).into()));
+                let _ = sender.blocking_send(Err(error.into()));
                 return;
             }
 
@@ -538,6 +530,31 @@ impl Admin for AdminService {
     }
 }
 
+/// Visits the selected dead letters, except those of erased keys, for as long as `visit` returns true.
+fn scan_dead_letters(
+    node: &Node,
+    selection: &DeadLetterSelection,
+    mut visit: impl FnMut(DeadLetter) -> bool,
+) -> Result<(), ClassifiedError> {
+    let mut eraser = DeadLetterEraser::latest(&node.plans, &node.objects);
+    // The callback can only return whether to continue, so it leaves its error in this variable.
+    let mut erasure_check = Ok(());
+    let listed = node.dead_letters.for_each(&mut |dead_letter| {
+        if !selection.matches(&dead_letter) {
+            return true;
+        }
+        match eraser.filter(dead_letter) {
+            Ok(Some(dead_letter)) => visit(dead_letter),
+            // The key was erased. Skip the dead letter, and continue unless an earlier check has failed.
+            Ok(None) => erasure_check.is_ok(),
+            Err(error) => {
+                erasure_check = Err(error);
+                false
+            }
+        }
+    });
+    listed.and(erasure_check).map_err(ClassifiedError::from)
+}
 fn lifetime_limit(node: &Node, limit: LifetimeLimit) -> v1::LifetimeLimitStatus {
     let usage = limit.usage(&node.router.plan(), node.plans.format_level());
     v1::LifetimeLimitStatus {

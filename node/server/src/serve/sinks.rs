@@ -1,5 +1,9 @@
 //! The `featuregrid.v1.Sinks` service: lists sinks, previews and resends their records, and lists and replays their
 //! dead letters.
+//!
+//! A *resend* makes a sink send records for all entities again, for example to fill an emptied Redis. The owner of each
+//! key range does so for its keys. `summarize` sends a `SinkQuery` to all nodes and combines their answers. The query
+//! can also carry the request for a resend.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -35,7 +39,7 @@ type Reply<T> = Result<Response<T>, Status>;
 impl Sinks for SinkService {
     async fn list_sinks(&self, request: Request<v1::ListSinksRequest>) -> Reply<v1::ListSinksResponse> {
         let query = SinkQuery::default();
-        let (mut reply, left) = tokio::join!(
+        let (mut reply, left_in_store) = tokio::join!(
             self.0.sinks.summarize(&query, quotation_policy(&request)),
             self.0.sinks.ranges_left_to_resend()
         );
@@ -44,7 +48,9 @@ impl Sinks for SinkService {
         let rights = CallerRights::of(request.extensions(), &plan, &[AccessRole::Read, AccessRole::Operate]);
         reply.sinks.retain(|sink| rights.covers(ObjectKind::Sink, &sink.name));
         for sink in &mut reply.sinks {
-            sink.resending_ranges = sink.resending_ranges.max(left.get(&sink.name).map_or(0, |left| *left as u32));
+            // Both the nodes and the stored request tell how many ranges remain. The resend is done only if both say 0.
+            let stored_count = left_in_store.get(&sink.name).map_or(0, |ranges| *ranges as u32);
+            sink.resending_ranges = sink.resending_ranges.max(stored_count);
         }
         Ok(Response::new(reply))
     }

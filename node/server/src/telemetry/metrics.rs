@@ -207,74 +207,77 @@ pub(crate) struct SampledMetrics {
 }
 
 impl NodeMetrics {
-    /// Registers all metrics for the sources and views of `plan`.
+    /// Registers all metrics for the sources and views of `plan`. The metrics page lists them in this order.
+    ///
+    /// The helpers `registered`, `gauge`, `family` and `series` each register one metric and return its handles. A
+    /// *family* is a metric with labels, and `of` returns its *series* for one combination of label values.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
-        let mut registry = Registry::default();
-        let to = &mut registry;
-        let sources = SourceMeters::new(to, plan);
-        let input_problems = InputProblems::new(to);
-        let rows = family(to, &names::VIEW_ROWS, IntCounter::default as fn() -> IntCounter);
+        let mut owned_registry = Registry::default();
+        let registry = &mut owned_registry;
+        let sources = SourceMeters::new(registry, plan);
+        let input_problems = InputProblems::new(registry);
+        let rows = family(registry, &names::VIEW_ROWS, IntCounter::default as fn() -> IntCounter);
 
         let event_to_feature = AtomicHistogram::new(&FRESHNESS_EDGES);
-        register(to, &names::EVENT_TO_FEATURE, event_to_feature.clone());
-        let stages = family(to, &names::STAGE, stage_histogram as fn() -> AtomicHistogram);
-        let reads = family(to, &names::READ, read_histogram as fn() -> AtomicHistogram);
-        let pushes = family(to, &names::PUSH, read_histogram as fn() -> AtomicHistogram);
-        let requests = series(to, &names::REQUESTS, ClientLibrary::LABELS);
-        let feature_status = FeatureStatusMeter::new(to, plan);
+        register(registry, &names::EVENT_TO_FEATURE, event_to_feature.clone());
+        let stages = family(registry, &names::STAGE, stage_histogram as fn() -> AtomicHistogram);
+        let reads = family(registry, &names::READ, read_histogram as fn() -> AtomicHistogram);
+        let pushes = family(registry, &names::PUSH, read_histogram as fn() -> AtomicHistogram);
+        let requests = series(registry, &names::REQUESTS, ClientLibrary::LABELS);
+        let feature_status = FeatureStatusMeter::new(registry, plan);
 
-        let freshness = registered(to, &names::FEATURE_FRESHNESS);
-        let lag = registered(to, &names::CONSUMER_LAG);
-        let halted = gauge(to, &names::PARTITIONS_HALTED, &[]);
-        let backpressure = family(to, &names::BACKPRESSURE, SecondsCounter::default as fn() -> SecondsCounter);
+        let freshness = registered(registry, &names::FEATURE_FRESHNESS);
+        let lag = registered(registry, &names::CONSUMER_LAG);
+        let halted = gauge(registry, &names::PARTITIONS_HALTED);
+        let backpressure = family(registry, &names::BACKPRESSURE, SecondsCounter::default as fn() -> SecondsCounter);
 
-        let snapshot_age = registered(to, &names::SNAPSHOT_AGE);
-        let snapshot_bytes = registered(to, &names::SNAPSHOT_BYTES);
+        let snapshot_age = registered(registry, &names::SNAPSHOT_AGE);
+        let snapshot_bytes = registered(registry, &names::SNAPSHOT_BYTES);
 
-        let history_events = registered(to, &names::HISTORY_EVENTS);
-        let history_bytes = registered(to, &names::HISTORY_BYTES);
-        let history_missing = registered(to, &names::HISTORY_MISSING);
-        let history_lag = registered(to, &names::HISTORY_LAG);
+        let history_events = registered(registry, &names::HISTORY_EVENTS);
+        let history_bytes = registered(registry, &names::HISTORY_BYTES);
+        let history_missing = registered(registry, &names::HISTORY_MISSING);
+        let history_lag = registered(registry, &names::HISTORY_LAG);
 
-        let refused_effects = registered(to, &names::EFFECTS_REFUSED);
-        let reloaded = registered(to, &names::RELOADED);
-        let scanned_evicted = registered(to, &names::SCANNED_EVICTED);
-        let dead_letter_entries = registered(to, &names::DEAD_LETTER_ENTRIES);
-        let merged_tiles = registered(to, &names::MERGED_TILES);
-        let unmatched_retractions = registered(to, &names::UNMATCHED_RETRACTIONS);
-        let lease_questions = registered(to, &names::LEASE_ASKED);
-        let unverified_starts = registered(to, &names::LOG_UNVERIFIED);
-        let local_log_deleted = registered(to, &names::LOCAL_LOG_DELETED);
+        let refused_effects = registered(registry, &names::EFFECTS_REFUSED);
+        let reloaded = registered(registry, &names::RELOADED);
+        let scanned_evicted = registered(registry, &names::SCANNED_EVICTED);
+        let dead_letter_entries = registered(registry, &names::DEAD_LETTER_ENTRIES);
+        let merged_tiles = registered(registry, &names::MERGED_TILES);
+        let unmatched_retractions = registered(registry, &names::UNMATCHED_RETRACTIONS);
+        let lease_questions = registered(registry, &names::LEASE_ASKED);
+        let unverified_starts = registered(registry, &names::LOG_UNVERIFIED);
+        let local_log_deleted = registered(registry, &names::LOCAL_LOG_DELETED);
 
         let feed_events = FeedStatistics::default().by_name().map(|(name, _)| name);
-        let feed = feed_events.into_iter().zip(series(to, &names::FEED_EVENTS, feed_events)).collect();
-        let move_pause = registered(to, &names::MOVE_PAUSE);
-        let staleness = registered(to, &names::STALENESS);
-        let recovery_time = registered(to, &names::RECOVERY_TIME);
-        let clock_offset = registered(to, &names::CLOCK_OFFSET);
-        gauge(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(pending_upload_bytes_max() as u64);
+        let feed = feed_events.into_iter().zip(series(registry, &names::FEED_EVENTS, feed_events)).collect();
+        let move_pause = registered(registry, &names::MOVE_PAUSE);
+        let staleness = registered(registry, &names::STALENESS);
+        let recovery_time = registered(registry, &names::RECOVERY_TIME);
+        let clock_offset = registered(registry, &names::CLOCK_OFFSET);
+        gauge(registry, &names::SNAPSHOT_DEBT_MAX).set(pending_upload_bytes_max() as u64);
 
         let sampled = SampledMetrics {
             rows,
             freshness,
             lag,
-            refused_reads: series(to, &names::READS_REFUSED, ReadRefusal::REASONS),
-            reads_in_flight: gauge(to, &names::READS_IN_FLIGHT, &[]),
-            reply_bytes: gauge(to, &names::REPLY_BYTES, &[]),
+            refused_reads: series(registry, &names::READS_REFUSED, ReadRefusal::REASONS),
+            reads_in_flight: gauge(registry, &names::READS_IN_FLIGHT),
+            reply_bytes: gauge(registry, &names::REPLY_BYTES),
             halted,
-            paused: gauge(to, &names::CONSUMPTION_PAUSED, &[]),
-            state: series(to, &names::STATE_BYTES, ["memory", "disk"]),
-            budget: gauge(to, &names::MEMORY_BUDGET, &[]),
-            memory: series(to, &names::MEMORY, names::MEMORY_USES),
-            memory_limit: gauge(to, &names::MEMORY_LIMIT, &[]),
-            memory_needed: gauge(to, &names::MEMORY_NEEDED, &[]),
-            actors: series(to, &names::ACTORS, ["resident", "passivated"]),
-            members: series(to, &names::MEMBERS, MEMBER_STATES),
-            schemas: series(to, &names::SCHEMAS, ["known", "unknown", "conflict"]),
-            partitions: series(to, &names::PARTITIONS, ["self", "other"]),
-            ranges: series(to, &names::RANGES, ["owned", "held", "coming"]),
-            moves: series(to, &names::RANGE_MOVES, ["in", "out"]),
+            paused: gauge(registry, &names::CONSUMPTION_PAUSED),
+            state: series(registry, &names::STATE_BYTES, ["memory", "disk"]),
+            budget: gauge(registry, &names::MEMORY_BUDGET),
+            memory: series(registry, &names::MEMORY, names::MEMORY_USES),
+            memory_limit: gauge(registry, &names::MEMORY_LIMIT),
+            memory_needed: gauge(registry, &names::MEMORY_NEEDED),
+            actors: series(registry, &names::ACTORS, ["resident", "passivated"]),
+            members: series(registry, &names::MEMBERS, MEMBER_STATES),
+            schemas: series(registry, &names::SCHEMAS, ["known", "unknown", "conflict"]),
+            partitions: series(registry, &names::PARTITIONS, ["self", "other"]),
+            ranges: series(registry, &names::RANGES, ["owned", "held", "coming"]),
+            moves: series(registry, &names::RANGE_MOVES, ["in", "out"]),
             move_pause,
             refused_effects,
             lease_questions,
@@ -282,50 +285,50 @@ impl NodeMetrics {
             unmatched_retractions,
             reloaded,
             scanned_evicted,
-            epoch: gauge(to, &names::RANGE_EPOCH, &[]),
-            lease: gauge(to, &names::LEASE_VALID, &[]),
-            control_index: gauge(to, &names::CONTROL_INDEX, &[]),
+            epoch: gauge(registry, &names::RANGE_EPOCH),
+            lease: gauge(registry, &names::LEASE_VALID),
+            control_index: gauge(registry, &names::CONTROL_INDEX),
             store: {
-                let requests = family(to, &names::STORE_REQUESTS, IntCounter::default as fn() -> IntCounter);
+                let requests = family(registry, &names::STORE_REQUESTS, IntCounter::default as fn() -> IntCounter);
                 ANSWERS.map(|(request, outcome)| of(&requests, &names::STORE_REQUESTS, &[request, outcome]))
             },
-            store_bytes: series(to, &names::STORE_BYTES, ["read", "written"]),
-            store_billed: series(to, &names::STORE_BILLED, ["write", "read"]),
-            parts_read: series(to, &names::PARTS_READ, ["disk", "store"]),
-            cached_part_bytes: gauge(to, &names::PARTS_KEPT, &[]),
+            store_bytes: series(registry, &names::STORE_BYTES, ["read", "written"]),
+            store_billed: series(registry, &names::STORE_BILLED, ["write", "read"]),
+            parts_read: series(registry, &names::PARTS_READ, ["disk", "store"]),
+            cached_part_bytes: gauge(registry, &names::PARTS_KEPT),
             snapshot_age,
-            snapshots: series(to, &names::SNAPSHOTS, ["base", "delta", "quiet", "failed"]),
+            snapshots: series(registry, &names::SNAPSHOTS, ["base", "delta", "quiet", "failed"]),
             snapshot_bytes,
-            snapshot_debt: gauge(to, &names::SNAPSHOT_DEBT, &[]),
+            snapshot_debt: gauge(registry, &names::SNAPSHOT_DEBT),
             history_events,
             history_bytes,
             history_lag,
             history_missing,
-            snapshot_alarm: gauge(to, &names::SNAPSHOT_ALARM, &[]),
+            snapshot_alarm: gauge(registry, &names::SNAPSHOT_ALARM),
             staleness,
-            recovery_records: gauge(to, &names::RECOVERY_RECORDS, &[]),
+            recovery_records: gauge(registry, &names::RECOVERY_RECORDS),
             recovery_time,
             clock_offset,
-            accounting: gauge(to, &names::ACCOUNTING_HOLDS, &[]),
-            backfill_running: gauge(to, &names::BACKFILL_RUNNING, &[]),
-            backfill_records: series(to, &names::BACKFILL_RECORDS, ["done", "left"]),
-            lifetime_limits: series(to, &names::LIFETIME_LIMIT_USED, LifetimeLimit::ALL.map(LifetimeLimit::name)),
+            accounting: gauge(registry, &names::ACCOUNTING_HOLDS),
+            backfill_running: gauge(registry, &names::BACKFILL_RUNNING),
+            backfill_records: series(registry, &names::BACKFILL_RECORDS, ["done", "left"]),
+            lifetime_limits: series(registry, &names::LIFETIME_LIMIT_USED, LifetimeLimit::ALL.map(LifetimeLimit::name)),
         };
 
         let started = SecondsGauge::default();
         started.set(seconds(Span(clock::wall().0)));
-        register(to, &names::START_TIME, started);
-        register(to, &names::BUILD_INFO, Info::new(labels(&names::BUILD_INFO, &[env!("CARGO_PKG_VERSION")])));
+        register(registry, &names::START_TIME, started);
+        register(registry, &names::BUILD_INFO, Info::new(labels(&names::BUILD_INFO, &[env!("CARGO_PKG_VERSION")])));
 
         Self {
             sources,
             input_problems,
-            sinks: SinkMeters::new(to),
-            tables: TableMeters::new(to),
-            derived: DerivedMeters::new(to),
-            erasure: ErasureMeters::new(to),
-            janitor: JanitorMeters::new(to),
-            health: HealthMeters::new(to),
+            sinks: SinkMeters::new(registry),
+            tables: TableMeters::new(registry),
+            derived: DerivedMeters::new(registry),
+            erasure: ErasureMeters::new(registry),
+            janitor: JanitorMeters::new(registry),
+            health: HealthMeters::new(registry),
             partitions: Mutex::default(),
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),
@@ -341,7 +344,7 @@ impl NodeMetrics {
             feature_status,
             traced: TracedRecords::if_enabled(),
             sampled,
-            registry,
+            registry: owned_registry,
         }
     }
 
@@ -357,6 +360,7 @@ impl NodeMetrics {
         let mut partitions = self.partitions.lock();
         let new_meter = || Arc::new(PartitionMeter::new(source, next, counters.clone()));
         let meter = Arc::clone(partitions.entry(partition).or_insert_with(new_meter));
+        // An existing meter skips ahead to `next`, because other nodes have read the records in between.
         meter.begin(next, counters);
         Some(meter)
     }
@@ -506,10 +510,7 @@ where
     values.map(|value| of(&family, name, &[value]))
 }
 
-/// Registers a gauge. `values` are its label values, if it has labels.
-fn gauge(registry: &mut Registry, name: &MetricDescriptor, values: &[&str]) -> IntGauge {
-    if values.is_empty() {
-        return registered(registry, name);
-    }
-    of(&family(registry, name, IntGauge::default as fn() -> IntGauge), name, values)
+/// Registers an integer gauge without labels.
+fn gauge(registry: &mut Registry, name: &MetricDescriptor) -> IntGauge {
+    registered(registry, name)
 }

@@ -2,6 +2,9 @@
 //!
 //! Label values are names from the definitions (sources, views) or the access file, topics, partitions, or the words
 //! listed in the help text; never an entity's key.
+//!
+//! The help texts are also the rows of a table in the manual, in the order of `ALL`. Words such as "its" or "these" may
+//! therefore refer to the previous metric.
 
 /// Type of a metric, as in OpenMetrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -411,7 +414,7 @@ pub const HISTORY_LAG: MetricDescriptor = gauge(
     &["topic", "partition"],
     "Applied offsets that are not in the event history yet",
 );
-/// Whether a backfill runs.
+/// Whether a backfill runs. At the *switch*, the backfilled state begins to be served.
 pub const BACKFILL_RUNNING: MetricDescriptor =
     gauge("featuregrid_backfill_running", &[], "1 from the beginning of a backfill or an import to its switch");
 /// Progress of the backfill.
@@ -454,7 +457,7 @@ pub const STALENESS: MetricDescriptor = MetricDescriptor {
 /// Records read at the start.
 pub const RECOVERY_RECORDS: MetricDescriptor =
     gauge("featuregrid_recovery_records", &[], "Records read from the log at the start to catch up from the snapshots");
-/// Time to start.
+/// The time to apply the records that `RECOVERY_RECORDS` counts.
 pub const RECOVERY_TIME: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..gauge("featuregrid_recovery_seconds", &[], "Time from the start until these records were applied, or until now")
@@ -517,11 +520,13 @@ pub const TABLE_STATE: MetricDescriptor = gauge(
     &["table", "state"],
     "1 for the state of a loader that this node runs: `loading`, `ready`, `waiting` or `refused`",
 );
+/// The lag of a table's loader.
 pub const TABLE_LAG: MetricDescriptor = gauge(
     "featuregrid_table_lag_seconds",
     &["table"],
     "How long ago that loader was at the end of its source, without the `check` of files",
 );
+/// The rows of a table's last load.
 pub const TABLE_LOAD_ROWS: MetricDescriptor = gauge(
     "featuregrid_table_load_rows",
     &["table", "outcome"],
@@ -539,6 +544,7 @@ pub const DERIVED_RECORDS: MetricDescriptor = gauge(
     &["source", "outcome"],
     "Records of the parent that a derived source has `copied` or `refused` since it began. Equal on all nodes",
 );
+/// The approximate lookups of a derived source.
 pub const DERIVED_MARKED_LOOKUPS: MetricDescriptor = gauge(
     "featuregrid_derived_marked_lookups",
     &["source", "mark"],
@@ -589,6 +595,7 @@ pub const FEATURE_DRIFT: MetricDescriptor = gauge(
     &["view", "feature"],
     "Population stability index of the values that all nodes have served in this hour and the previous one. Absent without a score",
 );
+/// The share of missing values among those served in this hour and the previous one.
 pub const FEATURE_MISSING: MetricDescriptor = gauge(
     "featuregrid_feature_missing_ratio",
     &["view", "feature"],

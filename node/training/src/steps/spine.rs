@@ -5,6 +5,15 @@
 //!
 //! The spine is the table of requested keys and times. A second round is needed for joins whose keys are results of the
 //! first. Messages are addressed by step name and task number.
+//!
+//! A *query* asks for one view of one key at one time. The `read` of a query is the number of the requested view or
+//! join. Each round runs these steps:
+//!
+//! 1. `keys` (`send_keys`) names the needed entities to the single task of `plan`.
+//! 2. Other steps decode the events, in *groups* of files, and distribute them to *buckets* by key.
+//! 3. `queries` (`send_queries`) sends each query to the `replay` task of its bucket, which computes the result.
+//!
+//! After the last round, `table` (`write_table`) writes the spine rows with their results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,6 +75,7 @@ impl StepTask<'_> {
     pub(super) fn send_queries(&self, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
         let spine = self.read_spine()?;
         let (results, others) = results_of(inbox)?;
+        // `progress` has the maximum event time before and after each group, and `facts` has statistics of all events.
         let [StepMessage::Progress(progress), StepMessage::Facts(facts)] = &others[..] else { return Err(misrouted()) };
 
         let buckets = KeyBuckets::distributed(self.buckets);
@@ -85,10 +95,13 @@ impl StepTask<'_> {
                 VisibilityCutoff::At(_) => cutoff.clone(),
             };
 
-            // The clock is the newest event time that the query can see. The step `clocks` may raise this lower bound.
+            // The clock is the newest event time that the query can see. Only the mode that reproduces served values
+            // (`AsKnown`) needs it.
             let mut clock = Timestamp::MIN;
             if self.options.known == TrainingMode::AsKnown {
-                // Open groups are the groups of files in which the cutoff lies, and which may raise the bound.
+                // The groups that lie wholly before the cutoff yield a lower bound. In an open group, which contains
+                // the cutoff, only some events count. The group's `clocks` task looks at those, and may raise the
+                // bound.
                 let (lower_bound, open_groups) =
                     progress.locate(source, |partition| cutoff.in_partition(as_of, partition));
                 clock = lower_bound;
@@ -132,7 +145,8 @@ impl StepTask<'_> {
         let joins = SpineJoins::new(&self.plan, spine);
         let rounds = QueryRound::all(&self.plan, spine, &joins)?;
         let round = rounds.get(self.round).ok_or_else(misrouted)?;
-        round.for_each(&self.plan, &self.answers(spine, &rounds[..self.round], results)?, visit)?;
+        let earlier_answers = self.answers(spine, &rounds[..self.round], results)?;
+        round.for_each(&self.plan, &earlier_answers, visit)?;
         Ok(round.reads().collect())
     }
 
@@ -154,6 +168,8 @@ impl StepTask<'_> {
     ) -> anyhow::Result<TrainingResults> {
         let mut answers = TrainingResults::new(&self.plan, spine);
         for round in rounds {
+            // The queries of a round are built from `answers`, so their results are collected first and added
+            // afterwards.
             let mut found = Vec::new();
             round.for_each(&self.plan, &answers, |query| {
                 let reading = results.get(&id_of(&query)?).with_context(|| {

@@ -133,68 +133,59 @@ impl TypeChecker<'_> {
         mut arguments: Vec<Expression>,
         trees: &[SyntaxTree],
     ) -> Option<Expression> {
-        let last = trees.last();
-        let first_of = arguments.first().map(|first| first.of);
+        // A literal argument, such as a pattern or a number of digits, follows the values.
+        let last_tree = trees.last();
+        let first_type = arguments.first().map(|first| first.of);
         let result_type = match entry.returns {
             ReturnType::Fixed(of) => of,
-            ReturnType::Digits => ValueType::Decimal(self.integer_literal(last?, 0, i128::from(SCALE_MAX))? as u8),
-            ReturnType::Same | ReturnType::List | ReturnType::Item => first_of?,
+            ReturnType::Digits => ValueType::Decimal(self.integer_literal(last_tree?, 0, i128::from(SCALE_MAX))? as u8),
+            ReturnType::Same | ReturnType::List | ReturnType::Item => first_type?,
+        };
+        let call = |function: ExpressionFunction, arguments: Vec<Expression>| {
+            debug_assert!(!arguments.is_empty(), "{at:?}: every other function has an argument");
+            Expression::call(function, arguments, result_type)
         };
 
-        let function = match entry.lowering {
-            CallLowering::Plain(function) => function.clone(),
-            CallLowering::OfFloats(function) => return floats(function.clone(), arguments),
-            CallLowering::Calendar(part) => ExpressionFunction::Calendar(part, self.zone(trees)?),
-            // No context allows both functions, so they share one operation.
+        Some(match entry.lowering {
+            // No context allows both functions, so they share one operation. Only these two have no argument.
             CallLowering::EventTime | CallLowering::AsOf => {
-                return Some(Expression { kind: ExpressionKind::EventTime, of: ValueType::Timestamp });
+                Expression { kind: ExpressionKind::EventTime, of: ValueType::Timestamp }
             }
-            CallLowering::Convert => return Some(convert(arguments.pop()?, result_type)),
-            CallLowering::OneHot => {
-                let is_equal = Expression::call(ExpressionFunction::Compare(CompareOp::Eq), arguments, ValueType::Bool);
-                let [one, zero] =
-                    [1, 0].map(|number| Expression::literal(ExpressionLiteral::Number(number), ValueType::Int));
-                return Some(Expression::call(ExpressionFunction::If, vec![is_equal, one, zero], ValueType::Int));
-            }
-            CallLowering::IsWeekend => {
-                let weekday = ExpressionFunction::Calendar(DatePart::Weekday, self.zone(trees)?);
-                let saturday = Expression::literal(ExpressionLiteral::Number(6), ValueType::Int);
-                let day = Expression::call(weekday, arguments, ValueType::Int);
-                return Some(Expression::call(
-                    ExpressionFunction::Compare(CompareOp::Ge),
-                    vec![day, saturday],
-                    ValueType::Bool,
-                ));
-            }
+            CallLowering::Plain(function) => call(function.clone(), arguments),
+            CallLowering::OfFloats(function) => floats(function.clone(), arguments),
+            CallLowering::OfList(function) => call(ExpressionFunction::List(function), arguments),
+            CallLowering::Calendar(part) => call(ExpressionFunction::Calendar(part, self.zone(trees)?), arguments),
+            CallLowering::Convert => convert(arguments.pop()?, result_type),
+            CallLowering::OneHot => one_hot(arguments),
+            CallLowering::IsWeekend => weekend_test(arguments, self.zone(trees)?),
             CallLowering::Bucketize => {
-                arguments.extend(self.bounds(last?)?);
+                arguments.extend(self.bounds(last_tree?)?);
                 let values = super::unify::widened(arguments)?;
-                return Some(Expression::call(ExpressionFunction::Bucketize, values, ValueType::Int));
+                Expression::call(ExpressionFunction::Bucketize, values, ValueType::Int)
             }
             CallLowering::Hash => {
                 let value = convert(arguments.pop()?, ValueType::Text);
-                let hash = ExpressionFunction::Hash(self.integer_literal(last?, 1, i128::from(i64::MAX))? as u64);
-                return Some(Expression::call(hash, vec![value], ValueType::Int));
+                let hash = ExpressionFunction::Hash(self.integer_literal(last_tree?, 1, i128::from(i64::MAX))? as u64);
+                Expression::call(hash, vec![value], ValueType::Int)
             }
             CallLowering::Capture => {
                 let needs_group = true;
-                arguments.push(self.pattern(last?, needs_group)?);
-                ExpressionFunction::Capture
+                arguments.push(self.pattern(last_tree?, needs_group)?);
+                call(ExpressionFunction::Capture, arguments)
             }
             CallLowering::ReplaceMatches => {
                 let needs_group = false;
-                arguments.extend([self.pattern(&trees[1], needs_group)?, self.replacement(&trees[1], last?)?]);
-                ExpressionFunction::ReplaceMatches
+                let pattern_tree = &trees[1];
+                arguments
+                    .extend([self.pattern(pattern_tree, needs_group)?, self.replacement(pattern_tree, last_tree?)?]);
+                call(ExpressionFunction::ReplaceMatches, arguments)
             }
-            CallLowering::OfList(function) => ExpressionFunction::List(function),
             CallLowering::Matches => {
                 let needs_group = false;
-                arguments.push(self.pattern(last?, needs_group)?);
-                ExpressionFunction::Matches
+                arguments.push(self.pattern(last_tree?, needs_group)?);
+                call(ExpressionFunction::Matches, arguments)
             }
-        };
-        debug_assert!(!arguments.is_empty(), "{at:?}: every other function has an argument");
-        Some(Expression::call(function, arguments, result_type))
+        })
     }
 
     /// Expects an integer literal within bounds.
@@ -215,6 +206,7 @@ impl TypeChecker<'_> {
     fn bounds(&mut self, list: &SyntaxTree) -> Option<Vec<Expression>> {
         let trees = self.literal_list(list)?;
         let bounds = super::unify::widened(self.all(trees, Some(TypeClass::Number))?)?;
+        // The bounds now have the same scale, so their digits can be compared as integers: 1.5 and 2 as 15 and 20.
         let unscaled = |bound: &Expression| match bound.kind {
             ExpressionKind::Literal(ExpressionLiteral::Number(unscaled)) => unscaled,
             _ => 0,
@@ -227,6 +219,7 @@ impl TypeChecker<'_> {
         }
     }
 
+    /// The time zone that the optional second argument names.
     fn zone(&mut self, trees: &[SyntaxTree]) -> Option<String> {
         let Some(tree) = trees.get(1) else { return Some(UTC.to_owned()) };
         let SyntaxKind::Text(name) = &tree.shape else {
@@ -269,6 +262,19 @@ impl TypeChecker<'_> {
     }
 }
 
+/// Lowers `one_hot(a, b)` to `a == b ? 1 : 0`.
+fn one_hot(arguments: Vec<Expression>) -> Expression {
+    let is_equal = Expression::call(ExpressionFunction::Compare(CompareOp::Eq), arguments, ValueType::Bool);
+    let [one, zero] = [1, 0].map(|number| Expression::literal(ExpressionLiteral::Number(number), ValueType::Int));
+    Expression::call(ExpressionFunction::If, vec![is_equal, one, zero], ValueType::Int)
+}
+
+/// Lowers `is_weekend` to a comparison of the weekday with Saturday.
+fn weekend_test(arguments: Vec<Expression>, zone: String) -> Expression {
+    let day = Expression::call(ExpressionFunction::Calendar(DatePart::Weekday, zone), arguments, ValueType::Int);
+    let saturday = Expression::literal(ExpressionLiteral::Number(6), ValueType::Int);
+    Expression::call(ExpressionFunction::Compare(CompareOp::Ge), vec![day, saturday], ValueType::Bool)
+}
 /// Converts a value to another type. A quotient of exact numbers is rounded directly, not through a float.
 fn convert(value: Expression, of: ValueType) -> Expression {
     if value.of == of {
@@ -285,7 +291,7 @@ fn convert(value: Expression, of: ValueType) -> Expression {
 }
 
 /// Calls a function with its arguments converted to floats.
-fn floats(function: ExpressionFunction, arguments: Vec<Expression>) -> Option<Expression> {
+fn floats(function: ExpressionFunction, arguments: Vec<Expression>) -> Expression {
     let arguments = arguments.into_iter().map(|argument| convert(argument, ValueType::Float)).collect();
-    Some(Expression::call(function, arguments, ValueType::Float))
+    Expression::call(function, arguments, ValueType::Float)
 }

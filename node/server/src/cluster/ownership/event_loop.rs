@@ -50,7 +50,7 @@ use crate::telemetry::watchdog::WatchedLoop;
 
 /// The interval between ticks. A controller that only has to poll may ask for a longer rest.
 const TICK: Duration = Duration::from_millis(20);
-/// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
+/// Timeout for releasing the lease. Releasing is optional: it only spares the next incarnation the wait for the expiry.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Even after `START_TIMEOUT`, startup waits for its proposed definitions until the proposal has stalled for this long.
 const PROPOSAL_STALL: Span = Span::seconds(5);
@@ -62,13 +62,16 @@ pub(super) struct OwnershipEventLoop {
     store: Arc<StoreRequests>,
     replica_commands: mpsc::Sender<ReplicaCommand>,
     received: Receiver<TaskInput>,
-    /// Whether the definitions file was edited, and can be applied only after the node has started.
+    /// Whether the definitions file has an edit that only a running node can apply. The node applies it after its
+    /// start.
     must_backfill_file: bool,
+    /// This incarnation. `None` until it has its lease.
     me: Option<Incarnation>,
     plans: Option<Arc<PlanRegistry>>,
     compiler: ControlLogCompiler,
     /// When the start last made progress: it read an earlier lease or a control entry, or claimed a range.
     progressed: Instant,
+    /// Pauses the log readers while it is closed.
     barrier: Arc<ReaderBarrier>,
     /// The control entry for which the readers are paused, and since when. The proposing node awaits their offsets.
     held: Option<(ControlIndex, MonotonicTime)>,
@@ -84,6 +87,7 @@ pub(super) struct OwnershipEventLoop {
     has_joined: bool,
     /// Set if the node started while the brokers were unreachable. No range is claimed until the log has answered.
     awaited_log: Option<Arc<IngestProgress>>,
+    /// The state that the other tasks of the node can read.
     published: PublishedState,
     /// The callers waiting for the commit of a range's snapshot.
     commits: BTreeMap<RangeId, oneshot::Sender<Result<(), SnapshotCommitError>>>,
@@ -99,15 +103,15 @@ pub(super) struct OwnershipEventLoop {
 
 /// The first control entry, in case the cluster is new.
 fn genesis(settings: &OwnershipSettings, plan: &Plan) -> Result<ControlChange, OwnershipTaskError> {
-    let v0 = (settings.earliest)(plan)?;
-    let newest_deleted = (settings.newest_deleted)(plan, &v0)?;
+    let start_offsets = (settings.earliest)(plan)?;
+    let newest_deleted = (settings.newest_deleted)(plan, &start_offsets)?;
     let ranges = settings.ranges;
     let definitions = settings.definitions.text().to_owned();
     let level = first_level();
     // If retention has already deleted events, the entry records how recent they may have been.
     Ok(match newest_deleted.is_empty() {
-        true => ControlChange::genesis(level, ranges, v0, definitions),
-        false => ControlChange::TruncatedGenesis { level, ranges, v0, definitions, newest_deleted },
+        true => ControlChange::genesis(level, ranges, start_offsets, definitions),
+        false => ControlChange::TruncatedGenesis { level, ranges, v0: start_offsets, definitions, newest_deleted },
     })
 }
 
@@ -119,7 +123,8 @@ fn first_level() -> FormatLevel {
 }
 
 impl OwnershipEventLoop {
-    /// Starts an incarnation.
+    /// Creates the loop, and runs it until the incarnation has started. `settings.stored_log` is the control log of an
+    /// existing cluster, if that was read in advance.
     pub(super) fn start(
         store: StoreRequests,
         received: Receiver<TaskInput>,
@@ -173,27 +178,41 @@ impl OwnershipEventLoop {
         if let Some(log) = stored_log {
             event_loop.adopt_log(log);
         }
-        event_loop.run_until("reading the control log", |event_loop| event_loop.controller.engine.is_running())?;
-        let Some(me) = event_loop.me else { return Err(OwnershipTaskError::Timeout("no lease".to_owned())) };
+        let started = event_loop.run_startup(settings, plan.as_ref())?;
+        Ok((event_loop, started))
+    }
 
-        event_loop.cluster_view.join(me, event_loop.cluster)?;
-        event_loop.discover()?;
-        event_loop.has_joined = true;
+    /// Gets a lease, reads the control log, joins the other nodes, reconciles the definitions file with the cluster's
+    /// definitions, and starts the replicas. `file_plan` is that file, compiled on its own.
+    fn run_startup(
+        &mut self,
+        settings: &OwnershipSettings,
+        file_plan: Option<&Plan>,
+    ) -> Result<StartedIncarnation, OwnershipTaskError> {
+        self.run_until("reading the control log", |event_loop| event_loop.controller.engine.is_running())?;
+        let Some(me) = self.me else { return Err(OwnershipTaskError::Timeout("no lease".to_owned())) };
 
-        event_loop.reconcile_file(settings, plan.as_ref())?;
-        event_loop
-            .run_until("computing the ranges of this node", |event_loop| event_loop.controller.may_start_replicas())?;
-        event_loop.controller.start_replicas(clock::monotonic());
-        event_loop.perform_all()?;
+        self.cluster_view.join(me, self.cluster)?;
+        self.discover()?;
+        self.has_joined = true;
 
-        let ranges = event_loop.controller.engine.ranges().len() as u32;
-        let Some(plans) = event_loop.plans.clone() else {
+        self.reconcile_file(settings, file_plan)?;
+        self.run_until("computing the ranges of this node", |event_loop| event_loop.controller.may_start_replicas())?;
+        self.controller.start_replicas(clock::monotonic());
+        self.perform_all()?;
+
+        let ranges = self.controller.engine.ranges().len() as u32;
+        let Some(plans) = self.plans.clone() else {
             return Err(OwnershipTaskError::Timeout("the control log is empty".to_owned()));
         };
-        let v0 = event_loop.v0.clone();
-        let cluster = event_loop.cluster;
-        let must_backfill_file = event_loop.must_backfill_file;
-        Ok((event_loop, StartedIncarnation { cluster, me, plans, v0, ranges, must_backfill_file }))
+        Ok(StartedIncarnation {
+            cluster: self.cluster,
+            me,
+            plans,
+            v0: self.v0.clone(),
+            ranges,
+            must_backfill_file: self.must_backfill_file,
+        })
     }
 
     /// Runs until a stop is requested. After the lease is lost, only events about replicas are still handled.
@@ -205,7 +224,8 @@ impl OwnershipEventLoop {
             watched.mark_iteration();
             tasks::panic_if_requested(TaskKind::Lease);
 
-            // Until a liveness check is set, assume progress.
+            // Tell the engine whether the log readers and the shards (`Fold`) still work. Until a liveness check is
+            // set, assume that they do.
             let (readers_advance, shards_advance) =
                 liveness_check.get().map_or((true, true), |liveness_check| liveness_check());
             if readers_advance {
@@ -296,9 +316,9 @@ impl OwnershipEventLoop {
         {
             // A partition that this node has not read yet is reported at its start offset. The manifests supply any
             // higher offset for it.
-            let mut frontier = ActivationPoint::start(self.v0.clone());
-            frontier.raise(&reached);
-            self.controller.drive(clock::monotonic(), |engine, now| engine.on_held(now, index, frontier));
+            let mut held_at = ActivationPoint::start(self.v0.clone());
+            held_at.raise(&reached);
+            self.controller.drive(clock::monotonic(), |engine, now| engine.on_held(now, index, held_at));
         }
     }
 
@@ -341,8 +361,8 @@ impl OwnershipEventLoop {
             self.controller.engine.report_progress(ProgressSource::Reader);
             self.controller.engine.report_progress(ProgressSource::Fold);
             self.step(Duration::from_millis(1))?;
-            if let Some(lapse) = self.ended {
-                return Err(OwnershipTaskError::Ended(lapse));
+            if let Some(loss) = self.ended {
+                return Err(OwnershipTaskError::Ended(loss));
             }
 
             let stalled = self.controller.engine.proposal_stalled_for(clock::monotonic());
@@ -381,8 +401,10 @@ impl OwnershipEventLoop {
         match input {
             TaskInput::Stop => self.stopped = true,
             TaskInput::Replica(event) => self.controller.on_replica(now, event),
+            // Dropping the sender tells the caller that the effects of all earlier inputs have been performed.
             TaskInput::Flush(done) => drop(done),
-            // Without a lease, all other inputs are dropped, which fails their callers.
+            // Only the inputs above work without a lease. After its end, the inputs below are dropped, which fails
+            // their callers.
             _ if self.ended.is_some() => {}
             TaskInput::Reply(reply) => {
                 // In `FindBoot`, the engine looks through the leases of this node's earlier incarnations.
@@ -468,6 +490,7 @@ impl OwnershipEventLoop {
                 self.held = Some((index, clock::monotonic()));
             }
             OwnershipEffect::Activate { entry, at, level } => self.activated(&entry, level, at)?,
+            // An amendment is a control entry that takes effect without a hold.
             OwnershipEffect::Amend { entry } => self.amended(&entry),
             OwnershipEffect::Split { bits } => self.end_parents(bits),
             OwnershipEffect::Abort { index } => {

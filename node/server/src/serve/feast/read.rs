@@ -105,6 +105,8 @@ async fn respond(state: &HandlerState, request: Request, unsent: Arc<UnsentRepli
         .into_response())
 }
 
+/// Parses the request, reads its features and encodes the reply. The memory of the reply is reserved in two steps: an
+/// estimate before the read, and the size of its texts and lists afterwards, when their lengths are known.
 async fn answer(
     HandlerState { node, names }: &HandlerState,
     caller: &CallerIdentity,
@@ -118,9 +120,11 @@ async fn answer(
     loop {
         let plan = node.router.plan();
         let query = parse_query(&plan, caller, names, body)?;
+        // The requested feature names, resolved to results of the plan's views.
         let resolved = &query.names.resolved;
         tracing::Span::current().record("entities", query.rows);
-        ticket.reserve(query.rows, resolved.size(reply::WIDTH))?;
+        let estimated_size = resolved.size(reply::WIDTH);
+        ticket.reserve(query.rows, estimated_size)?;
 
         let (evaluation_time, answers) = match read_at_common_time(node, &plan, &query, ticket).await {
             // The definitions changed during the read: resolve the names again.
@@ -131,12 +135,14 @@ async fn answer(
             answered => answered?,
         };
 
+        // A selection is one view with the results that are requested from it.
         let (selections, by_selection) = answers.columns();
         let columns = AnswerColumns { selections: &selections, answers: &by_selection };
         let variable_bytes = resolved.variable_bytes(columns);
         resolved.check_lists(columns, variable_bytes).map_err(FeastError::bad_request)?;
         ticket.reserve_variable(variable_bytes)?;
 
+        // Report the read to the sinks that log reads, to the sampler of feature health, and to the usage statistics.
         node.sinks.log_answers(&plan, &answers);
         resolved.sample(node, &plan, columns);
         resolved.record_use(node, &plan, caller);

@@ -1,5 +1,8 @@
 //! Answers a `GetFeatures` request whose join keys are named columns. The requested views may have different entity
 //! types, or be joined views.
+//!
+//! A read has up to three lists of views. The `direct` views are read with the join keys of the request. The `keyed`
+//! views are read in a second round, with keys that joins compute. The `joined` views combine the results of both.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -22,12 +25,15 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
     let ReadAttempt { node, caller, plan, request, layout, ticket, deadline } = *attempt;
     check_columns(request)?;
     let rows = attempt.rows();
+    // The lists of views are cached between requests. Binding attaches them to the plan.
     let read = layout.resolved.read.bind(plan);
     let keys = key_columns(plan, request, &read)?;
-    // The request values: the inputs of formulas that the client sends with its read.
-    let sent = sent(plan, &read.views(), rows, &request.options.request)?;
-    let views = read.direct.iter().cloned().zip(sent.iter().cloned());
-    let groups = group_by_join_keys(plan, views, |view, names| encode_keys(plan, view, names, &keys, rows))?;
+
+    // The inputs of formulas that the client sends with its read, with one entry for each view. The direct views come
+    // first, so the `zip` pairs each of them with its own entry.
+    let request_values = sent(plan, &read.views(), rows, &request.options.request)?;
+    let direct_views = read.direct.iter().cloned().zip(request_values.iter().cloned());
+    let groups = group_by_join_keys(plan, direct_views, |view, names| encode_keys(plan, view, names, &keys, rows))?;
 
     let clock = clock::wall();
     let conditions = ReadConditions {
@@ -40,8 +46,10 @@ pub(super) async fn read(attempt: &ReadAttempt<'_>) -> Result<Vec<u8>, Status> {
         deadline,
         ticket: Some(ticket),
     };
-    let answers =
-        conditions.read(&read, &groups, &sent).await.map_err(|error| read_status_with_halt(node, caller, error))?;
+    let answers = conditions
+        .read(&read, &groups, &request_values)
+        .await
+        .map_err(|error| read_status_with_halt(node, caller, error))?;
 
     let (selections, columns) = answers.columns();
     let reply = attempt.reply(AnswerColumns { selections: &selections, answers: &columns })?;

@@ -35,7 +35,8 @@ const HEADER: usize = 16;
 pub trait StoredRecord: Serialize + DeserializeOwned {
     /// Unique type tag.
     const KIND: u16;
-    /// Incremented with every layout change.
+    /// The newest version that this release can decode, incremented with every layout change. A record with
+    /// fingerprints is written in this version, and any other in the version that `version()` returns.
     const VERSION: u16;
     /// The name of the type in error messages.
     const NAME: &'static str;
@@ -115,8 +116,9 @@ impl StoredRecord for Manifest {
     }
 }
 
-// Version 3, which has the list of fingerprints, also means that the holder renews the lease by reading it instead of
-// rewriting it. An older release would take such a lease for expired, and so must be unable to decode it.
+// The holder of a lease renews it either by rewriting it or, with `LeaseRenewal::Read`, by only reading it. An older
+// release would take a lease that is not rewritten for expired, and so must be unable to decode it. Such a lease
+// therefore always has the list of fingerprints, even if none is known, which makes it version 3.
 impl StoredRecord for Lease {
     const KIND: u16 = 2;
     const VERSION: u16 = 3;

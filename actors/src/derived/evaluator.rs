@@ -2,8 +2,18 @@
 //! section L, rules R5, R7 and R8).
 //!
 //! A *lookup* reads one table or view for an event of a derived source, and each result that it uses is an *input*. The
-//! caller starts an event with `begin`, then alternates `next_read` and `accept` until the event is complete. A miss
-//! may be retried after the lookup's `wait`, and a value that is approximate or was found late gets a *mark*.
+//! caller starts an event with `begin`, then alternates `next_read` and `accept` until the event is complete. A value
+//! that is approximate or was found late gets a *mark*.
+//!
+//! Each lookup of an event has a *step*, which names its next read. A lookup is `Done` when no further step applies.
+//!
+//! ```text
+//! step        reads                       follows
+//! AtEvent     at the event's time
+//! AfterWait   at that time plus `wait`    a miss, if the lookup has a `wait`
+//! PresentRow  the table's present row     a second miss, if the table is read at arrival times (only live)
+//! Later       the view's present values   a read at a time that the view does not cover (only live)
+//! ```
 //!
 //! The same code serves the live loader and *fills*, which compute the lookups of past events.
 //!
@@ -38,6 +48,7 @@ use crate::shard::ResultSelection;
 const REST_OF_MILLISECOND: Span = Span(999);
 
 pub struct LookupEvaluator {
+    /// The plan that declares the lookups.
     pub(super) definitions: Arc<Plan>,
     source: SourceId,
     derived: DerivedPlan,
@@ -66,8 +77,9 @@ struct LookedUpView {
     results: Vec<LookedUpResult>,
     /// Whether the view is a table from a topic without a timestamp field, which is read at the event's arrival time.
     follows_arrival: bool,
-    /// Whether a repair may remove `inexact_input` from its results.
-    is_repaired: bool,
+    /// Whether the view itself uses lookups that a repair may correct. A reading that depends on approximate lookups
+    /// has the flag `inexact_input`.
+    is_repairable: bool,
 }
 
 struct LookedUpResult {
@@ -102,6 +114,7 @@ impl LookupEvaluator {
 
     fn new(definitions: Arc<Plan>, source: SourceId, readable: Arc<Plan>, is_live: bool) -> Option<Self> {
         let derived = definitions.sources.derived(source)?.clone();
+        // The first `derived.inherited` fields of a derived source are those of its parent.
         let slots = derived.lookups.iter().flat_map(|lookup| lookup.slots()).filter(|slot| *slot < derived.inherited);
         let slots = Vec::from_iter(BTreeSet::from_iter(slots));
         let mut evaluator = Self { definitions, source, derived, readable, is_live, lookups: Vec::new(), slots };
@@ -142,12 +155,14 @@ impl LookupEvaluator {
         }
 
         let is_undated_topic = source.table().is_some_and(|table| table.files.is_none() && table.dated.is_none());
+        // For past events, a repair only matters if the view is computed from the lookups that the cluster has stored
+        // (`past.derived.is_recorded`).
         Some(LookedUpView {
             arguments: LookupArguments::new(plan, &view.request),
             selection: ResultSelection { view: index, results: selected.into() },
             results,
             follows_arrival: view.table.is_some() && is_undated_topic,
-            is_repaired: view.uses_lookups() && (self.is_live || source.past.derived.is_recorded),
+            is_repairable: view.uses_lookups() && (self.is_live || source.past.derived.is_recorded),
         })
     }
 
@@ -157,9 +172,10 @@ impl LookupEvaluator {
         let input = &self.derived.inputs[at];
         let result = view.result_index(&input.result)?;
         let (wanted, wanted_result) = self.definitions.derivations().result_of_input(&self.derived, input)?;
-        let meaning = result_meaning(self.definitions.source_of(wanted), wanted, wanted_result);
+        let wanted_meaning = result_meaning(self.definitions.source_of(wanted), wanted, wanted_result);
 
-        // A table that the backfill is reloading is outdated at all times.
+        // A table that the backfill is reloading (`stages`) is outdated at all times. Otherwise, the backfill lists the
+        // outdated times of each input.
         let outdated = self.readable.backfill().and_then(|backfill| match backfill.stages(view) {
             true => Some(Timestamp::MIN..Timestamp::MAX),
             false => backfill.fills.get(&self.source)?.outdated.get(&input.id).cloned(),
@@ -175,7 +191,10 @@ impl LookupEvaluator {
             whole_from: self.definitions.feature_coverage().input_whole_from(&self.derived, input),
             outdated,
         };
-        (result_meaning(self.readable.source_of(view), view, result) == meaning).then_some((result, found))
+
+        // The two plans may define a result of the same name differently.
+        let readable_meaning = result_meaning(self.readable.source_of(view), view, result);
+        (readable_meaning == wanted_meaning).then_some((result, found))
     }
 
     /// The plan by which selections are numbered. For the past, it has only the views that are looked up.
@@ -227,9 +246,10 @@ impl LookupEvaluator {
         let CompiledLookup { needs, inputs, view } = &self.lookups[lookup];
         let wait = self.derived.lookups[lookup].wait;
         let step = event.steps[lookup];
-        let has_key = || needs.iter().all(|input| event.steps[self.derived.inputs[*input].lookup] == LookupStep::Done);
+        let has_needed_inputs =
+            || needs.iter().all(|input| event.steps[self.derived.inputs[*input].lookup] == LookupStep::Done);
         let is_waiting = step == LookupStep::AfterWait && age < wait;
-        if step == LookupStep::Done || is_waiting || !has_key() {
+        if step == LookupStep::Done || is_waiting || !has_needed_inputs() {
             return None;
         }
 
@@ -256,15 +276,17 @@ impl LookupEvaluator {
             return None;
         };
 
-        let first = if view.follows_arrival { event.arrival } else { event.time };
+        let first_read_time = if view.follows_arrival { event.arrival } else { event.time };
         let time = match step {
-            LookupStep::AtEvent => Some(first),
-            LookupStep::AfterWait => Some(first + wait),
+            LookupStep::AtEvent => Some(first_read_time),
+            LookupStep::AfterWait => Some(first_read_time + wait),
             LookupStep::PresentRow | LookupStep::Later | LookupStep::Done => None,
         };
         Some(LookupRead { key, time, sent })
     }
 
+    /// Computes the key and the request values of a read from the event's fields and the inputs `needs`. Returns `None`
+    /// if there is no usable key.
     fn arguments(
         &self,
         event: &EventLookups,
@@ -290,7 +312,8 @@ impl LookupEvaluator {
         (!key.is_empty()).then_some((key, sent))
     }
 
-    /// Takes the answer to [`Self::next_read`], with a reading for each result of the selection.
+    /// Takes the answer to [`Self::next_read`], with a reading for each result of the selection. `edge` tells whether
+    /// the view had to round the evaluation time. Either schedules a further read, or stores the values.
     pub fn accept(&self, event: &mut EventLookups, lookup: usize, edge: EdgePrecision, readings: Vec<FeatureReading>) {
         let CompiledLookup { needs, view: Some(view), .. } = &self.lookups[lookup] else { return };
         let step = event.steps[lookup];
@@ -315,14 +338,28 @@ impl LookupEvaluator {
         }
 
         event.missed |= u32::from(is_miss) << lookup;
-        let time_mark = match step {
-            LookupStep::Later => Some(LookupMark::Later),
-            LookupStep::PresentRow if !is_miss => Some(LookupMark::Awaited),
-            _ if !self.is_live && (is_rounded || is_out_of_range) => Some(LookupMark::Inexact),
-            _ => is_rounded.then_some(LookupMark::Rounded),
+        let time_mark = if step == LookupStep::Later {
+            Some(LookupMark::Later)
+        } else if step == LookupStep::PresentRow && !is_miss {
+            Some(LookupMark::Awaited)
+        } else if self.is_live {
+            is_rounded.then_some(LookupMark::Rounded)
+        } else {
+            // A repair would only repeat this fill, so use a mark that requests none.
+            (is_rounded || is_out_of_range).then_some(LookupMark::Inexact)
         };
         let shared_mark = time_mark.max(flagged_mark(event, needs.iter().copied()));
+        Self::store_readings(event, view, readings, is_miss, shared_mark);
+    }
 
+    /// Stores the final readings of a lookup in its open inputs. Each new value gets at least `shared_mark`.
+    fn store_readings(
+        event: &mut EventLookups,
+        view: &LookedUpView,
+        readings: Vec<FeatureReading>,
+        is_miss: bool,
+        shared_mark: Option<LookupMark>,
+    ) {
         for (result, reading) in view.results.iter().zip(readings) {
             let input = &mut event.inputs[result.input];
             let lacks_events = reading.partial_coverage && event.time >= result.whole_from;
@@ -390,7 +427,7 @@ impl LookedUpResult {
             return Some(LookupMark::Unfilled);
         }
 
-        let repair_may_help = (reading.inexact_input && view.is_repaired) || (lacks_events && self.lacks_history);
+        let repair_may_help = (reading.inexact_input && view.is_repairable) || (lacks_events && self.lacks_history);
         if repair_may_help {
             return Some(LookupMark::Inherited);
         }

@@ -1,8 +1,8 @@
-//! The requests and replies of a shard actor, which holds the entities of several key ranges. A *page* is the state of
-//! one entity, and a *slice* is one step of a long operation. A permit in a message provides backpressure.
+//! The requests and replies of a shard actor, which holds the entities of several key ranges. A *slice* is one step of
+//! a long operation. A permit in a message provides backpressure.
 //!
-//! *Canonical* bytes are the encoding that is the same on every node. A view's windows are grouped into *ladders*, and
-//! an entity has one page for each.
+//! A view's windows are grouped into *ladders*, and a *page* is the state of one entity in one ladder. *Canonical*
+//! bytes are the encoding that is the same on every node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -130,7 +130,7 @@ pub struct ShardStatus {
     pub bytes: usize,
     /// The part of `bytes` that cannot be evicted.
     pub index_bytes: usize,
-    /// How many times reads have merged the sketches or lists of a past time slice.
+    /// How many times reads have merged the sketches or lists of a past tile, which aggregates an interval of time.
     pub merged_tiles: u64,
     /// How many times the old version of a changed row was not found in the aggregates, which indicates a bug.
     pub unmatched_retractions: u64,
@@ -170,7 +170,8 @@ pub enum ShardMessage {
     PagesWith(Vec<KeyHash>, OwnedSemaphorePermit, oneshot::Sender<Vec<SnapshotPage>>),
     /// Run the next slice of the cleanup of the eviction store after an erasure.
     Clean(ControlIndex, OwnedSemaphorePermit, oneshot::Sender<CleanupProgress>),
-    /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
+    /// Return diagnostics for the view with this index and the entity with this key; `None` if the range or view is
+    /// absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
     /// Explain one view of an entity; `None` if its range is absent or has another plan.
     Explain(ControlIndex, Box<ExplainQuery>, OwnedSemaphorePermit, oneshot::Sender<Option<EntityExplanation>>),

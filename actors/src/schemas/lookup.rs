@@ -8,8 +8,10 @@
 //! ```
 //! Every failure leads back to the first step, because another node may have stored an answer meanwhile.
 //!
-//! "Not found" (a `KnownSchema` without a `document`) is stored permanently too. The witness guards against storing
-//! that answer from an empty or wrong registry.
+//! "Not found" (a `KnownSchema` without a `document`) is stored permanently too, so that answer must not come from an
+//! empty or wrong registry. The registry is therefore tested with a *witness*: a schema that the source has used
+//! before. If id 9 is not found and the source last used id 8, the registry must return the stored schema for 8, and
+//! then deny 9 a second time.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -99,7 +101,8 @@ impl SchemaLookup {
         self.delay.as_ref()
     }
 
-    /// Whether the store lacked the id. Then no node had passed a record that needs it when the lookup began.
+    /// Whether the store lacked the id. A schema is stored before it is used, so in that case no node had processed a
+    /// record with this id when the lookup began.
     #[must_use]
     pub fn was_absent(&self) -> bool {
         self.was_absent
@@ -107,6 +110,7 @@ impl SchemaLookup {
 
     /// The next request, if one is due. There is no further one until it is answered.
     pub fn poll(&mut self, now: MonotonicTime, requests: &mut RequestIdAllocator) -> Option<LookupRequest> {
+        // Clearing `due` marks the request as in flight.
         self.due.take_if(|due| *due <= now)?;
 
         let NeededSchema { source, id: schema, .. } = self.needed;

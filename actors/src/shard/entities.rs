@@ -40,6 +40,8 @@ impl Shard {
         let mut pages = Vec::new();
         let Some(state) = self.ranges.find(hash).map(|at| &mut self.ranges[at]) else { return pages };
         let Self { slab, scratch, frontiers, .. } = self;
+        // Compute the time boundaries of each ladder from the newest event time (the clock) of its source. Compaction
+        // needs these boundaries to tell which tiles are old.
         state.layout.bounds(frontiers.clocks(state.frontier), &mut scratch.bounds);
 
         for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {
@@ -103,6 +105,7 @@ impl EntityDirectory<'_> {
     /// before the snapshot, and only while their ids are retained (trace S12 in docs/internals/protocols.md).
     pub(crate) fn was_duplicate(&self, partition: PartitionId, view: ViewId, head: &RowHead, id: EventId) -> bool {
         let Some(state) = self.ranges.find(head.hash).map(|at| &self.ranges[at]) else { return false };
+        // The oldest event time and offset whose ids were still retained when the row was processed.
         let horizon = DedupHorizon::of(id.max_before, head.place.offset(), id_rules(&state.layout.plan, partition));
         // A view may store its event ids under another view id.
         let ids_view = state.layout.view(view).map_or(view, |at| state.layout.views[at].ids);

@@ -5,6 +5,9 @@
 //! to different entities. An erased version may then have replaced one that stays, and a deletion may not name its
 //! entity. So such a topic is surveyed before it is rewritten.
 //!
+//! For example, order 7 belongs first to Ann and then to Bob, who is erased. The row is *shared*, because Ann's version
+//! stays. The placeholder of Bob's version must still name order 7 as deleted, or Ann's version would be current again.
+//!
 //! `record.is_erased()` means that a record is already a placeholder, and `self.is_erased(..)` that it must become one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,8 +83,10 @@ impl TopicEraser {
         self.tables.iter_mut().try_for_each(|table| table.prepare(record, &mut get))
     }
 
-    /// Whether the record is from before an erasure of one of its keys. A record that arrived during the erasure stays
-    /// if any of its sources treats it as later.
+    /// Whether the record is from before an erasure of one of its keys.
+    ///
+    /// Each source that reads the topic has its own boundary for an erasure, so the sources may disagree about a record
+    /// that arrived meanwhile. The record stays if any source places it after that erasure, or after a later one.
     pub fn is_erased(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
         // Among all sources, the latest erasure that the record precedes, and the latest that it follows.
         let mut latest_preceded = None;
@@ -140,12 +145,12 @@ impl TopicEraser {
 
         let mut remains = TableRecord::default();
         // The remains of an event retain its times. An existing placeholder retains its header.
-        match self.events.get_mut(&partition).filter(|_| !record.is_erased()) {
-            Some(decoder) => remains = decoder.erasure_matcher().remains_of_any(record),
-            None => {
-                remains
-                    .add_header(RecordHeaders::ERASED, record.headers.last(RecordHeaders::ERASED).unwrap_or_default());
-            }
+        if !record.is_erased()
+            && let Some(decoder) = self.events.get_mut(&partition)
+        {
+            remains = decoder.erasure_matcher().remains_of_any(record);
+        } else {
+            remains.add_header(RecordHeaders::ERASED, record.headers.last(RecordHeaders::ERASED).unwrap_or_default());
         }
 
         // The placeholder names a shared row, so that a loader deletes the row instead of reviving an earlier version.
@@ -202,6 +207,8 @@ impl TableOfTopic {
         let oldest = self.decoders.len() - 1;
         for (format, decoder) in self.decoders.iter_mut().enumerate() {
             self.format = format;
+            // One decoder sees all partitions, and some records repeatedly. So each record gets the offset that the
+            // decoder expects next.
             let next = RawRecord { offset: decoder.position().next, ..*record };
             decoder.schemas().load(&next, &mut get)?;
             if format == oldest || classify(decoder, record) != Some(RecordOutcome::Dead(DeadReason::Undecodable)) {

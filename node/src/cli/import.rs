@@ -91,24 +91,11 @@ pub(super) struct ImportArguments {
 
 /// The exit code is 0 only if reads include the events, or if a dry run found no problem.
 pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> {
-    let ImportArguments { source, dry_run, allow_gap, output, .. } = &arguments;
+    let ImportArguments { dry_run, output, .. } = &arguments;
     let PreparedFiles { prepared, from, allowed_lateness } = prepare(&arguments).await?;
     print_warnings(&prepared.warnings);
 
-    let check_request = ImportRequest {
-        source: source.clone(),
-        index: codec::encode(&prepared.index)?,
-        newest_row_micros: prepared.counts.times.map_or(0, |(_, newest)| newest.0),
-        allow_gap: *allow_gap,
-        dry_run: true,
-        oldest_micros: prepared.counts.oldest.map(|time| time.0),
-        oldest_row_micros: prepared.counts.times.map(|(oldest, _)| oldest.0),
-        complete: arguments.complete,
-        from_micros: (from > Timestamp::MIN).then_some(from.0),
-        append: arguments.append,
-        last_erasure: 0,
-        stall_timeout_millis: arguments.waiting.stall_timeout_millis(),
-    };
+    let check_request = dry_run_request(&arguments, &prepared, from)?;
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let checked = client.import(check_request.clone()).await.map_err(ClassifiedError::from)?.into_inner();
 
@@ -168,6 +155,28 @@ pub(super) async fn run(arguments: ImportArguments) -> anyhow::Result<ExitCode> 
     let mut change = begun.change.unwrap_or_default();
     change.warnings.extend(about_erased(erased));
     arguments.waiting.finish(&mut client, &arguments.address, change, *output, report).await
+}
+
+/// The request with which the cluster checks the import before any file is uploaded.
+fn dry_run_request(
+    arguments: &ImportArguments,
+    prepared: &PreparedImport,
+    from: Timestamp,
+) -> anyhow::Result<ImportRequest> {
+    Ok(ImportRequest {
+        source: arguments.source.clone(),
+        index: codec::encode(&prepared.index)?,
+        newest_row_micros: prepared.counts.times.map_or(0, |(_, newest)| newest.0),
+        allow_gap: arguments.allow_gap,
+        dry_run: true,
+        oldest_micros: prepared.counts.oldest.map(|time| time.0),
+        oldest_row_micros: prepared.counts.times.map(|(oldest, _)| oldest.0),
+        complete: arguments.complete,
+        from_micros: (from > Timestamp::MIN).then_some(from.0),
+        append: arguments.append,
+        last_erasure: 0,
+        stall_timeout_millis: arguments.waiting.stall_timeout_millis(),
+    })
 }
 
 struct PreparedFiles {
@@ -282,6 +291,7 @@ async fn upload(
 
     let has_erasures = request.last_erasure > 0;
     if has_erasures && !request.dry_run {
+        // The index goes first, because a running erasure needs it to read the files.
         put(client, PutImportFileRequest { is_index: true, content: request.index.clone(), ..common.clone() }).await?;
     }
 
@@ -337,6 +347,9 @@ fn show_rows(counts: &ImportCounts, request: &ImportRequest, checked: &ImportRes
 
 /// Prints which values of `--until` are safe, that is, leave no gap between the files and the topic. The last
 /// `lateness` of the files is uncertain, because delayed events of that period may have arrived after the export.
+///
+/// For example, the topic lacks events up to 08:00, the files end at 12:00, and `lateness` is one hour. Any time after
+/// 08:00 and up to 11:00 is then safe, and 12:00 only if the files have all delayed events.
 fn show_safe_times(counts: &ImportCounts, checked: &ImportResponse, lateness: Span) {
     let Some((oldest, newest)) = counts.times else { return };
     // The topic may lack events up to `after`, and the files cover the time up to `latest` at best.

@@ -8,7 +8,20 @@
 //!
 //! A *version* is the row of one key at one time. A version in the log that no file has is an *orphan*, which either
 //! stays as a stale row or is *withdrawn*. The log is append-only, so a withdrawal appends the key's previous row, or a
-//! deletion, at the same time. The merge also updates the version count of each file in the loader's ledger.
+//! deletion, at the same time. For example, for one key:
+//!
+//! ```text
+//! time     log   files                     appended
+//! Monday   A     A                         nothing
+//! Tuesday  B     exported again, no row    A, dated Tuesday, which withdraws B
+//! Friday         C                         C
+//! ```
+//!
+//! Rows of the same key and time are a *tie*, of which one wins. A load *compares* the changed files with the log, or
+//! all files if `scope.is_whole`. The load may *read* further files, only so that their rows take part in ties.
+//!
+//! The *ledger* is the loader's stored list of the files that it has seen. The merge updates the number of versions
+//! that each file in the ledger contributes to the table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +105,7 @@ enum OrphanFate {
     /// The version stays, because its file was removed without a replacement.
     Stays,
     /// The version stays as the last good row, because its replacement in the file is rejected.
-    IsKept,
+    IsLastGood,
     /// The version is withdrawn, because its file or its day was replaced.
     IsMissing,
 }
@@ -198,14 +211,22 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
             }
         }
 
+        // A withdrawal is not a version, so the slot counts as absent from the log from now on.
         let withdrawal = slot.logged.take_if(|logged| header(logged, RecordHeaders::WITHDRAWS).is_some());
-        let row = match withdrawal {
-            // The version stays withdrawn, but the row that replaces it may need an update.
-            Some(withdrawal) if slot.best.is_none() => return self.withdraw(timeline, &withdrawal),
+        let row = if let Some(withdrawal) = withdrawal {
+            if slot.best.is_none() {
+                // The version stays withdrawn, but the row that replaces it may need an update.
+                return self.withdraw(timeline, &withdrawal);
+            }
+            // A file has the withdrawn version again.
+            self.decide(timeline, slot)?
+        } else if !self.scope.times.contains(slot.time) {
             // Outside the scope, the logged version stays as it is.
-            None if !self.scope.times.contains(slot.time) => slot.logged,
-            None if slot.logged.is_none() && self.skips_expired(slot.time) => None,
-            _ => self.decide(timeline, slot)?,
+            slot.logged
+        } else if slot.logged.is_none() && self.skips_expired(slot.time) {
+            None
+        } else {
+            self.decide(timeline, slot)?
         };
         if row.is_some() {
             timeline.previous = row;
@@ -231,7 +252,9 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         let VersionSlot { logged, mut best, rejecting, .. } = slot;
         if let Some(logged) = &logged {
             self.found.stored += 1;
-            // Take the version out of its file's count, unless that was reset. The winner is counted below.
+            // The winner is counted below, so take the logged version out of its file's count. Some counts have
+            // restarted at zero, and do not include the version: all in a whole comparison, and those of the files that
+            // are `recounted` after an erasure.
             let is_count_reset =
                 self.scope.is_whole || file_of(logged).is_some_and(|file| self.scope.recounted.contains(&file));
             if !is_count_reset {
@@ -272,6 +295,8 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
         self.push(&row.record)
     }
 
+    /// Returns the orphan if it stays in the table, and `None` if it is withdrawn. A load that `prunes` withdraws every
+    /// orphan, whatever its fate.
     fn keep_or_withdraw(
         &mut self,
         timeline: &mut KeyTimeline,
@@ -290,27 +315,32 @@ impl<'a, S: RecordSort> VersionMerge<'a, S> {
             return self.withdraw(timeline, &orphan).map(|()| None);
         }
 
-        let is_compared = self.place_of(&orphan).is_some_and(|place| self.scope.compares(&self.files[place as usize]));
-        if let Some(file_id) = file_of(&orphan)
+        self.count_orphan(&orphan, fate);
+        Ok(Some(orphan))
+    }
+
+    /// Adds an orphan that stays to the ledger's entry for its file.
+    fn count_orphan(&mut self, orphan: &SpooledRecord, fate: OrphanFate) {
+        let is_compared = self.place_of(orphan).is_some_and(|place| self.scope.compares(&self.files[place as usize]));
+        if let Some(file_id) = file_of(orphan)
             && let Some(file) = self.ledger.files.get_mut(&file_id)
         {
-            file.last_good += u64::from(fate == OrphanFate::IsKept && is_compared);
+            file.last_good += u64::from(fate == OrphanFate::IsLastGood && is_compared);
             file.facts.times.extend(TimeRange::at(orphan.time));
-            // Recount the *returned* rows too: those whose key was erased at any time (since index 0), but loaded
-            // again.
+            // A *returned* row was loaded after its key had been erased. A removed file cannot be read again, so its
+            // returned rows are counted among its orphans. `ControlIndex(0)` selects all erasures.
             let is_recounted = file.is_gone && self.scope.recounted.contains(&file_id);
             if is_recounted && let Some(table) = self.table {
                 let was_erased = self.plan.erasure_rules().erases_entity(table, &orphan.key, ControlIndex(0));
                 file.facts.returned_rows += u64::from(was_erased);
             }
         }
-        Ok(Some(orphan))
     }
 
     fn fate(&self, orphan: &SpooledRecord, rejecting: &BTreeSet<u32>) -> OrphanFate {
         let known = file_of(orphan).filter(|file| self.ledger.files.contains_key(file));
         match (self.place_of(orphan), known) {
-            (Some(place), _) if rejecting.contains(&place) => OrphanFate::IsKept,
+            (Some(place), _) if rejecting.contains(&place) => OrphanFate::IsLastGood,
             // The file is in the ledger, but was removed without a replacement.
             (None, Some(gone)) if !self.scope.replaced.contains(&gone) => OrphanFate::Stays,
             // The file is unknown, and may have been removed long ago.

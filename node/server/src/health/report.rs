@@ -4,6 +4,8 @@
 //!
 //! Profiles are stored per hour and *series*. Each view has one series per feature (also called a *result*), followed
 //! by one for its staleness. The *current* period consists of this hour and the previous one.
+//!
+//! A node has its own profiles in memory (`own`), and reads those of the other nodes from the object store (`stored`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,11 +57,12 @@ impl HealthMonitor {
         view: Option<usize>,
         result: Option<usize>,
     ) -> v1::GetFeatureHealthResponse {
+        // `read` refreshes `self.stored`, and returns whether these profiles are now recent enough.
         let mut is_recent = tokio::time::timeout(STORE_TIMEOUT, self.read(STORED_AGE_MAX)).await == Ok(true);
         let mut report = self.recent_report(plan, view, result);
         if let Some((view, result)) = view.zip(result) {
-            let (hours, is_whole) = self.timeline(plan, view, result).await;
-            is_recent = is_recent && is_whole;
+            let (hours, has_all_hours) = self.timeline(plan, view, result).await;
+            is_recent = is_recent && has_all_hours;
             if let Some(feature) = report.features.first_mut() {
                 feature.hours = hours;
             }
@@ -89,12 +92,12 @@ impl HealthMonitor {
         self.drain();
         let now = HealthHour::of(clock::wall());
         let stored = Arc::clone(&self.stored.lock());
-        let all = self.series(plan.index).unwrap_or_default();
+        let series_by_view = self.series(plan.index).unwrap_or_default();
 
         let mut features = Vec::new();
         // The features whose profiles are too coarse to detect all drift, grouped by the advice for them.
         let mut coarse: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (view_index, view_series) in all.iter().enumerate() {
+        for (view_index, view_series) in series_by_view.iter().enumerate() {
             if view.is_some_and(|selected| selected != view_index) {
                 continue;
             }
@@ -229,20 +232,22 @@ impl HealthMonitor {
     async fn timeline(&self, plan: &Plan, view: usize, result: usize) -> (Vec<v1::HealthHour>, bool) {
         let now = HealthHour::of(clock::wall());
         let stored = Arc::clone(&self.stored.lock());
-        let all = self.series(plan.index).unwrap_or_default();
-        let Some(requested) = all.get(view).and_then(|view_series| view_series.get(result)) else {
+        let series_by_view = self.series(plan.index).unwrap_or_default();
+        let Some(requested) = series_by_view.get(view).and_then(|view_series| view_series.get(result)) else {
             return (Vec::new(), true);
         };
 
         // The cache has the summaries of all features, so the measures of all are needed.
         let mut measures: BTreeMap<&HealthSeries, ProfileMeasure> = BTreeMap::new();
-        for (view_series, readable) in all.iter().zip(plan.reads().readable_views()) {
+        for (view_series, readable) in series_by_view.iter().zip(plan.reads().readable_views()) {
             let Some((_staleness, feature_series)) = view_series.split_last() else { continue };
             for (index, series) in feature_series.iter().enumerate() {
                 measures.insert(series, ProfileMeasure::of(readable.result_type(index)));
             }
         }
 
+        // Computes one point of a timeline. Without a stored reference, an hour is compared with the same hour of the
+        // day before.
         let summarize =
             |hour: HealthHour, series: &HealthSeries, served: &FeatureProfile, day_before: Option<&FeatureProfile>| {
                 let measure = *measures.get(series)?;
@@ -262,12 +267,7 @@ impl HealthMonitor {
         let loading = async {
             // The two latest hours are still changing, and are summarized below without the cache.
             for hour in (2..TIMELINE_HOURS).map(|ago| now.earlier(ago)) {
-                let objects = stored
-                    .listing
-                    .iter()
-                    .filter(|listed| matches!(listed.key, ObjectKey::Health(of, _) if of == hour.0));
-                let reference_time = stored.reference.as_ref().map(|profiles| profiles.stored);
-                let basis = (reference_time, objects.map(|listed| listed.bytes).sum());
+                let basis = summary_basis(&stored, hour);
                 if past.0.get(&hour).is_none_or(|(known, _)| *known != basis) {
                     let served = self.whole_hour(&stored, hour).await?;
                     let before = self.whole_hour(&stored, hour.earlier(24)).await?;
@@ -279,14 +279,14 @@ impl HealthMonitor {
             }
             Some(())
         };
-        let is_whole = matches!(tokio::time::timeout(STORE_TIMEOUT, loading).await, Ok(Some(())));
+        let has_all_hours = matches!(tokio::time::timeout(STORE_TIMEOUT, loading).await, Ok(Some(())));
 
         let current = now.current().into_iter().filter_map(|hour| {
             let [served, before] = [hour, hour.earlier(24)].map(|hour| self.profile(&stored, &[hour], requested));
             summarize(hour, requested, &served, Some(&before))
         });
         let cached = past.0.values().filter_map(|(_, summaries)| summaries.get(requested).copied());
-        (cached.chain(current).collect(), is_whole)
+        (cached.chain(current).collect(), has_all_hours)
     }
 
     /// Loads the profiles of an hour from the store, and merges this node's own into them.
@@ -297,6 +297,12 @@ impl HealthMonitor {
         }
         Some(profiles)
     }
+}
+
+fn summary_basis(stored: &StoredProfiles, hour: HealthHour) -> SummaryBasis {
+    let objects = stored.listing.iter().filter(|listed| matches!(listed.key, ObjectKey::Health(of, _) if of == hour.0));
+    let reference_time = stored.reference.as_ref().map(|profiles| profiles.stored);
+    (reference_time, objects.map(|listed| listed.bytes).sum())
 }
 
 fn summary(profile: &FeatureProfile, measure: ProfileMeasure) -> v1::ValueSummary {

@@ -7,6 +7,10 @@
 //! *round* extends all chains to the *goal*, the offsets that were visible when it began. Each event is stored with
 //! `applied_at`, the time at which it became visible. A newly started node lacks these times for earlier events, so the
 //! other nodes write those events immediately, which is called a *handover*.
+//!
+//! Every node runs a writer, and any of them may append to a chain. To avoid duplicate work, a node that receives a
+//! partition's events from another node *follows* that node: it only checks how far the chain has grown, and writes the
+//! partition itself if the chain falls behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -98,7 +102,7 @@ impl HistoryContext {
     }
 }
 
-/// Totals since the node started.
+/// The progress of the writer thread, which its handle reads. The counters are totals since the node started.
 #[derive(Debug, Default)]
 struct WriteCounters {
     events: AtomicU64,
@@ -119,6 +123,7 @@ impl WriteCounters {
         OffsetVector(self.ends.lock().clone())
     }
 
+    /// The partitions that have unwritten events from before the start of another node.
     fn due_handovers(&self, context: &HistoryContext) -> Vec<PartitionId> {
         let Some(cluster) = &context.cluster_members else { return Vec::new() };
         let mut handover = self.handover.lock();
@@ -267,7 +272,8 @@ enum ScanItem<'r, 'a> {
 impl WriterThread<'_> {
     fn run(mut self) {
         let every = self.settings.interval.to_duration();
-        // A partition is left to another node as long as that node has reached the goal of the round before the last.
+        // The rounds of different nodes are not aligned, so even a healthy node may not have reached the goal of this
+        // node's last round yet. A followed node therefore only counts as behind if it has missed the goal before that.
         let mut last_goal = OffsetVector::default();
         let mut goal_before_last = OffsetVector::default();
 
@@ -316,7 +322,8 @@ impl WriterThread<'_> {
             for partition in std::mem::take(&mut behind) {
                 match self.next_file(partition) {
                     Ok(has_more) => {
-                        if has_more && self.counters.ends.lock().get(&partition) < goal.0.get(&partition) {
+                        let is_before_goal = || self.counters.ends.lock().get(&partition) < goal.0.get(&partition);
+                        if has_more && is_before_goal() {
                             behind.push(partition);
                         }
                     }
@@ -354,12 +361,12 @@ impl WriterThread<'_> {
         };
 
         let is_followed = chain.end().next >= expected;
-        self.keep(partition, chain);
+        self.cache_chain(partition, chain);
         is_followed
     }
 
     /// Caches the chain, publishes its end, and drops the visibility samples before that end.
-    fn keep(&mut self, partition: PartitionId, chain: HistoryChain) {
+    fn cache_chain(&mut self, partition: PartitionId, chain: HistoryChain) {
         let end = chain.end().next;
         self.chains.insert(partition, chain);
         self.counters.ends.lock().insert(partition, end);
@@ -416,7 +423,7 @@ impl WriterThread<'_> {
 
         let written =
             self.record_start(&chain, partition).and_then(|()| self.append(&mut chain, partition, &visibility));
-        self.keep(partition, chain);
+        self.cache_chain(partition, chain);
         written
     }
 
@@ -442,6 +449,7 @@ impl WriterThread<'_> {
         visibility: &VisibilityTracker,
     ) -> Result<bool, EventHistoryError> {
         let context = Arc::clone(&self.context);
+        // Move the chain's end past the files that are stored already, which another node may have appended.
         self.runtime.block_on(chain.follow())?;
         if visibility.next() <= chain.end().next || !self.may_write(partition) {
             return Ok(false);
@@ -455,7 +463,8 @@ impl WriterThread<'_> {
 
         let contents = file.contents;
         let bytes = file.bytes.len() as u64;
-        if self.runtime.block_on(chain.append(file))? {
+        let is_appended = self.runtime.block_on(chain.append(file))?;
+        if is_appended {
             let count = |counter: &AtomicU64, more| counter.fetch_add(more, Ordering::Relaxed);
             count(&self.counters.events, contents.events);
             count(&self.counters.bytes, bytes);
@@ -518,7 +527,7 @@ impl WriterThread<'_> {
         // These records have been applied, so their schemas are stored.
         let mut schemas = OfflineSchemas::new(Some(Arc::clone(&self.context.store)), None);
         let mut loaded = Ok(());
-        let is_whole = self.scan(partition, from.next, chain.last, until, &mut |item| match item {
+        let has_finished = self.scan(partition, from.next, chain.last, until, &mut |item| match item {
             // All offsets below `until` have been sampled as visible.
             ScanItem::Record(record) => {
                 loaded = builder.load_schemas(record, &mut schemas);
@@ -530,7 +539,7 @@ impl WriterThread<'_> {
             }
         })?;
         loaded?;
-        if is_whole { builder.finish().map(Some) } else { Ok(None) }
+        if has_finished { builder.finish().map(Some) } else { Ok(None) }
     }
 
     /// Opens or creates the chain of a partition. Returns `None` if there is nothing to write yet.
@@ -554,7 +563,7 @@ impl WriterThread<'_> {
 
         // The time of the first record determines the day of the first file.
         let mut first_time = None;
-        let is_whole = self.scan(partition, next, None, visibility.next(), &mut |item| {
+        let has_finished = self.scan(partition, next, None, visibility.next(), &mut |item| {
             if let ScanItem::Record(record) = item {
                 first_time = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
             }
@@ -570,7 +579,7 @@ impl WriterThread<'_> {
         let logged = match first_time {
             Some(time) => time,
             // The writer was stopped.
-            None if !is_whole => return Ok(None),
+            None if !has_finished => return Ok(None),
             None if has_deleted_events || is_needed_for_backfill => clock::wall(),
             None => {
                 // Offsets without records, such as those of aborted transactions, need no file.
@@ -600,7 +609,10 @@ impl WriterThread<'_> {
         first.cloned().ok_or(EventHistoryError::LogTruncated { topic, partition, wanted, earliest })
     }
 
-    /// Passes the records of `[from, until)` to `take` until it returns false. Returns false if the writer was stopped.
+    /// Passes the records of `[from, until)` to `take`, which ends the scan early by returning false. The result is
+    /// false only if the writer was stopped.
+    ///
+    /// `last` is the fingerprint of the record before `from`, by which the reader detects a log that has changed.
     fn scan(
         &self,
         partition: PartitionId,
@@ -664,6 +676,7 @@ impl WriterThread<'_> {
         let (Some(chain), Ok(bounds)) = (self.chains.get(&partition), self.context.log.bounds(partition)) else {
             return;
         };
+        // The log has `held` offsets, and can delete `left` more before it reaches one that the history lacks.
         let held = bounds.end - bounds.earliest.min(bounds.end);
         let left = chain.end().next.saturating_sub(bounds.earliest);
         // The log is deleting records, and the history ends in its oldest quarter.

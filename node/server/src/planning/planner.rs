@@ -12,8 +12,10 @@
 //! *clock* (T), its maximum event time, because missing events eventually leave the window.
 //!
 //! A *derived source* adds looked-up fields to the events of a parent, its *root source*; any other source is its own
-//! root. A *fill* computes these lookups for past events. A ladder is new if all its columns start at this change
-//! (`since == target.index`). As the time of an event, `Timestamp::MIN` means that there is no such event.
+//! root. A *fill* computes these lookups for past events. An *import* is a set of past events from files, and
+//! `source.past.import` describes the imports that a source has so far.
+//!
+//! As the time of an event, `Timestamp::MIN` means that there is no such event.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +96,8 @@ impl PlannedChange {
     }
 }
 
-/// A backfill request under construction.
+/// A backfill request under construction. The target plan is compiled from the request, so the target must be compiled
+/// again whenever a step has extended the request.
 struct BackfillDraft<'a> {
     services: &'a NodeServices,
     served: &'a Plan,
@@ -220,14 +223,7 @@ impl ChangePlanner {
         };
 
         let target = draft.compile()?;
-        if let Some(name) = change.rebuild.iter().find(|name| target.view_index(name).is_none()) {
-            let views: Vec<&str> = target.views.iter().map(|view| view.name.as_str()).collect();
-            return Err(ClassifiedError::refused(format!(
-                "--rebuild: there is no view `{name}`; available: {}",
-                views.join(", ")
-            )));
-        }
-
+        check_rebuild(&target, &change.rebuild)?;
         check_refill(&target, &change.fill)?;
         self.check_table_sources(&served, &target).await?;
         if let Some(conflict) = self.find_schema_conflict(&served, &target).await? {
@@ -238,28 +234,35 @@ impl ChangePlanner {
         // Compile again if staging has added tables to rebuild.
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
 
-        let is_needed = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
-        // The first check is conservative: without the sources' clocks, no column that started late is considered
-        // whole. The second check uses the clocks.
-        if is_needed(&target) {
+        // While the request has no clocks, every feature that lacks some past events counts as partial. This first
+        // check can therefore only rule a backfill out, which saves listing the event history.
+        let needs_backfill = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
+        if needs_backfill(&target) {
             let past = PastEvents::list(&self.services, &served).await?;
             draft.set_clocks(&past);
-            let target = draft.add_fills()?;
-            if is_needed(&target) {
-                let start_offsets = draft.add_new_sources(&target).await?;
-                draft.add_partitions(&target, &past).await?;
-                draft.add_addition(&target).await?;
-                let target = draft.compile()?;
-                draft.check(&target)?;
+            let target_with_clocks = draft.add_fills()?;
+
+            // The clocks may show that the missing events have left all windows.
+            if needs_backfill(&target_with_clocks) {
+                let start_offsets = draft.add_new_sources(&target_with_clocks).await?;
+                draft.add_partitions(&target_with_clocks, &past).await?;
+                draft.add_appended_import(&target_with_clocks).await?;
+                let final_target = draft.compile()?;
+                draft.check(&final_target)?;
 
                 let BackfillDraft { request, warnings, losses, .. } = draft;
-                let definitions = self.services.plans.text(served.index).to_string();
-                let entry = ControlChange::backfill(level, definitions, start_offsets, request);
-                let corrected = corrected_views(&served, &target, &past);
-                return Ok((PlannedChange { served, target, change: entry, warnings, losses }, corrected));
+                // The served definitions stay in force during the backfill. The new ones are in `request`.
+                let served_definitions = self.services.plans.text(served.index).to_string();
+                let entry = ControlChange::backfill(level, served_definitions, start_offsets, request);
+                let corrected = corrected_views(&served, &final_target, &past);
+                return Ok((
+                    PlannedChange { served, target: final_target, change: entry, warnings, losses },
+                    corrected,
+                ));
             }
         }
 
+        // No past events are needed, so the backfill request is discarded.
         let target = change.definitions.plan_after(&served, level)?;
         let warnings = draft.warnings;
         Ok((
@@ -269,14 +272,25 @@ impl ChangePlanner {
     }
 }
 
+/// Whether all columns of the ladder start with the change that leads to `target`.
+fn is_new_ladder(ladder: &LadderPlan, target: &Plan) -> bool {
+    ladder.columns.iter().all(|column| column.since == target.index)
+}
+
 /// The views that retain some ladders, and whose new ladders may accept rows that the view has rejected.
 fn corrected_views(served: &Plan, target: &Plan, past: &PastEvents<'_>) -> BTreeSet<String> {
-    let is_new = |ladder: &LadderPlan| ladder.columns.iter().all(|column| column.since == target.index);
+    let is_new = |ladder: &LadderPlan| is_new_ladder(ladder, target);
     let corrected = target.views.iter().filter(|view| {
         let is_mixed = view.is_backfilled_at(target.index) && !view.ladders.iter().all(is_new);
         is_mixed && past.rejecting.contains(&view.id) && definition::may_accept_more(served, target, view)
     });
     corrected.map(|view| view.name.clone()).collect()
+}
+
+fn check_rebuild(target: &Plan, rebuild: &BTreeSet<String>) -> Result<(), ClassifiedError> {
+    let Some(name) = rebuild.iter().find(|name| target.view_index(name).is_none()) else { return Ok(()) };
+    let views: Vec<&str> = target.views.iter().map(|view| view.name.as_str()).collect();
+    Err(ClassifiedError::refused(format!("--rebuild: there is no view `{name}`; available: {}", views.join(", "))))
 }
 
 fn check_refill(target: &Plan, fill: &FillRequest) -> Result<(), ClassifiedError> {
@@ -303,7 +317,8 @@ impl BackfillDraft<'_> {
         self.request.sources.entry(id).or_insert(SourceBackfill::at(Timestamp::MIN))
     }
 
-    /// Rebuilds the tables that read their source in another way, so that they are loaded before the switch.
+    /// *Stages* the served tables whose loading rules change: schedules their rebuild, so that the new rows are loaded
+    /// before the switch. Warns about each table for which that is impossible.
     fn stage_tables(&mut self, target: &Plan) {
         for table in new_or_changed_tables(self.served, target) {
             let name = &table.name;
@@ -342,8 +357,8 @@ impl BackfillDraft<'_> {
 
             let clock = self.source(id).clock.max(import.newest);
             self.source(id).clock = clock;
-            // The end of the time in which events change. Replacing all imports also affects the time of the earlier
-            // ones.
+            // The import changes the events before `until`. An `Addition` replaces no events, and so needs no rebuild.
+            // An `Interval` replaces those of its own time, and `All` also those of all earlier imports.
             let until = match (&import.scope, &source.past.import) {
                 (ImportScope::Addition, _) => continue,
                 (ImportScope::Interval { .. }, _) | (_, None) => import.until,
@@ -373,7 +388,8 @@ impl BackfillDraft<'_> {
     /// the offsets at which the new sources begin.
     async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ClassifiedError> {
         let progress = &self.services.progress;
-        // A pending source is known to the plan but not in force, for example because only a backfill has added it.
+        // A pending source is in the served plan but not in force, for example because only an earlier backfill has
+        // added it. The node already tracks the log ends of such a source.
         let is_pending = |partition: &PartitionId| {
             self.served.source(partition.source()).is_some_and(|source| source.past.is_pending)
         };
@@ -391,6 +407,8 @@ impl BackfillDraft<'_> {
             required.await.map_err(ClassifiedError::internal)??;
         }
 
+        // Ask the log for the first and end offsets of each new partition. If a topic has deleted records, also
+        // estimate the time of the newest deleted event.
         let open_log = Arc::clone(&self.services.open_log);
         let plan = target.clone();
         let inspect = move || {
@@ -406,7 +424,7 @@ impl BackfillDraft<'_> {
             }
             Ok((newest_deleted(&*log, &plan, &earliest)?, earliest, ends))
         };
-        let (deleted, earliest, mut ends) = OutagePolicy::Fail.spawn_request(inspect).await?;
+        let (newest_deleted_by_source, earliest, mut ends) = OutagePolicy::Fail.spawn_request(inspect).await?;
         if let Some(cluster) = &self.services.kafka {
             featuregrid_kafka::check_topics(cluster, target).await?;
         }
@@ -414,7 +432,7 @@ impl BackfillDraft<'_> {
         // A new derived source gets end offsets only if its parent is new too, and then takes the parent's.
         ends.0.retain(|partition, _| !target.sources.is_derived(partition.source()));
         self.request.ends.raise(&target.derivations().with_derived_ends(ends));
-        for (id, newest) in deleted {
+        for (id, newest) in newest_deleted_by_source {
             self.source(id).newest_missing = newest;
             if let Some(source) = target.source(id) {
                 self.warnings.push(truncation_warning(&source.name));
@@ -425,62 +443,86 @@ impl BackfillDraft<'_> {
 
     /// Finds what to read for the new ladders of the known sources, and what they will lack.
     async fn add_partitions(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<(), ClassifiedError> {
-        for (id, source) in target.sources.with_ids() {
+        for (id, _) in target.sources.with_ids() {
             let root = target.sources.root_source(id);
-            // The topic of a new source is read from its start by normal ingest.
-            if self.served.source(root).is_none() {
+            if self.served.source(root).is_some() {
+                self.add_partitions_of(id, target, past).await?;
+            } else {
+                // Normal ingest reads a new topic from its start, so only the events that the topic has deleted are
+                // missing.
                 self.source(id).newest_missing = self.source(root).newest_missing;
-                continue;
             }
-
-            // The past of a new derived source is all in the history of its parent.
-            let history_source = if self.served.derivations().derived_sources().contains(&id) { id } else { root };
-            let source = &SourcePlan { name: target.sources[history_source].name.clone(), ..source.clone() };
-            let views =
-                || target.served_views().filter(|view| view.source == id && view.is_backfilled_at(target.index));
-            if views().next().is_none() {
-                continue;
-            }
-
-            let ladders = views().flat_map(|view| &view.ladders);
-            let new_ladders = ladders.filter(|ladder| ladder.columns.iter().all(|column| column.since == target.index));
-            let from = needed_from(source, new_ladders, self.source(history_source).clock);
-            let in_log_from = source.log_needed_from(from);
-            // The time of the newest event that is not read, and of the newest that the import does not supply either.
-            let mut newest_unread = Timestamp::MIN;
-            let mut newest_uncovered = source.newest_missing(newest_unread);
-            for (partition, found) in past.find(history_source, source, in_log_from, self.change.allow_gap).await? {
-                self.request.partitions.insert(partition.in_source(id), found.read);
-                newest_unread = newest_unread.max(found.newest_missing);
-                newest_uncovered = newest_uncovered.max(past.lacking(source, partition, &found));
-            }
-
-            let has_gap = newest_unread > Timestamp::MIN;
-            match source.kind {
-                SourceKind::ChangingRows(..) if has_gap && newest_unread >= from => {
-                    let advice = "restore its files, or rename the source, which loads its topic again";
-                    return Err(ClassifiedError::refused(format!(
-                        "the event history lacks changes of `{}`, which has `row_key`; {advice}",
-                        source.name
-                    )));
-                }
-                SourceKind::Table(_) if has_gap && !self.change.allow_gap => {
-                    let advice =
-                        "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
-                    return Err(ClassifiedError::refused(format!(
-                        "the event history lacks rows of table `{}`; {advice}",
-                        source.name
-                    )));
-                }
-
-                SourceKind::Events | SourceKind::Table(_) | SourceKind::ChangingRows(..) | SourceKind::Derived(_) => {}
-            }
-
-            self.lacks_records |= newest_unread >= from.max(target.imports().imported_until(id));
-            let skipped = self.add_import(target, id, from - source.id_retention()).await?;
-            self.source(id).newest_missing = newest_uncovered.max(skipped);
         }
         Ok(())
+    }
+
+    /// Schedules the records and the imported rows that the new ladders of one source need.
+    async fn add_partitions_of(
+        &mut self,
+        id: SourceId,
+        target: &Plan,
+        past: &PastEvents<'_>,
+    ) -> Result<(), ClassifiedError> {
+        // A new derived source has no event history yet, and uses that of its parent. A history is found by the name of
+        // its source, so `source` takes the name of the history's owner.
+        let is_served_derived = self.served.derivations().derived_sources().contains(&id);
+        let history_source = if is_served_derived { id } else { target.sources.root_source(id) };
+        let source = &SourcePlan { name: target.sources[history_source].name.clone(), ..target.sources[id].clone() };
+        let views = || target.served_views().filter(|view| view.source == id && view.is_backfilled_at(target.index));
+        if views().next().is_none() {
+            return Ok(());
+        }
+
+        // The windows need the events from the time `from` on. If an import supplies the oldest of these events, the
+        // records of the history and the log are only needed from a later time.
+        let new_ladders = views().flat_map(|view| &view.ladders).filter(|ladder| is_new_ladder(ladder, target));
+        let from = needed_from(source, new_ladders, self.source(history_source).clock);
+        let records_from = source.log_needed_from(from);
+
+        // The time of the newest event that is read from neither the history nor the log.
+        let mut newest_unread = Timestamp::MIN;
+        // The time of the newest event that no import supplies either.
+        let mut newest_uncovered = source.newest_missing(newest_unread);
+        for (partition, found) in past.find(history_source, source, records_from, self.change.allow_gap).await? {
+            self.request.partitions.insert(partition.in_source(id), found.read);
+            newest_unread = newest_unread.max(found.newest_missing);
+            newest_uncovered = newest_uncovered.max(past.lacking(source, partition, &found));
+        }
+        self.check_missing_rows(source, newest_unread, from)?;
+        self.lacks_records |= newest_unread >= from.max(target.imports().imported_until(id));
+
+        // The import is read from further back, to learn the event ids that the needed events may repeat.
+        let newest_skipped_import = self.add_import(target, id, from - source.id_retention()).await?;
+        self.source(id).newest_missing = newest_uncovered.max(newest_skipped_import);
+        Ok(())
+    }
+
+    /// Refuses a gap in the history of a table or of changing rows. The gap ends at `newest_unread`, and the windows
+    /// need the events from `from` on. For other sources, `check_coverage` decides.
+    fn check_missing_rows(
+        &self,
+        source: &SourcePlan,
+        newest_unread: Timestamp,
+        from: Timestamp,
+    ) -> Result<(), ClassifiedError> {
+        let has_gap = newest_unread > Timestamp::MIN;
+        match source.kind {
+            SourceKind::ChangingRows(..) if has_gap && newest_unread >= from => {
+                let advice = "restore its files, or rename the source, which loads its topic again";
+                Err(ClassifiedError::refused(format!(
+                    "the event history lacks changes of `{}`, which has `row_key`; {advice}",
+                    source.name
+                )))
+            }
+            SourceKind::Table(_) if has_gap && !self.change.allow_gap => {
+                let advice = "restore its files, or add --allow-gap and then run `featuregrid tables sync --compare`";
+                Err(ClassifiedError::refused(format!(
+                    "the event history lacks rows of table `{}`; {advice}",
+                    source.name
+                )))
+            }
+            SourceKind::Events | SourceKind::Table(_) | SourceKind::ChangingRows(..) | SourceKind::Derived(_) => Ok(()),
+        }
     }
 
     /// Adds the import of a source, if it has one, and returns the time of the newest row that is not read.
@@ -493,6 +535,7 @@ impl BackfillDraft<'_> {
         let source = &target.sources[id];
         let Some(import) = &source.past.import else { return Ok(Timestamp::MIN) };
         let (older, needed): (Vec<_>, _) = import.intervals().partition(|interval| interval.newest < skip_before);
+        // The index of the import that this change adds may not be in the store yet.
         let unstored = self.change.import.as_ref().map(|new| (new.change.id, &new.index));
         let index = StoredImport::open_intervals(&*self.services.objects, source.import_name(), needed, unstored)
             .await
@@ -509,12 +552,13 @@ impl BackfillDraft<'_> {
 
     /// Schedules the rows of an import that only adds to the state. Reading begins at the earlier rows whose event ids
     /// the new rows may repeat.
-    async fn add_addition(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
+    async fn add_appended_import(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
         let new = self.change.import.as_ref().filter(|new| new.change.scope == ImportScope::Addition);
         let Some(NewImport { change, index }) = new else { return Ok(()) };
         let source = &self.served.sources[change.source];
         let from = change.from(source.past.import.as_ref());
         let ids_from = if source.event_id.is_some() { from - source.id_retention() } else { from };
+        // `cut.row` is the number of the first imported row at or after `ids_from`.
         let cut = StoredImport::cut(&*self.services.objects, self.served, change.source, ids_from)
             .await
             .map_err(PastError::of)?;
@@ -571,7 +615,18 @@ impl BackfillDraft<'_> {
             return Ok(());
         }
 
-        let clock = |source| self.request.sources.get(&source).map_or(Timestamp::MIN, |source| source.clock);
+        self.check_replaced_table(target)?;
+        self.check_unrequested_rebuilds(target)?;
+        self.check_whole_features(target)
+    }
+
+    /// The clock of a source, as `set_clocks` has recorded it.
+    fn clock(&self, id: SourceId) -> Timestamp {
+        self.request.sources.get(&id).map_or(Timestamp::MIN, |source| source.clock)
+    }
+
+    /// Refuses to replace a looked-up table by one that has only its present rows.
+    fn check_replaced_table(&self, target: &Plan) -> Result<(), ClassifiedError> {
         if let Some(source) = fills::replacing_table(self.served, target).map(|view| target.source_of(view)) {
             let kind = source.noun();
             let name = &source.name;
@@ -580,14 +635,19 @@ impl BackfillDraft<'_> {
                 "{kind} `{name}` is new and has no {lack}, so all past events would lose the rows that they have looked up, and get today's; keep the name of the earlier {kind}, or add --allow-gap"
             )));
         }
+        Ok(())
+    }
 
-        // A rebuild that the user has not requested must not lose events. A repair is started by the cluster itself, so
-        // none of its rebuilds were requested.
+    /// Refuses a rebuild that would lose events, unless the user has requested that rebuild.
+    fn check_unrequested_rebuilds(&self, target: &Plan) -> Result<(), ClassifiedError> {
+        // A repair is a backfill that the cluster starts by itself to correct lookups, so no user has requested its
+        // rebuilds.
         let is_repair = !self.change.fill.repair.is_empty();
         let is_unasked = |name: &&String| is_repair || !self.change.rebuild.contains(*name);
         let mut unasked = self.request.rebuild.iter().filter(is_unasked).filter_map(|name| self.served.view(name));
         if self.change.import.is_none()
-            && let Some(view) = unasked.find(|view| fills::loses_events(self.served, target, view, clock(view.source)))
+            && let Some(view) =
+                unasked.find(|view| fills::loses_events(self.served, target, view, self.clock(view.source)))
         {
             return Err(ClassifiedError::refused(format!(
                 "`{}` must be computed again with its lookups, and would lose the events up to {}, which the event history lacks; import them, or add --allow-gap",
@@ -595,8 +655,12 @@ impl BackfillDraft<'_> {
                 target.feature_coverage().newest_missing(view.source, target.index)
             )));
         }
+        Ok(())
+    }
 
-        let mut lost = lost_coverage(self.served, target, |view| clock(view.source));
+    /// Refuses to make a whole feature partial. If the feature's view is renamed, only records a loss to be confirmed.
+    fn check_whole_features(&mut self, target: &Plan) -> Result<(), ClassifiedError> {
+        let mut lost = lost_coverage(self.served, target, |view| self.clock(view.source));
         lost.dedup_by_key(|lost| lost.view.id);
         for LostCoverage { view, feature, renamed_from } in lost {
             let why = format!(

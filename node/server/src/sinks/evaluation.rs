@@ -6,6 +6,8 @@
 //! A *token* records the offsets at which a view was read, so that a training set can reproduce the record.
 //! `sink.tokens` is set only if the sink reads a table or a joined view. A *read index* identifies a view or a join
 //! within a read.
+//!
+//! Each trigger of the sink has an *outcome*, such as a record to send or the reason why the trigger is skipped.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -46,10 +48,46 @@ struct JoinedReading {
 pub(super) async fn evaluate(
     context: &SinkContext,
     evaluator: &Arc<SinkEvaluator>,
+    tasks: Vec<RangeTask>,
+) -> Vec<RangeEvaluation> {
+    let mut evaluations = evaluate_in_shards(&context.services.router, evaluator, tasks).await;
+
+    let sink = &evaluator.sink;
+    let mut outcomes: Vec<_> = evaluations.iter_mut().flat_map(|evaluation| &mut evaluation.outcomes).collect();
+    let may_read_tables = sink.tokens.is_some();
+    if may_read_tables {
+        add_own_tokens(evaluator, &mut outcomes);
+    }
+
+    for view in sink.views.iter().filter(|view| view.is_joined) {
+        let Err(error) = look_up(context, evaluator, view, &mut outcomes).await else { continue };
+        tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
+        if let ReadError::Loading { table, .. } = error {
+            // Show in the node's status that the sink is waiting for this table.
+            let mut loading = context.loading.lock();
+            let obstacle =
+                loading.entry(sink.name.clone()).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Sink));
+            obstacle.report(format!("table `{table}`, which sink `{}` reads", sink.name), "see `featuregrid tables`");
+        }
+        return Vec::new();
+    }
+
+    // All lookups have succeeded, so the sink no longer waits for a table.
+    if may_read_tables && !outcomes.is_empty() {
+        let mut loading = context.loading.lock();
+        if let Some(obstacle) = loading.remove(&sink.name) {
+            obstacle.clear();
+        }
+    }
+    evaluations
+}
+
+/// Has each task evaluated by the shard that holds its range. The shards work concurrently.
+async fn evaluate_in_shards(
+    router: &ReadRouter,
+    evaluator: &Arc<SinkEvaluator>,
     mut tasks: Vec<RangeTask>,
 ) -> Vec<RangeEvaluation> {
-    let router = &context.services.router;
-    let loading = &context.loading;
     let shards = router.by_shard(&tasks.iter().map(|task| task.grant.range).collect());
     let requests = shards.into_iter().map(|(shard, ranges)| {
         let mut shard_tasks: Vec<_> = tasks.extract_if(.., |task| ranges.contains(&task.grant.range)).collect();
@@ -65,41 +103,19 @@ pub(super) async fn evaluate(
             evaluations
         }
     });
-    let mut evaluations: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+    join_all(requests).await.into_iter().flatten().collect()
+}
 
-    let sink = &evaluator.sink;
-    let mut outcomes: Vec<_> = evaluations.iter_mut().flat_map(|evaluation| &mut evaluation.outcomes).collect();
-    if sink.tokens.is_some() {
-        for outcome in &mut outcomes {
-            if let TriggerOutcome::Record(record) = outcome {
-                let offsets = record.offsets.clone();
-                for view in sink.own_views() {
-                    evaluator.add_token(record, view.view, record.at, &offsets);
-                }
+/// Adds to each record the tokens of the views that its shard has evaluated.
+fn add_own_tokens(evaluator: &SinkEvaluator, outcomes: &mut [&mut TriggerOutcome]) {
+    for outcome in outcomes {
+        if let TriggerOutcome::Record(record) = outcome {
+            let offsets = record.offsets.clone();
+            for view in evaluator.sink.own_views() {
+                evaluator.add_token(record, view.view, record.at, &offsets);
             }
         }
     }
-
-    for view in sink.views.iter().filter(|view| view.is_joined) {
-        let Err(error) = look_up(context, evaluator, view, &mut outcomes).await else { continue };
-        tracing::debug!(sink = sink.name, view = view.name, %error, "the evaluation is repeated");
-        if let ReadError::Loading { table, .. } = error {
-            let mut loading = loading.lock();
-            let obstacle =
-                loading.entry(sink.name.clone()).or_insert_with(|| ObstacleReporter::new(ObstacleCause::Sink));
-            obstacle.report(format!("table `{table}`, which sink `{}` reads", sink.name), "see `featuregrid tables`");
-        }
-        return Vec::new();
-    }
-
-    // All lookups have succeeded, so the sink no longer waits for a table.
-    if sink.tokens.is_some() && !outcomes.is_empty() {
-        let mut loading = loading.lock();
-        if let Some(obstacle) = loading.remove(&sink.name) {
-            obstacle.clear();
-        }
-    }
-    evaluations
 }
 
 /// Adds the values of one view to the records, after its tables have loaded the rows that arrived before the events.
@@ -180,16 +196,16 @@ async fn join(
 ) -> Result<(), ReadError> {
     let records = outcomes.iter().enumerate().filter_map(|(at, outcome)| Some((at, with_keys(view, outcome)?)));
     let mut pending: Vec<_> = records.map(|(at, record)| (at, AsOf::At(evaluator.lookup_time(view, record)))).collect();
-    // A read whose evaluation time was rounded down would lack the triggering event, so a second round repeats it with
-    // the time rounded up (`including_time`).
+    // A view may answer for an earlier time than requested, rounded down to a multiple of `EVALUATION_TIME_STEP`. Such
+    // an answer would lack the triggering event, so a second round asks for the next multiple (`including_time`).
     while !pending.is_empty() {
-        let (places, times): (Vec<_>, Vec<_>) = std::mem::take(&mut pending).into_iter().unzip();
-        let records = places
+        let (outcome_indexes, times): (Vec<_>, Vec<_>) = std::mem::take(&mut pending).into_iter().unzip();
+        let records = outcome_indexes
             .iter()
             .filter_map(|at| if let TriggerOutcome::Record(record) = &*outcomes[*at] { Some(record) } else { None });
         let readings = read(router, evaluator, view, table_offsets, &records.collect::<Vec<_>>(), &times).await?;
 
-        for (at, JoinedReading { reading, reads, out_of_range }) in places.into_iter().zip(readings) {
+        for (at, JoinedReading { reading, reads, out_of_range }) in outcome_indexes.into_iter().zip(readings) {
             let TriggerOutcome::Record(record) = &mut *outcomes[at] else { continue };
             let wanted = evaluator.lookup_time(view, record);
             if reads.iter().any(|(_, time, _)| *time < wanted) {
@@ -230,13 +246,16 @@ async fn read(
         plan,
         vec![ResultSelection { view: view.view, results: view.current.results.as_slice().into() }],
     );
-    let sent: Vec<_> =
+    let request_values: Vec<_> =
         read.views().into_iter().map(|index| evaluator.request_values_of(view, index, records)).collect();
-    let Ok(groups) = group_by_join_keys(plan, read.direct.iter().cloned().zip(sent.iter().cloned()), |stored, _| {
-        Ok::<_, Infallible>(
-            records.iter().map(|record| evaluator.key_in(stored, record).unwrap_or_default().into()).collect(),
-        )
-    });
+    // `read.direct` has the views that are read with the records' own join keys. Views with the same join keys form a
+    // group, for which the closure lists the key of each record.
+    let Ok(groups) =
+        group_by_join_keys(plan, read.direct.iter().cloned().zip(request_values.iter().cloned()), |stored, _| {
+            Ok::<_, Infallible>(
+                records.iter().map(|record| evaluator.key_in(stored, record).unwrap_or_default().into()).collect(),
+            )
+        });
 
     let (mut at_least, accepts_backlog) = needed_offsets(router, evaluator, view, records);
     at_least.raise(table_offsets);
@@ -251,8 +270,9 @@ async fn read(
         deadline: Instant::now() + READ_TIMEOUT,
         ticket: None,
     };
-    let answers = conditions.read(&read, &groups, &sent).await?;
+    let answers = conditions.read(&read, &groups, &request_values).await?;
 
+    // The answers have a column for each view that was read, and a row for each record.
     let (selections, columns) = answers.columns();
     let of_row = |row: usize| {
         let reads = selections.iter().zip(&columns).map(|(selection, column)| (selection.view, column[row]));
@@ -286,6 +306,8 @@ fn needed_offsets(
     let waits_for_offsets = has_table || !at_least.0.is_empty();
     let accepts_backlog = waits_for_offsets && !router.replicas().view().recovering.is_empty();
     if accepts_backlog {
+        // `rebuild.target()` has the offsets at which the initial replay ends. `reachable` omits those that are not
+        // worth waiting for, as in halted partitions.
         let mut at_start = router.progress().reachable(router.progress().rebuild.target());
         at_start
             .0

@@ -63,30 +63,32 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Returns the parts, oldest first. The page must be folded, so that each tile is in the level that `bounds`
     /// assigns.
     ///
-    /// `interval` receives the time of each row or tile and the interval in which it is stored. The callback returns
-    /// the interval of the part to add it to, or `None` to skip it.
+    /// `choose_part` receives the time of each row or tile and the interval in which it is stored. The callback returns
+    /// the interval of the part to add it to, or `None` to skip it. For example, for a row of 10:40 in the tile
+    /// 10:00..11:00, it may return 10:30..11:00 if the window begins at 10:30. Pieces whose intervals have the same
+    /// start are added up.
     pub(crate) fn parts(
         &self,
         bounds: &LadderBounds,
         view: PartView,
-        interval: impl Fn(Timestamp, Range<Timestamp>) -> Option<Range<Timestamp>>,
+        choose_part: impl Fn(Timestamp, Range<Timestamp>) -> Option<Range<Timestamp>>,
     ) -> Vec<PagePart> {
         let shape = self.shape;
         let form = self.form();
         let heap = self.memory.heap();
         let has_collections = !shape.collection_specs.is_empty();
 
-        // The parts by start time. `add` adds a piece to the part that `interval` chooses.
-        let mut sums = BTreeMap::new();
-        let mut add = |time, stored_interval, kind, piece: PagePiece<'_>| {
-            let Some(times) = interval(time, stored_interval) else { return };
+        // The parts by start time. Pieces come from the lifetime aggregate, then the tiles, and then the raw rows.
+        let mut totals_by_start = BTreeMap::new();
+        let mut add_piece = |time, stored_interval, kind, piece: PagePiece<'_>| {
+            let Some(times) = choose_part(time, stored_interval) else { return };
             let empty = || PartTotals {
                 times: times.clone(),
                 kind,
                 cells: vec![0; shape.cells.words(form)],
                 collections: shape.empty_collections(),
             };
-            let PartTotals { cells, collections, .. } = sums.entry(times.start).or_insert_with(empty);
+            let PartTotals { cells, collections, .. } = totals_by_start.entry(times.start).or_insert_with(empty);
             match piece {
                 PagePiece::Cells(more, gathered) => {
                     shape.cells.merge(cells, form, more);
@@ -99,13 +101,15 @@ impl<M: PageMemory> EntityPage<'_, M> {
             }
         };
 
+        // `bounds.levels` has the time at which each level begins.
         if view.is_lifetime && shape.cells.n(self.lifetime(), form, 0) > 0 {
             let piece = PagePiece::Cells(self.lifetime(), if has_collections { heap.lifetime() } else { &[] });
-            add(Timestamp::MIN, Timestamp::MIN..bounds.levels[0], PartKind::Lifetime, piece);
+            add_piece(Timestamp::MIN, Timestamp::MIN..bounds.levels[0], PartKind::Lifetime, piece);
         }
 
         // The interval of the tile visited last. Tiles are visited oldest first.
         let mut newest_tile = Timestamp::MIN..Timestamp::MIN;
+        // The lifetime aggregate already contains the rows of all coarser levels.
         let level_count = if view.is_lifetime { 1 } else { shape.levels.len() };
         for level in (0..level_count).rev() {
             // A coarse tile ends early where the next finer level begins.
@@ -118,13 +122,13 @@ impl<M: PageMemory> EntityPage<'_, M> {
                     && let Some(rows) = heap.rows(index).stored(shape)
                 {
                     for (row, texts) in rows {
-                        add(row.ts(), newest_tile.clone(), PartKind::Tile, PagePiece::Row(row, texts));
+                        add_piece(row.ts(), newest_tile.clone(), PartKind::Tile, PagePiece::Row(row, texts));
                     }
                     continue;
                 }
                 let time = if view.is_session { shape.cells.load(cells, form, 0).first } else { start };
                 let piece = PagePiece::Cells(cells, if has_collections { heap.tile(index) } else { &[] });
-                add(time, newest_tile.clone(), PartKind::Tile, piece);
+                add_piece(time, newest_tile.clone(), PartKind::Tile, piece);
             }
         }
 
@@ -133,8 +137,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
             let piece = PagePiece::Row(row, if has_collections { heap.texts(index) } else { &[] });
             // A raw row within the newest tile's interval is shown as part of that tile, so that parts do not overlap.
             match newest_tile.contains(&row.ts()) {
-                true => add(row.ts(), newest_tile.clone(), PartKind::Tile, piece),
-                false => add(row.ts(), row.ts()..row.ts() + Span::TICK, PartKind::Event, piece),
+                true => add_piece(row.ts(), newest_tile.clone(), PartKind::Tile, piece),
+                false => add_piece(row.ts(), row.ts()..row.ts() + Span::TICK, PartKind::Event, piece),
             }
         }
 
@@ -144,6 +148,6 @@ impl<M: PageMemory> EntityPage<'_, M> {
             rows: shape.cells.load(&cells, form, view.column),
             collections,
         };
-        sums.into_values().map(part).collect()
+        totals_by_start.into_values().map(part).collect()
     }
 }

@@ -184,6 +184,7 @@ pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }
     let bad = column_mask(shape, head.present & head.bad & shape.value_measures) & columns;
 
     // An incoming row contains only its valid numbers, so a number's index is the count of lower bits in this mask.
+    // For example, with the mask 0b1101, the measures 0, 2 and 3 have the numbers at the indexes 0, 1 and 2.
     let with_number = head.present & !head.bad & shape.value_measures;
     let numbers_at = shape.row_head_words();
     let mut in_order = row.numbers.iter();
@@ -192,6 +193,7 @@ pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }
         let number = if !has_bit(with_number, input.measure as usize) {
             None
         } else if shape.is_identity_mapping {
+            // The columns are in the order of the measures, so no bits need to be counted.
             in_order.next()
         } else {
             row.numbers.get(ones_below(with_number, input.measure as usize))

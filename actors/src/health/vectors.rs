@@ -10,9 +10,10 @@ const DIMENSIONS: usize = 64;
 /// The length to which a direction is scaled before it is truncated to integers, which can be summed in any order.
 const UNIT: f64 = 4096.0;
 /// A norm is rounded to 10 bits of its mantissa, so that all vectors that were scaled to one length share a bucket.
+/// The mantissa is the lowest 52 bits of a float, so rounding the bit pattern to a multiple of 2^42 leaves 10 of them.
 const NORM_STEP: u64 = 1 << 42;
-/// The smallest divisor of the drift score. Keeps the sampling noise of 1,000 rows below the usual alert threshold,
-/// even for vectors without any common direction.
+/// Added to the divisor of the drift score, which could otherwise be near zero. This keeps the sampling noise of 1,000
+/// rows below the usual alert threshold, even for vectors without any common direction.
 const SCALE_MIN: f64 = 0.1;
 
 #[derive(Clone, Debug)]

@@ -64,7 +64,7 @@ pub(super) struct ExpirySweeper<'s> {
     ranges: &'s mut ShardRanges,
     frontiers: &'s FrontierTable,
     slab: &'s mut PageSlab,
-    records: &'s mut EvictionState,
+    eviction: &'s mut EvictionState,
     /// Working space for `fold`.
     leaving: &'s mut Vec<u64>,
 }
@@ -76,7 +76,7 @@ impl Shard {
             ranges: &mut self.ranges,
             frontiers: &self.frontiers,
             slab: &mut self.slab,
-            records: &mut self.records,
+            eviction: &mut self.records,
             leaving: &mut self.scratch.leaving,
         }
     }
@@ -97,9 +97,10 @@ impl ExpirySweeper<'_> {
             let next_range = SweepCursor { range: range + 1, ..SweepCursor::default() };
             let start_of = |index| SweepCursor { range, index, bucket: 0 };
 
-            // `next` is where the cursor goes after the current index. With a `bucket_count` of 0, it goes there
-            // immediately.
-            let (bucket_count, next) = match index {
+            // The cursor moves through each range in the order `NotBegun`, `Evicted`, `Ladder(0)`, `Ladder(1)` and so
+            // on. Entering a range records its clocks, and leaving it shrinks its indexes. These two steps have no
+            // buckets, so the cursor moves on to `after_index` immediately.
+            let (bucket_count, after_index) = match index {
                 _ if state.is_loading => (0, next_range),
                 // No clock has advanced since the last visit, so nothing more has expired.
                 SweptIndex::NotBegun if state.swept_at == clocks => (0, next_range),
@@ -119,7 +120,8 @@ impl ExpirySweeper<'_> {
                 },
             };
             if bucket >= bucket_count {
-                *self.cursor = next;
+                *self.cursor = after_index;
+                // A move counts as one bucket, so that a slice ends even if it only skips ranges.
                 buckets_left -= 1;
                 continue;
             }
@@ -129,7 +131,8 @@ impl ExpirySweeper<'_> {
             self.cursor.bucket = buckets.end;
             let freed_here = match index {
                 SweptIndex::Ladder(ladder) => self.free_expired_pages(range, ladder, buckets),
-                SweptIndex::NotBegun | SweptIndex::Evicted => self.records.discard_expired(state, clocks, buckets),
+                // `NotBegun` has no buckets, and never gets this far.
+                SweptIndex::NotBegun | SweptIndex::Evicted => self.eviction.discard_expired(state, clocks, buckets),
             };
             if freed_here > 0 {
                 // Make the next pass visit this range again, in case a resized index has moved expired entities behind

@@ -56,9 +56,10 @@ pub(crate) struct RangeState {
     pub(crate) layout: Arc<PlanLayout>,
     /// Index into the shard's frontiers, which store the positions in all partitions.
     pub(crate) frontier: usize,
-    /// Parallel to [`PlanLayout::shapes`].
+    /// The hash table of each ladder, parallel to [`PlanLayout::shapes`]. These are unrelated to *table sources*, which
+    /// hold the current row of each key.
     pub(crate) tables: Vec<PageTable>,
-    /// Evicted entities, which are in no table.
+    /// Evicted entities, which are in none of the hash tables.
     pub(crate) evicted: EvictedIndex,
     /// Retained event ids, including those of removed views.
     pub(crate) ids: KnownIds,
@@ -81,9 +82,9 @@ pub(crate) struct RangeState {
     pub(crate) hot_keys: HotKeyTracker,
     /// Live rows that are buffered until a backfill catches up. Not part of the canonical state.
     pub(crate) tails: BTreeMap<PartitionId, LiveTail>,
-    /// For each generation and table: the event time at which its first tombstone (deleted row) expires. An incremental
-    /// snapshot cannot remove a page. So if a tombstone expires before a snapshot has stored it, the next snapshot must
-    /// be a full one (docs/internals/protocols.md, section T, rule R9).
+    /// For each generation and table source: the event time at which its first tombstone (deleted row) expires. An
+    /// incremental snapshot cannot remove a page. So if a tombstone expires before a snapshot has stored it, the next
+    /// snapshot must be a full one (docs/internals/protocols.md, section T, rule R9).
     pub(crate) deletions: BTreeMap<(u32, SourceId), Timestamp>,
     /// The source clocks when the expiry sweep last entered the range. Nothing more expires until one advances.
     pub(crate) swept_at: Vec<Timestamp>,
@@ -213,6 +214,7 @@ impl RangeState {
             scan.before_change(ladder, &self.layout, entry, slab);
         }
         entry.mark = mark;
+        // If the source's rows can change, the incoming row may be a *retraction*, which subtracts an earlier version.
         if shape.has_retractions {
             return EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).apply_change(bounds, leaving, arrival);
         }

@@ -6,6 +6,9 @@
 //! A tombstone is obsolete only if no other record of its row is left. So one compaction removes the deleted versions,
 //! and the next removes the tombstone. Obsolete records can thus be removed in any order without reviving a row.
 //!
+//! For example, a key has versions at the offsets 1 and 4, and a tombstone (a record without a payload) at 7. The first
+//! compaction removes 1 and 4. The second finds that the key occurs only at 7, and removes the tombstone.
+//!
 //! A record that meets `delete_if` is not a tombstone, because other definitions may read it as a row.
 
 use std::collections::BTreeMap;
@@ -75,6 +78,7 @@ impl TopicCompactor {
             return Ok(());
         }
 
+        // The record key, followed by the row key in each table.
         let mut keys = Vec::from_iter(record.key.map(digest));
         let mut effects = Vec::new();
         for (number, table) in self.tables.iter_mut().enumerate() {
@@ -94,6 +98,7 @@ impl TopicCompactor {
         if let Some(replaced) = self.newest.insert(digest((partition.0, &keys)), record.offset) {
             self.obsolete.entry(partition).or_default().push(replaced);
         } else if record.payload.is_none() {
+            // Only a tombstone that replaces nothing can be the sole record of its row. `finish` checks whether it is.
             self.tombstones.push(OldTombstone { partition, offset: record.offset, keys });
         }
         Ok(())

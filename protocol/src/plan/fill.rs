@@ -41,9 +41,11 @@ impl FillPlan {
             let Some(derived) = target.sources.derived(source) else { continue };
             let fill = change.fill(source, derived);
             if let Some(times) = fill.times() {
+                // The events of this source change too, which affects the derived sources that are visited later.
                 change.times.insert(source, times);
             }
 
+            // Even a fill with nothing to recompute has work, because it supplies the absent and marked values.
             let has_backfilled_view =
                 target.views.iter().any(|view| view.source == source && view.is_backfilled_at(target.index));
             let is_repaired = request.fill.repair.contains(&target.sources[source].name);
@@ -103,6 +105,10 @@ impl PastChange<'_> {
     }
 
     /// The times of the events whose lookup of `input` is affected by the backfill's changes to the looked-up view.
+    ///
+    /// An import affects a limited time. For example, if it changes the events of March, and the looked-up feature has
+    /// a window of 7 days, the lookups from 1 March to about 7 April are outdated. Any other backfill either rebuilds
+    /// the feature, which outdates all of its lookups, or leaves it alone.
     fn outdated_by_view(&self, derived: &DerivedPlan, input: &LookupInput) -> Option<Range<Timestamp>> {
         let (view, result) = self.target.derivations().result_of_input(derived, input)?;
         let mut features = view.features_behind(result);

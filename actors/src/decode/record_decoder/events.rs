@@ -55,10 +55,12 @@ impl EventClassifier<'_> {
         if let Err(reason) = self.reader.extractor.payload(record, &mut fields) {
             return RecordOutcome::Dead(reason);
         }
+        // Add the fields from outside the payload, and decode the encoded values.
         self.reader.extractor.complete(record, &mut fields);
         self.write_lookups(0, &mut fields);
         let event = record.parsed(self.reader.event_time(&fields), &fields);
 
+        // A record of an erased key adds no rows. Only its remains are applied, and are saved for the caller.
         if self.erasures.may_be_erased(self.reader, event.offset, event.log_timestamp)
             && let Some(remains) = self.erasures.remains_of_fields(self.reader, self.lookups.as_deref(), &event)
         {
@@ -102,7 +104,8 @@ impl EventClassifier<'_> {
     /// Applies the event times of an erased record, which still decide the lateness of later records.
     #[cold]
     pub(super) fn classify_remains(&mut self, original: &ParsedRecord<'_>, times: Option<TimeRange>) -> RecordOutcome {
-        // An erased record must not become a dead letter, so a refused one is counted as a tombstone.
+        // Accepted remains have no rows, like an event that matches no view. An erased record must not become a dead
+        // letter, so a refused one is counted as a tombstone.
         let Some(times) = times else { return RecordOutcome::Tombstone };
         match self.chunk.accept_times(original, times.oldest, times.newest) {
             Ok(_) => RecordOutcome::Unmatched,
@@ -122,8 +125,8 @@ impl EventClassifier<'_> {
         }
     }
 
-    /// Adds the rows of an accepted event, and counts a *doubt* if an approximate lookup chose its entity. `row` is the
-    /// number of the event in an exploded record.
+    /// Adds the rows of an accepted event. If an approximate lookup chose the entity, the event may belong to another
+    /// one, which is counted as a *doubt*. `row` is the number of the event in an exploded record.
     #[inline(always)]
     pub(super) fn project(
         &mut self,

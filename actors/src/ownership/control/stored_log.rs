@@ -59,8 +59,8 @@ pub enum ControlLogDamage {
 /// Why a range has no snapshot that fits the control log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SnapshotLoss {
-    /// The range has no manifest, but can be rebuilt at startup. This is normal in a new cluster, until a node claims
-    /// the range.
+    /// The range has no manifest, but can be rebuilt at startup, from the event log or from its parent's snapshot. This
+    /// is normal in a new cluster, until a node claims the range.
     #[error("{0} is missing, so a start needs all records since the cluster began; {RESTORE}")]
     Unclaimed(ObjectKey),
     #[error(
@@ -202,9 +202,10 @@ impl ControlLogReplay {
 }
 
 impl StoredControlLog {
-    /// Where a participant continues after this log.
+    /// The state from which a node follows the control entries that come after this log.
     #[must_use]
     pub fn position(&self) -> ControlPosition {
+        // The offsets at which the cluster began to read.
         let v0 = self.entries[&GENESIS].entry.change.start_offsets().clone();
         ControlPosition {
             next: self.undecided,
@@ -227,6 +228,8 @@ impl StoredControlLog {
     /// # Errors
     /// The log has lost that entry or its decision.
     pub fn plan_of(&self, index: ControlIndex, witness: &ObjectKey) -> Result<&Arc<Plan>, ControlLogDamage> {
+        // Every activated entry has a plan. So an entry without one was either aborted, or lies beyond the end of the
+        // log.
         self.history.plan(index).ok_or_else(|| match index < self.undecided {
             true => ControlLogDamage::Aborted { key: ObjectKey::Decision(index), witness: witness.clone() },
             false => self.ends_before(witness),
@@ -376,7 +379,8 @@ impl StoredControlLog {
         let uses_parent = origin != range;
         if all_offsets(&manifest.positions).covers(&backfills.required) {
             // No entry follows a split until all children have manifests (PROTOCOLS H4). So if one has followed, a
-            // child that has only its parent's manifest has lost its own.
+            // child that has only its parent's manifest has lost its own. The parent's snapshot has all backfilled
+            // rows, so the child can still be rebuilt, like a range that was never claimed.
             let has_entry_after_split = self.split.is_some_and(|split| split.index < self.history.latest().index);
             return (uses_parent && has_entry_after_split).then_some(SnapshotLoss::Unclaimed(key));
         }

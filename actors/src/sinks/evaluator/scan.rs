@@ -1,6 +1,14 @@
 //! Computes a sink record for each entity of a range, at the end of an interval or for `sinks resend`. A scan proceeds
 //! in slices, in order of key hash. An interval includes the entities with an event in their windows, and one last time
 //! those whose windows have just become empty.
+//!
+//! For example, a sink has hourly intervals and a window of two hours, and an entity's only event is at 09:30:
+//!
+//! ```text
+//! 10:00   active      a record with the event
+//! 11:00   active      a record with the event; the entity is noted as expiring
+//! 12:00   inactive    a last record with an empty window, even if the entity's state is gone by then
+//! ```
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -99,21 +107,22 @@ impl SinkEvaluator {
             self.sink.own_views().map(|view| (view.view, self.window_start(view, at)..until)).collect::<Vec<_>>()
         };
         // The events that were in the previous record. A cache has also received the values of all events since then.
-        let before = windows(start, if self.sink.is_cache() { Timestamp::MAX } else { start });
+        let previous_windows = windows(start, if self.sink.is_cache() { Timestamp::MAX } else { start });
         // The events that are in this interval's record, and those that will be in a later one.
-        let current = windows(end, end);
-        let later = windows(end + interval.every, Timestamp::MAX);
+        let current_windows = windows(end, end);
+        let later_windows = windows(end + interval.every, Timestamp::MAX);
 
         for entity in keys {
+            let (_, key) = &entity;
             let mut has_event = |windows: &[(usize, Range<Timestamp>)]| {
-                windows.iter().any(|(view, times)| context.shard.reader().has_event_in(*view, &entity.1, times))
+                windows.iter().any(|(view, times)| context.shard.reader().has_event_in(*view, key, times))
             };
-            let is_active = has_event(&current);
-            if is_active && !has_event(&later) {
-                out.expiring.push(entity.1.clone());
+            let is_active = has_event(&current_windows);
+            if is_active && !has_event(&later_windows) {
+                out.expiring.push(key.clone());
             }
             // An inactive entity gets one last record, with empty windows.
-            if is_active || has_event(&before) || scan.expired.contains(&entity) {
+            if is_active || has_event(&previous_windows) || scan.expired.contains(&entity) {
                 out.outcomes.push(self.entity_record(context, entity.1, end));
             }
         }

@@ -38,6 +38,8 @@ const VERSION: u64 = 1;
 const VERSION_WITH_HEADERS: u64 = 2;
 /// Page cache size. Access is sequential, so a small cache suffices.
 const CACHE_BYTES_MAX: usize = 64 << 20;
+/// The page cache takes at most the node's memory limit divided by this number.
+const CACHE_MEMORY_DIVISOR: usize = 64;
 const HELP: &str = "check the free space and the permissions of node.data";
 const DAMAGE_HELP: &str = "restore the data folder from a backup, or start a new cluster with another --data";
 
@@ -81,9 +83,9 @@ impl EmbeddedLog {
     /// [`LogError::Unavailable`] if the file is damaged, of a newer version, or open elsewhere.
     pub fn open(path: &Path, sources: usize) -> Result<Self, LogError> {
         let failed = |error| unavailable(&format!("log file {}", path.display()), &error);
-        let file = DatabaseFile::open(path, memory::share(64, CACHE_BYTES_MAX)).map_err(failed)?;
+        let file = DatabaseFile::open(path, memory::share(CACHE_MEMORY_DIVISOR, CACHE_BYTES_MAX)).map_err(failed)?;
         let (topic, partitions) = file.write(genesis).map_err(failed)?;
-        let log_ends = file.write(|database| ends(database, sources, partitions)).map_err(failed)?;
+        let log_ends = file.write(|database| stored_ends(database, sources, partitions)).map_err(failed)?;
         let earliest = file.read(|database| trim::earliest(database, partitions)).map_err(failed)?;
         Ok(Self {
             shared: Arc::new(LogFile {
@@ -98,9 +100,6 @@ impl EmbeddedLog {
             }),
         })
     }
-}
-
-impl EmbeddedLog {
     /// The same log, extended to `sources` sources.
     ///
     /// # Errors
@@ -111,7 +110,7 @@ impl EmbeddedLog {
         }
 
         let _appending = self.shared.appending.lock();
-        let found = self.shared.file.write(|database| self::ends(database, sources, self.shared.partitions));
+        let found = self.shared.file.write(|database| stored_ends(database, sources, self.shared.partitions));
         let found = found.map_err(|error| unavailable(&format!("log file {}", self.shared.name), &error))?;
         let mut ends = self.shared.ends.lock();
         for (partition, end) in found {
@@ -142,7 +141,7 @@ impl LogFile {
     /// Reloads the end offsets after a failed commit. If the commit did take effect, its offsets must not be assigned
     /// again.
     fn reread_ends(&self, database: &Database) -> Result<(), redb::Error> {
-        let found = OffsetVector(ends(database, self.sources(), self.partitions)?);
+        let found = OffsetVector(stored_ends(database, self.sources(), self.partitions)?);
         let mut ends = self.ends.lock();
         if !found.covers(&OffsetVector(ends.clone())) {
             return Err(redb::Error::Corrupted("it has lost records".to_owned()));
@@ -159,13 +158,14 @@ impl LogFile {
         records: &[NewRecord],
         is_in_doubt: &mut bool,
     ) -> Result<Vec<Position>, redb::Error> {
-        let ends = self.ends.lock().clone();
+        // Assign an offset to each record.
+        let old_ends = self.ends.lock().clone();
         let mut positions = Vec::with_capacity(records.len());
         let mut by_partition: BTreeMap<PartitionId, Vec<&NewRecord>> = BTreeMap::new();
-        let mut next = ends.clone();
+        let mut new_ends = old_ends.clone();
         for record in records {
             let partition = PartitionId::of(record.source, record.partition(self.partitions));
-            let known = partition.and_then(|partition| Some((partition, next.get_mut(&partition)?)));
+            let known = partition.and_then(|partition| Some((partition, new_ends.get_mut(&partition)?)));
             let Some((partition, end)) = known else {
                 return Err(redb::Error::TableDoesNotExist(record.source.to_string()));
             };
@@ -182,7 +182,7 @@ impl LogFile {
         for (partition, records) in by_partition {
             let name = table_name(partition);
             let mut rows = transaction.open_table(table(&name))?;
-            let first = ends.get(&partition).copied().unwrap_or(0);
+            let first = old_ends.get(&partition).copied().unwrap_or(0);
             for (offset, record) in (first..).zip(records) {
                 layout::encode(record, &mut bytes);
                 rows.insert(offset, bytes.as_slice())?;
@@ -191,7 +191,7 @@ impl LogFile {
 
         *is_in_doubt = true;
         database::commit(database, transaction)?;
-        *self.ends.lock() = next;
+        *self.ends.lock() = new_ends;
         Ok(positions)
     }
 
@@ -238,7 +238,11 @@ fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
 }
 
 /// Returns the next offset of each partition, and creates the tables that are missing.
-fn ends(database: &Database, sources: usize, partitions: u32) -> Result<BTreeMap<PartitionId, Offset>, redb::Error> {
+fn stored_ends(
+    database: &Database,
+    sources: usize,
+    partitions: u32,
+) -> Result<BTreeMap<PartitionId, Offset>, redb::Error> {
     let transaction = database.begin_write()?;
     let mut ends = BTreeMap::new();
     let all = (0..sources).flat_map(|source| (0..partitions).map(move |number| (SourceId(source as u16), number)));
@@ -292,14 +296,16 @@ impl EventLog for EmbeddedLog {
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
         let shared = &self.shared;
         let failed = |error| unavailable(&format!("log file {}", shared.name), &error);
-        let mut has_failed = shared.appending.lock();
-        if *has_failed {
+        let mut last_write_failed = shared.appending.lock();
+        if *last_write_failed {
             shared.file.read(|database| shared.reread_ends(database)).map_err(failed)?;
         }
 
+        // If the failure comes before the commit, nothing was stored. Otherwise the caller must learn that a retry may
+        // duplicate the records.
         let mut is_in_doubt = false;
         let written = shared.file.write(|database| shared.write(database, records, &mut is_in_doubt)).map_err(failed);
-        *has_failed = written.is_err();
+        *last_write_failed = written.is_err();
         shared.grown.notify_all();
         written.map_err(|error| if is_in_doubt { error.unconfirmed() } else { error })
     }
@@ -373,6 +379,7 @@ impl LogConsumer for EmbeddedConsumer {
         Ok(())
     }
 
+    /// Delivers one batch from the first partition in turn that has records. If none has any, waits for an append.
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
         let count = self.assigned.len();
         for step in 0..count {

@@ -27,7 +27,7 @@ use featuregrid_protocol::plan::{FieldPlan, ObjectKind, Plan, SourceKind};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::row::RowBatch;
-use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::row::{Position, RowBatch};
 use featuregrid_protocol::wire::{self, v1};
 use prost::Message as _;
 use tonic::{Code, Status};
@@ -64,6 +64,33 @@ impl DecodedEvent {
         for (view, key) in self.keys.iter().rev().filter_map(|(view, key)| Some((plan.views.get(*view)?, key))) {
             self.named_keys.extend(view.keys.iter().map(|(name, _)| name.clone()).zip(key::parts(key)));
         }
+    }
+
+    /// Adds the keys for those of `views` whose source is derived from the pushed `source`. These keys are known only
+    /// after the derived source's loader has made the lookups for the event at `at`, so this waits for the loader.
+    async fn add_derived_keys(
+        &mut self,
+        node: &Node,
+        plan: &Arc<Plan>,
+        source: SourceId,
+        views: &[usize],
+        at: Position,
+        deadline: Instant,
+    ) -> Result<(), Status> {
+        let read_sources: BTreeSet<SourceId> =
+            views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
+        for derived in read_sources.into_iter().filter(|id| *id != source && plan.sources.root_source(*id) == source) {
+            let rows = node.derived.rows_of(plan, at.partition.in_source(derived), at.offset, deadline).await;
+            let rows = rows.ok_or_else(|| read_failure_status(ReadError::Behind))?;
+            self.add_keys(plan, &rows);
+            let name = &plan.sources[derived].name;
+            if rows.is_empty() {
+                self.warnings.push(format!(
+                    "no view of `{name}` counts the event; if a looked-up join key is null, `featuregrid dlq ls` has it"
+                ));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -122,7 +149,7 @@ async fn push_in_stages(
         _ => RequestedResults::of(&plan, &request.views, &request.service)?,
     };
     let views = JoinedRead::new(&plan, requested.selections()).views();
-    // Two rows: the read before the event and the read after it.
+    // The client sends the request values of one entity. Both reads, before and after the event, need a copy.
     let request_values = sent(&plan, &views, 1, &request.request)?;
     let values_by_view: BTreeMap<usize, TypedRequestColumns> =
         views.iter().zip(request_values).map(|(view, values)| (*view, values.repeated(2))).collect();
@@ -132,26 +159,14 @@ async fn push_in_stages(
     let mut decoded = decode_event(node, &plan, &mut record, deadline).await?;
     let bypasses_lateness = record.admit;
     let log_timestamp = record.timestamp;
+    // Ingest does not report lateness per event, so it is inferred from the partition's position before and after.
     let positions_before = lateness::positions(node, &OffsetVector::default(), deadline).await;
     let at = stage.append(Arc::clone(&node.log), record, deadline).await?;
     require_running(node, at.partition)?;
 
     // The offsets that a state must have reached to include the event.
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
-    let read_sources: BTreeSet<SourceId> =
-        views.iter().filter_map(|view| Some(plan.views.get(*view)?.source)).collect();
-    // The keys in the views of a derived source are known only after its loader has made the lookups for the event.
-    for derived in read_sources.into_iter().filter(|id| *id != source && plan.sources.root_source(*id) == source) {
-        let rows = node.derived.rows_of(&plan, at.partition.in_source(derived), at.offset, deadline).await;
-        let rows = rows.ok_or_else(|| read_failure_status(ReadError::Behind))?;
-        decoded.add_keys(&plan, &rows);
-        let name = &plan.sources[derived].name;
-        if rows.is_empty() {
-            decoded.warnings.push(format!(
-                "no view of `{name}` counts the event; if a looked-up join key is null, `featuregrid dlq ls` has it"
-            ));
-        }
-    }
+    decoded.add_derived_keys(node, &plan, source, &views, at, deadline).await?;
 
     let (before, after) = read(
         node,
@@ -281,12 +296,12 @@ async fn read(
         None => event_key(selection.view).is_some(),
     };
     let read = JoinedRead::new(plan, requested.selections().into_iter().filter(has_entity).collect());
-    let sent: Vec<TypedRequestColumns> = read.views().iter().map(|view| sent[view].clone()).collect();
+    let sent_in_read_order: Vec<TypedRequestColumns> = read.views().iter().map(|view| sent[view].clone()).collect();
 
     // Views with the same key are read together, so that their values are consistent. A group has its key twice: for
     // the read before the event and for the read after it.
     let mut groups: Vec<ViewGroup> = Vec::new();
-    for (selection, sent) in read.direct.iter().cloned().zip(sent.iter().cloned()) {
+    for (selection, sent) in read.direct.iter().cloned().zip(sent_in_read_order.iter().cloned()) {
         let view = &plan.views[selection.view];
         let named = view.keys.iter().filter_map(|(name, _)| decoded.named_keys.get(name).map(String::as_str));
         let key = event_key(selection.view).unwrap_or_else(|| plan.key_encoder().encode_read_key(view, named).into());
@@ -299,6 +314,7 @@ async fn read(
         }
     }
 
+    // A read counts only the events before its time, so the first read excludes the event and the second includes it.
     let times = &[decoded.oldest, decoded.ts + Span::TICK].map(AsOf::At);
     let conditions = ReadConditions {
         router: &node.router,
@@ -310,7 +326,7 @@ async fn read(
         deadline,
         ticket: None,
     };
-    let answers = conditions.read(&read, &groups, &sent).await.map_err(read_failure_status)?;
+    let answers = conditions.read(&read, &groups, &sent_in_read_order).await.map_err(read_failure_status)?;
     let (selections, answers) = answers.columns();
     if selections.is_empty() {
         // There is nothing to read, but the event must still be visible before the reply is sent.

@@ -55,6 +55,7 @@ impl NodeServices {
             let mut target = offsets.clone();
             // A partition has no position until records arrive, so do not wait for one that is already at its target.
             target.0.retain(|partition, next| *next > self.progress.start_offset(*partition));
+            // The current state counts as a change, so the first check happens immediately.
             let mut updates = self.router.replicas().subscribe();
             while updates.changed().await.is_ok() {
                 let replicas = Arc::clone(&updates.borrow_and_update());

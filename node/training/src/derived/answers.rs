@@ -107,17 +107,12 @@ impl<'a> PastAnswers<'a> {
         let DecodedSources { rows, facts, .. } = &*self.decoded.insert(decoded);
 
         let threads = self.sources.options.threads;
+        // Each round answers the reads whose keys are known by now.
         loop {
             self.sources.progress.check()?;
             let (event_indexes, reads) = next_reads(evaluator, events);
             if reads.is_empty() {
-                self.events += events.len();
-                for lookup in evaluator.lookups() {
-                    *self.missed.entry(lookup).or_default() +=
-                        events.iter().filter(|event| event.has_missed(lookup)).count();
-                }
-                facts.settle(events);
-                return Ok(());
+                break;
             }
 
             let events = Mutex::new(&mut *events);
@@ -128,6 +123,13 @@ impl<'a> PastAnswers<'a> {
                 }
             })?;
         }
+
+        self.events += events.len();
+        for lookup in evaluator.lookups() {
+            *self.missed.entry(lookup).or_default() += events.iter().filter(|event| event.has_missed(lookup)).count();
+        }
+        facts.settle(events);
+        Ok(())
     }
 
     /// Decodes the sources of the looked-up views in `readable`, for reads at or after `from`.
@@ -140,10 +142,14 @@ impl<'a> PastAnswers<'a> {
         let has_all_keys = filter.is_none();
         let LookupSources { plan, inputs, options, progress } = self.sources;
         let scope = looked_up_scope(readable, from);
-        let groups = events::list(plan, inputs, &scope, u64::MAX)?;
+        let records_per_group = u64::MAX;
+        let groups = events::list(plan, inputs, &scope, records_per_group)?;
 
-        let rows = Arc::new(TemporaryFile::default()).buckets(KeyBuckets::LOCAL, options.memory / 2, 0);
+        let query_bytes = 0;
+        let rows = Arc::new(TemporaryFile::default()).buckets(KeyBuckets::LOCAL, options.memory / 2, query_bytes);
         let history = TrainingHistory::new(Arc::clone(readable), &scope, filter, rows);
+        // A looked-up source may itself be derived, so `prepare` answers its lookups first. The callback ignores when
+        // events arrived, because a lookup sees all events before its time.
         let mut sink = EventSink::new(history, self.sources.prepare(&scope, &groups)?, progress, |_, _| Ok(()));
         events::read(plan, inputs, &groups, options, &mut sink)?;
         let (rows, totals) = sink.finish()?;
@@ -212,9 +218,11 @@ impl LookedUpFacts {
         let derived_name = &plan.sources[source].name;
         let Some(reader) = histories(inputs).next() else {
             // Without an event history, each looked-up source must be among the files.
-            let read = facts.totals.facts.partitions.keys().map(|partition| partition.source());
-            let known: Vec<SourceId> = read.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
-            let Some(view) = readable.views.iter().find(|view| !known.contains(&plan.sources.root_source(view.source)))
+            let decoded_sources = facts.totals.facts.partitions.keys().map(|partition| partition.source());
+            let sources_with_input: Vec<SourceId> =
+                decoded_sources.chain(inputs.iter().filter_map(|input| input.source(plan))).collect();
+            let Some(view) =
+                readable.views.iter().find(|view| !sources_with_input.contains(&plan.sources.root_source(view.source)))
             else {
                 return Ok(facts);
             };
@@ -247,14 +255,15 @@ impl LookedUpFacts {
         take: &TakeAnswers<'_>,
     ) -> anyhow::Result<()> {
         let mut queries = queries_of(evaluator, reads);
-        // Reads in the mode "as happened" have no clocks to pass, only the facts.
+        // These reads see all events before their time, so they need no record of when the events arrived.
         queries.resolve(std::iter::empty(), &self.totals.facts);
         let handler = ReadHandler { evaluator, reads, expired: &self.expired, take };
         crate::replay(&TrainingReplay::new(&queries, rows, threads), threads, std::iter::repeat(handler)).map(drop)
     }
 
-    /// Finalizes answered events. A value is marked for repair if the view that it was read from is approximate. A
-    /// repair can only help if some looked-up event is itself marked, so otherwise these values are set to need none.
+    /// Finalizes the marks of answered events. A value that was read from an approximate result is marked as
+    /// `Inherited`, which asks for a repair. But a repair can improve that result only if some event of the looked-up
+    /// sources is itself marked. If none is, the marks become `Inexact`, which is permanent.
     pub(crate) fn settle(&self, events: &mut [EventLookups]) {
         if !self.totals.facts.has_marked_events() {
             for event in events {

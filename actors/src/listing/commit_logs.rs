@@ -46,7 +46,8 @@ struct StreamEntry {
 }
 
 impl CommitLogs {
-    /// Reads all logs that apply to the path. `files` is the path's complete listing.
+    /// Reads all logs that apply to the listed path: those within it, above it and next to it. `files` is the path's
+    /// complete listing, and all names are relative to the path.
     pub(super) fn read(tree: &impl FileTree, files: &[SourceFile]) -> Result<Self, ListingError> {
         let components = tree.components();
         let own_name = components.last().copied().unwrap_or_default().to_owned();
@@ -56,15 +57,15 @@ impl CommitLogs {
         let mut stream_logs: BTreeMap<&str, Vec<SourceFile>> = BTreeMap::new();
         for file in files {
             let (folder, _) = split_name(&file.name);
-            let (parent, last) = split_name(folder);
+            let (parent, folder_name) = split_name(folder);
             if parent.split('/').any(is_hidden_folder) {
                 continue;
             }
-            if last == STREAM_LOG {
+            if folder_name == STREAM_LOG {
                 // `out/` for the folder `out/_spark_metadata`, or empty if the log is directly in the listed path.
                 let sink_prefix = &folder[..folder.len() - STREAM_LOG.len()];
                 stream_logs.entry(sink_prefix).or_default().push(file.clone());
-            } else if !is_hidden_folder(last) {
+            } else if !is_hidden_folder(folder_name) {
                 logs.add_marker(tree, folder, file)?;
             }
         }
@@ -82,17 +83,22 @@ impl CommitLogs {
             logs.streams.insert(sink_prefix.to_owned(), committed_by_stream(tree, &log_files)?);
         }
 
-        // If the path is a single file of a Databricks job, its markers are next to it.
         if job_of(&logs.own_name).is_some() {
-            logs.is_above = true;
-            for prefix in [STARTED, COMMITTED] {
-                let markers = tree.find(&format!("../{prefix}"), usize::MAX)?;
-                for marker in &markers {
-                    logs.add_marker(tree, "", marker)?;
-                }
-            }
+            logs.add_sibling_markers(tree)?;
         }
         Ok(logs)
+    }
+
+    /// Reads the markers next to the listed path, which is a single file of a Databricks job.
+    fn add_sibling_markers(&mut self, tree: &impl FileTree) -> Result<(), ListingError> {
+        self.is_above = true;
+        for prefix in [STARTED, COMMITTED] {
+            let markers = tree.find(&format!("../{prefix}"), usize::MAX)?;
+            for marker in &markers {
+                self.add_marker(tree, "", marker)?;
+            }
+        }
+        Ok(())
     }
 
     /// Records `file` if it is a `_started_` or `_committed_` marker.

@@ -255,8 +255,25 @@ impl BoundedShard {
             bytes = self.shard.statistics().bytes();
         }
 
-        let was_above = bytes > limit;
-        // Evict for as long as pages, which are all the bytes beyond the index, are left.
+        let needed_eviction = bytes > limit;
+        let bytes = self.evict_down_to(limit, bytes)?;
+
+        if bytes > limit {
+            self.shard.set_caching(false);
+            return Ok(self.shard.statistics().bytes());
+        }
+        // Enable the caches if eviction was enough, or if memory is well below the limit. Without that margin, the
+        // caches would be built and dropped in turns.
+        if needed_eviction || bytes < limit - limit / 16 {
+            self.shard.set_caching(true);
+        }
+        Ok(bytes)
+    }
+
+    /// Evicts in batches until the `bytes` in use are within `limit`, no pages are left, or the store is full. Returns
+    /// the bytes then in use.
+    fn evict_down_to(&mut self, limit: usize, mut bytes: usize) -> io::Result<usize> {
+        // The index cannot be evicted, so there must be bytes beyond it.
         while bytes > limit && self.shard.statistics().index_bytes() < bytes {
             let had_room = self.evict((bytes - limit).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX))?;
             if !had_room {
@@ -268,16 +285,6 @@ impl BoundedShard {
                 // Only index and event ids are left.
                 break;
             }
-        }
-
-        if bytes > limit {
-            self.shard.set_caching(false);
-            return Ok(self.shard.statistics().bytes());
-        }
-        // Enable the caches if eviction was enough, or if memory is well below the limit. Without that margin, the
-        // caches would be built and dropped in turns.
-        if was_above || bytes < limit - limit / 16 {
-            self.shard.set_caching(true);
         }
         Ok(bytes)
     }
@@ -292,6 +299,8 @@ impl BoundedShard {
             return Ok(false);
         }
 
+        // Pages are allocated in chunks, and a single remaining page pins its chunk. So each eviction also moves the
+        // pages of one range together, if memory is fragmented.
         self.shard.evictor().compact_next();
         let records = self.shard.evictor().evict(bytes);
         // Sealing encodes the pages with a checksum.

@@ -104,35 +104,14 @@ impl ShardReader<'_> {
         let view_plan = layout.plan.views.get(query.view)?;
         let source = layout.plan.source_of(view_plan);
 
+        // Only times within `slack` of `t_max` can be evaluated. `resolve` returns `None` for earlier ones.
         let t_max = view.t_max(self.frontiers.clocks(self.ranges[at].frontier));
         // Finds the entity's newest event times, and leaves the location of each of its pages in `scratch.buckets`.
-        let seen = self.fold_entity(at, &layout, view, t_max, hash, &query.key);
-        let requested = requested_time(query.as_of, seen, source.max_skew);
-        let is_in_range = |time| resolve(time, seen, t_max, source.slack).is_some();
+        let newest_events = self.fold_entity(at, &layout, view, t_max, hash, &query.key);
+        let requested = requested_time(query.as_of, newest_events, source.max_skew);
+        let is_in_range = |time| resolve(time, newest_events, t_max, source.slack).is_some();
 
-        // The read has left the bounds of all windows in the scratch buffers.
-        let windows_of = |result: &usize| {
-            let feature = view.features.get(*result)?;
-            // `Current` excludes the current event, by evaluating one tick earlier.
-            let time = if feature.shift == WindowShift::Current { requested - Span::TICK } else { requested };
-            if !is_in_range(time) {
-                return None;
-            }
-
-            let shape = &layout.shapes[view.ladders.start + feature.ladder];
-            let bounds = |WindowAccess { group, target, .. }: &WindowAccess| {
-                self.scratch.window_results[*group].bounds(&shape.groups[target.group], target.window)
-            };
-            let window = bounds(&feature.own);
-            let mut earliest = needed_from(&view_plan.features[*result], window.start, reading.evaluation_time);
-            let baseline = feature.baseline.as_ref().map(bounds);
-            if let Some(baseline) = &baseline {
-                earliest = earliest.min(baseline.start);
-            }
-            Some(FeatureWindows { own: window, baseline, needed_from: earliest })
-        };
-        let dependencies = query.result.and_then(|result| view.dependencies.get(result));
-        let windows: Vec<_> = dependencies.into_iter().flatten().filter_map(windows_of).collect();
+        let windows = self.feature_windows(at, query, requested, reading.evaluation_time, is_in_range);
 
         let positions = self
             .frontiers
@@ -155,6 +134,46 @@ impl ShardReader<'_> {
         Some(explanation)
     }
 
+    /// The windows of the aggregates that the queried result depends on, except those that are out of range. Must
+    /// follow a read of the entity, which leaves the bounds of all windows in `scratch.window_results`.
+    fn feature_windows(
+        &self,
+        at: usize,
+        query: &ExplainQuery,
+        requested: Timestamp,
+        evaluation_time: Timestamp,
+        is_in_range: impl Fn(Timestamp) -> bool,
+    ) -> Vec<FeatureWindows> {
+        let layout = &self.ranges[at].layout;
+        let view = &layout.views[query.view];
+        let view_plan = &layout.plan.views[query.view];
+
+        let windows_of = |result: &usize| {
+            let feature = view.features.get(*result)?;
+            // `Current` excludes the current event, by evaluating one tick earlier.
+            let time = if feature.shift == WindowShift::Current { requested - Span::TICK } else { requested };
+            if !is_in_range(time) {
+                return None;
+            }
+
+            let shape = &layout.shapes[view.ladders.start + feature.ladder];
+            // Windows are evaluated in groups. `group` is the index of a window's group within the view, and
+            // `target.group` its index within the ladder.
+            let bounds = |WindowAccess { group, target, .. }: &WindowAccess| {
+                self.scratch.window_results[*group].bounds(&shape.groups[target.group], target.window)
+            };
+            let window = bounds(&feature.own);
+            let mut earliest = needed_from(&view_plan.features[*result], window.start, evaluation_time);
+            let baseline = feature.baseline.as_ref().map(bounds);
+            if let Some(baseline) = &baseline {
+                earliest = earliest.min(baseline.start);
+            }
+            Some(FeatureWindows { own: window, baseline, needed_from: earliest })
+        };
+        let dependencies = query.result.and_then(|result| view.dependencies.get(result));
+        dependencies.into_iter().flatten().filter_map(windows_of).collect()
+    }
+
     /// Adds what the entity's pages contain: the version of a table's row, or the partitions and the tiles of an
     /// aggregate. `at` is the index of the entity's range, and `scratch.buckets` must locate the pages.
     fn explain_pages(
@@ -168,7 +187,8 @@ impl ShardReader<'_> {
         let view = &layout.views[query.view];
         let view_plan = &layout.plan.views[query.view];
 
-        for (nth, (ladder, bucket)) in view.ladders.clone().zip(&self.scratch.buckets).enumerate() {
+        // `ladder` counts across all views. A bucket is the page's place in the hash table of that ladder.
+        for (ladder_in_view, (ladder, bucket)) in view.ladders.clone().zip(&self.scratch.buckets).enumerate() {
             let shape = &layout.shapes[ladder];
             let Some(entry) = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket)) else {
                 continue;
@@ -191,12 +211,15 @@ impl ShardReader<'_> {
 
             // Tiles are listed only if the result is an aggregate, and only from that aggregate's ladder.
             let Some(result) = query.result else { continue };
-            let Some(feature) = view.features.get(result).filter(|feature| feature.ladder == nth) else { continue };
+            let Some(feature) = view.features.get(result).filter(|feature| feature.ladder == ladder_in_view) else {
+                continue;
+            };
             let feature_plan = &view_plan.features[result];
             // An aggregate depends only on itself, so the list has at most one element.
             let windows = explanation.windows.first();
             let part_view = PartView {
                 column: feature.column,
+                // The tail is the old end of a window.
                 is_lifetime: feature_plan.window.tail().is_none(),
                 is_session: matches!(feature_plan.window, Window::Session { .. }),
             };
@@ -246,6 +269,7 @@ fn tile(
     let needs_whole_window = feature.baseline.is_some()
         || feature.answer.decay.is_some()
         || matches!(feature_plan.window, Window::Session { .. } | Window::LastN { .. });
+    // `gather` is the index of the collection, such as a sketch or a list, if the operator reads one.
     let collected = feature.own.gather.and_then(|gather| part.collections.get(gather));
     let in_window = windows.is_some_and(|windows| windows.own.contains(&part.times.start));
     // Ages count from the end of the window, as in the feature itself.

@@ -84,7 +84,7 @@ impl Shard {
         // Complete any running scan and set it aside, to preserve its result.
         self.ranges[at].complete_scan(&mut self.slab);
         let running = self.ranges[at].scan.take();
-        self.scanner().begin_scan(range, None)?;
+        self.scanner().begin_scan(range, /* since */ None)?;
         self.ranges[at].complete_scan(&mut self.slab);
         let scanned = self.scanner().take_scan(range);
         self.ranges[at].scan = running;
@@ -98,8 +98,10 @@ impl Shard {
         self.ranges[at].complete_scan(&mut self.slab);
         let layout = Arc::clone(&self.ranges[at].layout);
         let ladders = layout.views[view].ladders.clone();
+        // Compute each ladder's time limits from the newest event times that the range has applied.
         layout.bounds(self.frontiers.clocks(self.ranges[at].frontier), &mut self.scratch.bounds);
 
+        // `sweep` folds all pages of a ladder, and removes the empty ones.
         let mut entries = Vec::new();
         for ladder in ladders {
             let bounds = &self.scratch.bounds[ladder];

@@ -209,6 +209,7 @@ fn read_derived_from_history(
         read.log_start = read.history_end;
     }
 }
+
 /// Adds the new sources of `target` to `plan` as pending: they are ingested, but not served before the switch.
 fn add_pending_sources(plan: &mut Plan, target: &Plan) {
     let pending = |source: &SourcePlan| SourcePlan {

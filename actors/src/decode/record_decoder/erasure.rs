@@ -7,7 +7,12 @@
 //!
 //! Two kinds of sources need extra care. With `row_key`, a *linked* change carries the version that it replaces in a
 //! header, and either version may be erased. In a derived source, a key may come from looked-up values, which a *fill*
-//! may have recomputed since the record was written.
+//! may have recomputed since the record was written. The lookups in the record's header are then *superseded*.
+//!
+//! An erasure affects only the records that precede it. A *survey* of a record finds whether that is the case, and
+//! collects the event times for the remains. A record is *unusable* if the decoder would refuse it before checking
+//! these times. `RawRecord::is_erased` means that a record is remains already, and `RecordSurvey::is_erased` that it
+//! must be replaced by them.
 
 use std::sync::Arc;
 
@@ -70,15 +75,15 @@ impl ErasureMatcher<'_> {
             return None;
         }
 
-        let survey = self.survey(record);
+        let new_version = self.survey(record);
         let replaced = if self.kind.row_key().is_some() { record.replaced() } else { None };
         let Some(old) = replaced else {
-            return survey.is_erased.then(|| survey.remains());
+            return new_version.is_erased.then(|| new_version.remains());
         };
 
         // The two versions in a change may belong to different keys.
         let is_old_erased = self.survey(&record.with_content(&old.record)).is_erased;
-        survey.remains_of_change(record, is_old_erased)
+        new_version.remains_of_change(record, is_old_erased)
     }
 
     /// The remains of a record that another source of its topic has erased.
@@ -111,12 +116,14 @@ impl ErasureMatcher<'_> {
 
         self.reader.select_format(record.offset);
         if let Some(lookups) = self.kind.lookups_mut() {
+            // A key may be in the current lookups or in the superseded ones, so load both.
             _ = lookups.begin_record(record);
             let superseded = lookups.superseded(record).and_then(|bytes| RecordLookups::decode(bytes).ok());
             survey.superseded = superseded.unwrap_or_default();
         }
 
         let mut fields = Vec::new();
+        // With `explode`, a record has one event for each row, and any of them may have an erased key.
         if self.reader.extractor.explodes()
             && let Ok(rows) = self.reader.extractor.rows(record)
             && rows.len() > 0
@@ -142,7 +149,12 @@ impl ErasureMatcher<'_> {
         let event = record.parsed(self.reader.event_time(&fields), &fields);
         self.state.survey_event(self.reader, self.kind.lookups(), &event, 0, &mut survey);
 
-        // A deletion in a table log may carry its key only in a header.
+        self.survey_key_header(record, &mut survey);
+        survey
+    }
+
+    /// Checks the key in the header of a table's record, because a deletion may carry its key only there.
+    fn survey_key_header(&self, record: &RawRecord<'_>, survey: &mut RecordSurvey) {
         if self.reader.source_plan().is_table()
             && let Some(key) = record.headers.last(RecordHeaders::ROW_KEY)
         {
@@ -152,7 +164,6 @@ impl ErasureMatcher<'_> {
                 survey.note(self.reader, erasure, &record.parsed(None, &[]));
             }
         }
-        survey
     }
 }
 
@@ -220,23 +231,27 @@ impl RecordDecoder {
         RawRecord::from(self.erased()?).erased_times()
     }
 
-    /// Handles an erased record and returns its outcome, or `None` if the record must be classified as usual. A record
-    /// with a single event is left to [`EventClassifier::classify`], so that it is not parsed twice.
+    /// Whether [`EventClassifier::classify`] sees all keys of the record, and so can check it for erasures without a
+    /// second parse.
+    fn is_checked_by_classifier(&self, record: &RawRecord<'_>) -> bool {
+        let is_single_event = !self.kind.has_table_log()
+            && !self.reader.extractor.explodes()
+            && self.reader.check_envelope(record).is_ok();
+        // The classifier reads neither superseded lookups nor the replay of a rejected record.
+        let has_unread_parts = self
+            .kind
+            .lookups()
+            .is_some_and(|lookups| lookups.superseded(record).is_some() || record.repeats_rejected());
+        is_single_event && !has_unread_parts
+    }
+
+    /// Handles an erased record and returns its outcome, or `None` if the record must be classified as usual.
     pub(super) fn skip_record(
         &mut self,
         record: &RawRecord<'_>,
         inspect: &mut dyn FnMut(&ParsedRecord<'_>),
     ) -> Option<RecordOutcome> {
-        let is_single_event = !self.kind.has_table_log()
-            && !self.reader.extractor.explodes()
-            && self.reader.check_envelope(record).is_ok();
-        // The classifier reads neither lookups that a fill has replaced nor the replay of a rejected record, so those
-        // are checked here.
-        let has_unread_parts = self
-            .kind
-            .lookups()
-            .is_some_and(|lookups| lookups.superseded(record).is_some() || record.repeats_rejected());
-        let is_left_to_classifier = is_single_event && !has_unread_parts;
+        let is_left_to_classifier = self.is_checked_by_classifier(record);
         let remains = if !is_left_to_classifier && let Some(remains) = self.erasure_matcher().remains(record) {
             remains
         } else if record.is_erased() {
@@ -281,6 +296,8 @@ impl RecordDecoder {
             }
         };
 
+        // If only the old version of a change was erased, the replacement still has its content, and so does not count
+        // as erased.
         self.erasures.last_remains = record.is_erased().then_some(remains);
         outcome
     }

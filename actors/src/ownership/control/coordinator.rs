@@ -1,20 +1,25 @@
 //! Coordinates a *control entry*: a numbered change, such as new definitions, that all nodes must apply at the same
-//! offsets. The coordinator creates the entry, collects *reports* of the offsets that all nodes have sent or applied,
-//! and decides the activation offsets A. Create-if-absent settles which of several concurrent proposals gets the index.
-//!
-//! Invariant: no node with the right to write has sent or applied an offset at or after A under the old index. Reports
-//! cover live nodes; manifests cover the durable state of failed nodes (trace B5). An owner that neither reported nor
-//! started during the hold could still commit more, so in that case the entry is aborted.
-//!
-//! Ingest pauses on all nodes from the entry to its decision, which is called the *hold*. Leases and manifests are read
-//! before the hold, so that its length does not depend on their number. A report covers all that its node has committed
-//! since, so a manifest is read again only if another node may have written it.
+//! offsets.
 //!
 //! A *manifest* stores the owner and the snapshot offsets of a key range. An *incarnation* is one run of a node's
 //! process, and may write while it has a *lease*, which another node can end by *fencing* it. The *format level* is the
-//! cluster-wide version of stored data. `Mutation` branches are deliberate bugs that only tests enable.
+//! cluster-wide version of stored data.
 //!
-//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there.
+//! 1. The coordinator reads the leases and the manifests.
+//! 2. The entry is created. Create-if-absent settles which of several concurrent proposals gets the index.
+//! 3. Each node pauses ingest, and *reports* the offsets that it has sent or applied. This pause is the *hold*.
+//! 4. The coordinator decides the *activation offsets*, or aborts. Either decision ends the hold.
+//!
+//! Invariant: no node with the right to write has sent or applied a record at or after the activation offsets under the
+//! old index. Reports cover live nodes, and manifests cover the durable state of failed ones (trace B5). For example,
+//! if two nodes report 100 and 120 for a partition, and a manifest has 130, the entry activates at 130. An owner that
+//! neither reported nor started during the hold could still commit more, so in that case the entry is aborted.
+//!
+//! Step 1 precedes the hold, so that the hold does not grow with the number of manifests. A report covers all that its
+//! node has committed since, so a manifest is read again only if another node may have written it.
+//!
+//! PROTOCOLS is `docs/internals/protocols.md`, and a *trace* is a failure scenario listed there. `Mutation` branches
+//! are deliberate bugs that only tests enable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +53,7 @@ pub struct ControlProposal {
     pub upgrade: Option<LevelUpgrade>,
     /// All ranges of the cluster.
     pub ranges: Vec<RangeId>,
-    /// Whether the ranges result from a split.
+    /// Whether the ranges result from a split, which divides each range (the parent) into smaller ones (its children).
     pub have_parents: bool,
     /// Operator override: accept manifests with an older index, for example because a partition is halted.
     pub overridden: bool,
@@ -73,7 +78,7 @@ pub struct ControlCoordinator {
     proposal: ControlProposal,
     requests: RequestIdAllocator,
     phase: CoordinatorPhase,
-    /// Incarnations with a lease, in any state, before the manifests were read.
+    /// Incarnations with a lease, in any state, in the first listing, which precedes the manifests and the hold.
     surveyed: BTreeSet<Incarnation>,
     /// The subset of `surveyed` that could still write then.
     writers: BTreeSet<Incarnation>,
@@ -82,13 +87,14 @@ pub struct ControlCoordinator {
     /// The furthest positions in those manifests.
     durable: ActivationPoint,
     ready_ranges: usize,
-    /// Incarnations with a lease, in any state, in the listing made after the entry was created.
+    /// Incarnations with a lease, in any state, in the second listing, which follows the creation of the entry.
     listed: BTreeSet<Incarnation>,
     /// The subset of `listed` that must report.
     expected: BTreeSet<Incarnation>,
     reports: BTreeMap<Incarnation, ActivationPoint>,
 }
 
+/// The phases in their order. `since` is when the entry was created, and so the start of the hold.
 #[derive(Clone, Debug)]
 enum CoordinatorPhase {
     /// Finds the nodes that may write manifests.
@@ -250,16 +256,16 @@ impl ControlCoordinator {
                 let listed = leases.finish(now, &mut self.proposal.ended_leases, out)?;
                 self.on_leases_listed(since, &listed, out)
             }
-            CoordinatorPhase::Collecting { .. }
-                if self.expected.iter().all(|incarnation| self.reports.contains_key(incarnation)) =>
-            {
-                Some(CoordinatorPhase::Reading(read_manifests(&self.uncovered_ranges())))
+            CoordinatorPhase::Collecting { since } => {
+                if self.expected.iter().all(|incarnation| self.reports.contains_key(incarnation)) {
+                    Some(CoordinatorPhase::Reading(read_manifests(&self.uncovered_ranges())))
+                } else if now - *since >= HOLD_MAX {
+                    // The missing nodes are down or unreachable. Any node may abort now.
+                    self.decide(ControlDecision::Aborted, out)
+                } else {
+                    None
+                }
             }
-            // The missing nodes are down or unreachable. Any node may abort now.
-            CoordinatorPhase::Collecting { since } if now - *since >= HOLD_MAX => {
-                self.decide(ControlDecision::Aborted, out)
-            }
-            CoordinatorPhase::Collecting { .. } => None,
             CoordinatorPhase::Reading(fetch) => {
                 let manifests = manifests_of(fetch.done()?, out);
                 match manifests {
@@ -302,6 +308,8 @@ impl ControlCoordinator {
             self.record_manifests(manifests);
             self.ready_ranges = manifests.values().filter(|manifest| manifest.index >= active_index).count();
         }
+        // With an undecodable manifest, all count as missing. If the entry is created nevertheless, all are read again
+        // during the hold, and a second failure aborts it.
         let readable = manifests.unwrap_or_default();
 
         // A split needs an owned manifest for every range. After a split, no entry is created until every child has a
@@ -393,6 +401,7 @@ impl ControlCoordinator {
 
     /// Computes the activation offsets, or aborts. `joined` holds the incarnations that started during the hold.
     fn decision(&self, joined: &BTreeSet<Incarnation>) -> ControlDecision {
+        // A node that started during the hold has read the entry at startup, so it is paused without having reported.
         let is_paused =
             |incarnation: &Incarnation| self.reports.contains_key(incarnation) || joined.contains(incarnation);
         if !self.owners.values().all(is_paused) {
@@ -422,7 +431,8 @@ impl ControlCoordinator {
             at.raise(&self.durable);
         }
         if !enabled(Mutation::B9WithoutPrevious) {
-            at.raise(&self.proposal.active.1);
+            let (_, previous_activation) = &self.proposal.active;
+            at.raise(previous_activation);
         }
 
         // An erasure must activate exactly where it paused each table's loader, because later records were loaded

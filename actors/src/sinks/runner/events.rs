@@ -47,32 +47,12 @@ impl SinkRunner {
         let mut missing = Vec::new();
         let rows_per_partition = EVALUATION_ROWS / feed.of_source(self.sink().source).count().max(1);
         for (partition, _) in feed.of_source(self.sink().source) {
-            // Drop a completed fetch when no range can use its chunks.
-            if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) {
-                let is_needed = self.cursors.iter().any(|(range, cursor)| {
-                    let next = cursor_in(&cursor.position, partition, feed).next;
-                    chunks.iter().any(|chunk| {
-                        chunk.covers(*range, next) && chunk.end.next <= feed.applied(*range, partition).next
-                    })
-                });
-                if !is_needed {
-                    self.fetches.remove(&partition);
-                }
-            }
+            self.drop_unneeded_fetch(partition, feed);
             if let Some((from, until)) = self.collect(partition, rows_per_partition, feed, &mut steps) {
                 missing.push((partition, from, until));
             }
         }
-
-        // Fetch the gaps with the oldest events first.
-        missing.sort_by_key(|(_, from, _)| from.max);
-        for (partition, from, until) in missing {
-            if self.fetches.len() < FETCHES_MAX && !self.fetches.contains_key(&partition) {
-                let ticket = context.tickets.next_id();
-                self.fetches.insert(partition, LogFetch::Pending { ticket, from, until });
-                context.commands.push(SinkCommand::Fetch { ticket, partition, from, until: until.next });
-            }
-        }
+        self.start_fetches(missing, context);
 
         let step = |(range, (position, triggers)): (RangeId, (_, Vec<_>))| {
             let work = if triggers.is_empty() { None } else { Some(RangeWork::Events(triggers)) };
@@ -81,8 +61,37 @@ impl SinkRunner {
         steps.into_iter().map(step).collect()
     }
 
+    /// Drops the completed fetch of a partition if no range can use its chunks.
+    fn drop_unneeded_fetch(&mut self, partition: PartitionId, feed: &SinkFeed) {
+        let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) else { return };
+        let is_needed = self.cursors.iter().any(|(range, cursor)| {
+            let next = cursor_in(&cursor.position, partition, feed).next;
+            chunks
+                .iter()
+                .any(|chunk| chunk.covers(*range, next) && chunk.end.next <= feed.applied(*range, partition).next)
+        });
+        if !is_needed {
+            self.fetches.remove(&partition);
+        }
+    }
+
+    /// Fetches gaps, each with its start and end, from the log. The gaps with the oldest events come first.
+    fn start_fetches(&mut self, mut gaps: Vec<(PartitionId, LogCursor, LogCursor)>, context: &mut TickContext<'_>) {
+        gaps.sort_by_key(|(_, from, _)| from.max);
+        for (partition, from, until) in gaps {
+            if self.fetches.len() < FETCHES_MAX && !self.fetches.contains_key(&partition) {
+                let ticket = context.tickets.next_id();
+                self.fetches.insert(partition, LogFetch::Pending { ticket, from, until });
+                context.commands.push(SinkCommand::Fetch { ticket, partition, from, until: until.next });
+            }
+        }
+    }
+
     /// Adds the triggers of one partition to `steps`. Returns the start and the end of the first gap that no chunk
     /// covers.
+    ///
+    /// For example, the sink's cursors in the ranges A and B are at 10 and 20, and both ranges have applied up to 30.
+    /// The chunk `10..20` advances A, which then forms a group with B. One pass over the chunk `20..30` advances both.
     fn collect(
         &self,
         partition: PartitionId,
@@ -104,6 +113,7 @@ impl SinkRunner {
         while rows <= most_rows
             && let Some((at, mut group)) = groups.pop_first()
         {
+            // Ranges whose cursor has reached the applied offset are done.
             group.retain(|(_, applied)| applied.next > at.next);
             let Some(until) = group.iter().map(|(_, applied)| *applied).min() else { continue };
             // A chunk serves a range if it has the range's rows at the cursor, and the range has applied all of it.
@@ -130,8 +140,9 @@ impl SinkRunner {
             // A chunk counts as a row, so that empty chunks also end the loop.
             rows += 1;
             for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= at.next && self.is_triggered_by(row)) {
-                // All ranges have the same number of bits.
-                let range = RangeId::of(row.head.hash, served[0].0.bits);
+                // A range is a prefix of the key hash, and all prefixes have the same length.
+                let (any_range, _) = served[0];
+                let range = RangeId::of(row.head.hash, any_range.bits);
                 if served.binary_search_by_key(&range, |(range, _)| *range).is_ok()
                     && let Some((_, triggers)) = steps.get_mut(&range)
                 {
@@ -188,6 +199,7 @@ impl SinkRunner {
         Some(end)
     }
 
+    /// Completes the fetch with the ticket `awaited`. An error in `reply` is the first offset that the log still has.
     pub(in crate::sinks) fn on_fetched(
         &mut self,
         now: MonotonicTime,

@@ -74,6 +74,8 @@ impl CaseReplay<'_> {
         mut event: EventLookups,
     ) -> Result<Vec<LookupValue>, TrainingHistoryError> {
         for lookup in evaluator.lookups() {
+            // A lookup that finds nothing may read again after its `wait`. Passing the longest wait as the event's age
+            // makes that read due immediately. `sent` has the request values of the read.
             while let Some(LookupRead { key, time, sent }) = evaluator.next_read(&mut event, lookup, LOOKUP_WAIT_MAX) {
                 // `selection` names the view and the results to read.
                 let Some(selection) = evaluator.selection(lookup) else { break };

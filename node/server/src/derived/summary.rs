@@ -43,6 +43,8 @@ impl DerivedSources {
         // rounded time, or before the view was ready.
         let LoaderCounts { copied, refused, later, rounded, unfilled, missed } = counts;
 
+        // A derived log has the offsets of its parent, so the difference of their ends is the loader's backlog. The
+        // parent's sampled end may be older than the offsets that are already visible to reads.
         let visible = self.services.visible.offsets();
         let behind = heads.iter().map(|(partition, head)| {
             let parent = plan.sources.root_partition(*partition);
@@ -98,6 +100,7 @@ impl DerivedSources {
             return self.known();
         }
 
+        // Look for new segments while the nodes are queried, so that `known` has recent counts.
         let polls = tokio::time::timeout(REPLY_TIMEOUT, join_all(logs.iter().map(|log| log.poll())));
         let (statuses, _) = tokio::join!(self.tables.all_statuses(), polls);
 
@@ -132,7 +135,7 @@ fn add_statuses(summary: &mut v1::TableSummary, statuses: &[(String, LoaderStatu
     let mut nodes = BTreeSet::new();
     for (node, status) in statuses.iter().filter(|(_, status)| status.table == *name) {
         match &status.outcome {
-            // The repair has failed permanently.
+            // The repair has failed permanently, so it is no longer shown as about to complete a change.
             Some(Err(LoadError::Refused(why))) if derived.needs_repair => {
                 derived.completes_change = false;
                 warnings.push(format!("approximate lookups stay until a repair succeeds, or until `featuregrid apply DEFINITIONS --refill {name}`: {why}"));

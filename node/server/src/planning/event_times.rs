@@ -86,7 +86,9 @@ impl<V: TopicEventVisitor> PartitionScan<'_, V> {
     /// Reads the partition's history files, and then its log up to the offset `end`.
     fn read(&mut self, reader: &mut PastReader<'_>, found: &FoundPartition, end: Offset) -> Result<(), PastError> {
         let partition = self.decoder.partition();
-        let archived = found.past.read.start.next..found.past.read.history_end;
+        // The history supplies the offsets from `start` to `history_end`, and the log those from `log_start` on.
+        let offsets = &found.past.read;
+        let archived = offsets.start.next..offsets.history_end;
         for piece in reader.scan(&found.history, archived, ScanLength::Whole)? {
             let flow = reader
                 .read_history(partition.source(), piece?.require_file()?, &mut |record| self.visit_record(record))?;
@@ -95,7 +97,7 @@ impl<V: TopicEventVisitor> PartitionScan<'_, V> {
             }
         }
 
-        reader.read_log(partition, found.past.read.log_start..end, &mut |record| self.visit_record(record)).map(drop)
+        reader.read_log(partition, offsets.log_start..end, &mut |record| self.visit_record(record)).map(drop)
     }
 
     fn visit_record(&mut self, record: &PastRecord<'_>) -> anyhow::Result<ControlFlow<()>> {

@@ -3,6 +3,10 @@
 //!
 //! A *range* is a part of the key space, and its *holders* are the nodes that serve it. A *row* is the index of an
 //! entity in the read.
+//!
+//! Admission control limits how many reads run at a time. A client's read has a *ticket*, which holds its *turn* to run
+//! and its reserved memory. An internal read has none. *Suspending* a read releases the turn, and the memory for
+//! answers that have not arrived, but does not stop the read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -120,7 +124,8 @@ impl RoutedRead {
 }
 
 /// Batches rows into requests. The keys of `groups` list nodes in order of preference. Groups with the same nodes in
-/// another order share a request, which uses the order of the largest group.
+/// another order share a request, which uses the order of the largest group. For example, 5 rows for the nodes A, B and
+/// 2 rows for B, A become one request of 7 rows for A, B.
 fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>, rows_max: usize) -> Vec<(Vec<NodeId>, Vec<usize>)> {
     let mut batches: Vec<(Vec<NodeId>, Vec<usize>)> = Vec::new();
     while let Some(largest) = groups.iter().max_by_key(|(_, rows)| rows.len()).map(|(holders, _)| holders.clone()) {
@@ -198,6 +203,7 @@ impl ReadRouter {
             // Subscribe before the attempt, so that no change during it is missed.
             let heartbeat = remote_reads.next_heartbeat();
             let replicas = self.replicas.view();
+            // This timer never completes, so that it suspends a slow attempt without cancelling it.
             let suspend = async {
                 tokio::time::sleep(SUSPEND_AFTER).await;
                 read.suspend();

@@ -62,13 +62,13 @@ struct PartitionProgress {
     /// The partition's index in `order`.
     discovery_index: usize,
     log_end: AtomicU64,
-    /// An earlier end of the log, including open transactions.
+    /// The end of the log including open transactions. The value is one check old, which hides short transactions.
     uncommitted_end: AtomicU64,
     /// Whether another node reads the partition and sends its rows to this one.
     is_fed_remotely: AtomicBool,
     /// Whether this node reads the partition and sends its rows to other nodes.
     feeds_others: AtomicBool,
-    /// The size of the rows in the partition's ring buffer.
+    /// The size of the rows in the partition's ring buffer of recent frames.
     frame_bytes: AtomicUsize,
     /// The reason, if the partition has halted.
     halted: Mutex<Option<String>>,
@@ -320,6 +320,7 @@ impl IngestProgress {
             tracing::error!(%partition, error = why, "the partition is halted");
             *halted = Some(why.to_owned());
             self.halted.store(true, Ordering::Relaxed);
+            // `first_halt` shares this notification with the waiters for the initial replay.
             self.rebuild.stopped.notify_waiters();
         }
     }

@@ -57,7 +57,8 @@ impl TopicSource {
     pub fn state(&mut self) -> Result<TopicState, LoadError> {
         let partitions = self.partitions()?;
         let ends = self.log.ends(&partitions).map_err(failed)?;
-        // `current` is the topic's identity at the brokers, and `id` the one that the log has cached.
+        // `current` is the topic's identity at the brokers, and `id` the one that the log has cached. With Kafka, this
+        // log has only the table's topic.
         let current = self.log.identities().map_err(failed)?.pop();
         let first = partitions.first().copied().unwrap_or_default();
         let id = self.log.topic(first);
@@ -66,13 +67,24 @@ impl TopicSource {
             return Err(LoadError::RecordsLost);
         }
 
+        let cleanup = self.current_cleanup(first)?;
+        Ok(TopicState {
+            id,
+            ends: ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect(),
+            tombstone_retention: cleanup.tombstone_retention,
+            has_retention: cleanup.has_retention,
+        })
+    }
+
+    /// How the topic of `partition` loses records. Kafka's settings are fetched if the cached ones have expired.
+    fn current_cleanup(&mut self, partition: PartitionId) -> Result<TopicCleanup, LoadError> {
         if self.cleanup.is_some_and(|(fetched_at, _)| fetched_at.elapsed() >= SETTINGS_AGE_MAX) {
             self.cleanup = None;
         }
         if self.cleanup.is_none()
             && let Some(cluster) = &self.kafka
         {
-            self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(first)).map_err(waiting)?));
+            self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(partition)).map_err(waiting)?));
         }
         let cleanup = match self.log.local() {
             // The embedded log may have trimmed events before a source with `row_key` began to share them.
@@ -81,13 +93,7 @@ impl TopicSource {
             }
             None => self.cleanup.map(|(_, cleanup)| cleanup).unwrap_or_default(),
         };
-
-        Ok(TopicState {
-            id,
-            ends: ends.0.into_iter().map(|(partition, end)| (partition.number(), end)).collect(),
-            tombstone_retention: cleanup.tombstone_retention,
-            has_retention: cleanup.has_retention,
-        })
+        Ok(cleanup)
     }
 
     pub fn earliest_offsets(&mut self) -> Result<TopicOffsets, LoadError> {

@@ -125,10 +125,12 @@ impl HistoryGroup {
         feed: &mut EventFeed<'_, '_>,
     ) -> anyhow::Result<()> {
         let missing = self.extent.missing_between(&**reader.store().0, before, after);
-        // The ids of events that are not needed may still make others duplicates.
+        // A gap matters even somewhat before `needed_from`, because its events can make needed ones duplicates for as
+        // long as event ids are retained.
         let ids_needed_from = self.needed_from - self.source(feed).id_retention();
         let Some(missing) = missing.filter(|missing| missing.newest_event >= ids_needed_from) else { return Ok(()) };
 
+        // `lost` is the file that should have the records. Without one, they precede the retained history.
         let Some(lost) = missing.lost else {
             let cause = "the event history began late, or `history.keep` has trimmed it";
             return self.report_missing(Path::new(&reader.place()), missing.end, missing.newest_event, cause, feed);
@@ -155,6 +157,7 @@ impl HistoryGroup {
         let lacking = self.lacking(source, end, newest_event);
         feed.missing(self.partition.source(), lacking)?;
 
+        // The source may lack old events regardless of this gap. Warn only if the gap adds newer ones.
         let lacking_without_gap = source.newest_missing(Timestamp::MIN);
         if newest_event < self.needed_from || lacking <= lacking_without_gap {
             return Ok(());

@@ -64,13 +64,14 @@ pub fn read_records(
     };
 
     for argument in arguments {
-        FileGroup::of_path(0).read(&EventInput::File(argument.clone()), feed)?;
+        FileGroup::of_path(/* input */ 0).read(&EventInput::File(argument.clone()), feed)?;
     }
     Ok(sampler.report.lines())
 }
 
 /// A decoder that treats all records of `source` as one partition, and yields rows only for the declared views.
 fn decoder_of(plan: &Arc<Plan>, source: SourceId) -> RecordDecoder {
+    // `of_table` is the first partition of any source.
     RecordDecoder::new(Arc::clone(plan), PartitionId::of_table(source), PartitionPosition::start(0)).without_row_view()
 }
 
@@ -97,6 +98,7 @@ impl RecordVisitor for RecordSampler<'_> {
             );
         }
 
+        // The closure supplies a missing offset. Any number will do, because the offset is replaced below.
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
         // An erased record has no payload left, so in a topic it would act as a tombstone.
         if raw.is_erased() {

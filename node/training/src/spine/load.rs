@@ -124,6 +124,7 @@ impl SpineLoader<'_, '_> {
         }
         Ok(())
     }
+
     /// Returns the index of a column, and adds the column if it is new.
     fn column(&mut self, name: &str, is_untyped: bool) -> usize {
         if let Some((column, _)) = self.indexes.get(name) {

@@ -2,6 +2,9 @@
 //!
 //! The hop is the step in which the old end of a rolling window moves. `ttl` is the view's setting, which turns a
 //! lifetime window into a rolling window of that length. `what` names the entry in error messages.
+//!
+//! `Window::Complete` is a window that has ended. Such windows have the length `span` and end at multiples of `every`.
+//! `ago` selects the one that ended that long before the latest.
 
 use super::{HopSetting, WindowOptions};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
@@ -95,7 +98,7 @@ pub(super) fn read(
         (["hopping", _, "every", _], [_, span, _, every]) => hopping(span, every, what, errors),
         (["series", _, "count", _], [_, span, _, count]) => series(span, count, what, errors),
         (["calendar", _], [_, unit]) => calendar(unit, None, None, what, errors),
-        (["calendar", _, which], [_, unit, word]) if is_which(which) => calendar(unit, None, Some(word), what, errors),
+        (["calendar", _, text], [_, unit, which]) if is_which(text) => calendar(unit, None, Some(which), what, errors),
         (["calendar", _, _], [_, unit, zone]) => calendar(unit, Some(zone), None, what, errors),
         (["calendar", _, _, _], [_, unit, zone, which]) => calendar(unit, Some(zone), Some(which), what, errors),
         (["session", _], [_, gap]) => session(gap, None, None, what, errors),
@@ -294,7 +297,8 @@ fn calendar(
     Some(WindowEntry::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
 }
 
-/// Parses a session window. `word` is the gap of inactivity that ends a session.
+/// Parses a session window. `word` is the gap of inactivity that ends a session, and `within` limits how far back
+/// events are included (the reach).
 fn session(
     word: &LocatedText,
     within: Option<&LocatedText>,

@@ -129,26 +129,26 @@ impl ControlChange {
         Self::Backfill { definitions, start_offsets, request: Box::new(request) }
     }
 
-    /// The request of the backfill that this change starts, if any.
+    /// The request of the backfill that this change starts, if any. Reverses `backfill`: the import and the fill
+    /// options move back into the request.
     #[must_use]
     pub fn backfill_request(&self) -> Option<BackfillRequest> {
-        let (request, import) = match self {
-            Self::Import { request, import, .. } => (request, Some(ImportChange::clone(import))),
+        match self {
             Self::Backfill { request, .. } => {
+                // Level 3 stores an import with its source.
                 let mut sources = request.sources.iter();
-                (request, sources.find_map(|(id, source)| Some(ImportChange::replacing_all(*id, source.import?))))
+                let import = sources.find_map(|(id, source)| Some(ImportChange::replacing_all(*id, source.import?)));
+                Some(BackfillRequest { import, ..BackfillRequest::clone(request) })
+            }
+            Self::Import { request, import, .. } => {
+                Some(BackfillRequest { import: Some(ImportChange::clone(import)), ..BackfillRequest::clone(request) })
             }
             Self::Fill { request, fill, import, .. } => {
                 let import = import.as_deref().cloned();
-                return Some(BackfillRequest {
-                    import,
-                    fill: FillRequest::clone(fill),
-                    ..BackfillRequest::clone(request)
-                });
+                Some(BackfillRequest { import, fill: FillRequest::clone(fill), ..BackfillRequest::clone(request) })
             }
-            _ => return None,
-        };
-        Some(BackfillRequest { import, ..BackfillRequest::clone(request) })
+            _ => None,
+        }
     }
 
     #[must_use]

@@ -133,9 +133,11 @@ impl<'a> DecodedField<'a> {
     /// Whether the field's `nulls` setting lists this value.
     pub(super) fn is_listed_as_null(&self, field: &FieldPlan) -> bool {
         let FieldPlan { rules, kind, .. } = field;
-        // Most lists have only words, and printing a number costs more than the rest of its decoding.
+        // A number must be printed to be compared with the list, which costs more than the rest of its decoding. Most
+        // lists have only words such as `NA`, so first check whether any entry could be a number.
         let has_numbers = || rules.nulls.iter().any(|null| null.ends_with(|last: char| last.is_ascii_digit()));
-        // With `true`, `lists_as_null` also matches other spellings of a number, such as `-1.0` for `-1`.
+        // If its second argument is true, `lists_as_null` also matches other spellings of a number, such as `-1.0` for
+        // `-1`.
         match self {
             Self::Text(text) => {
                 let is_number = field.scale().is_some() || *kind == Some(FieldKind::Float);
@@ -269,6 +271,17 @@ impl<'a> DecodedField<'a> {
 
     /// Parses the value as a time. `has_unit` is set if the unit of a number is declared or may be inferred from its
     /// size.
+    ///
+    /// The first case that applies decides:
+    ///
+    /// ```text
+    /// the unit is Excel's           a day number
+    /// the value is a typed time     its count, in the declared unit or else in its own
+    /// the field has a pattern       parsed by the pattern
+    /// text or bytes                 a number (only with `has_unit`), else RFC 3339, else a local time in the zone
+    /// a number, with `has_unit`     units since 1970
+    /// a number, without             refused by `reading: 2`; milliseconds for `reading: 1`
+    /// ```
     fn time(&self, rules: &FieldRules, has_unit: bool) -> Option<Timestamp> {
         let zone = || rules.zone.as_ref().map(|zone| zone.name());
         if rules.unit == Some(TimeUnit::Excel) {
@@ -287,11 +300,11 @@ impl<'a> DecodedField<'a> {
                 number.or_else(|| Timestamp::parse(text).ok()).or_else(|| civil::parse(text, zone()?))
             }
             (Self::Bytes(_), _) => DecodedField::Text(self.text()?).time(rules, has_unit),
+            // The separate arms for `Int` and `Number` are shortcuts that avoid the conversion to text.
             (Self::Int(count), _) if has_unit => {
                 rules.unit.unwrap_or(TimeUnit::of_size((*count).into())).timestamp(*count)
             }
             _ if has_unit => epoch::parse(&self.text()?, rules.unit),
-            // Without a unit, `reading: 2` refuses a number, while `reading: 1` assumes milliseconds.
             _ if rules.reading == ReadingVersion::Two => None,
             (Self::Number(text), _) => Timestamp::from_millis(text.parse().ok()?),
             (Self::Int(count), _) => Timestamp::from_millis(*count),
@@ -300,8 +313,10 @@ impl<'a> DecodedField<'a> {
     }
 }
 
-/// Returns `number x 10^scale` if that is exact, without formatting the float. Decimals of at most 15 digits have
-/// distinct floats, so a decimal that converts back to `number` equals its shortest text.
+/// Returns `number x 10^scale` if that is exact, without formatting the float: 12.5 at scale 2 is 1250.
+///
+/// The result must equal what parsing the float's shortest text would yield. No two decimals of at most 15 digits share
+/// a float. So if the rounded decimal has at most 15 digits and converts back to `number`, it is that text.
 fn exactly_scaled(number: f64, scale: u8) -> Option<i64> {
     let power = 10_i64.pow(scale.into()) as f64;
     let unscaled = (number * power).round();

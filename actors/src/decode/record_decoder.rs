@@ -58,8 +58,10 @@ use super::rounding::RoundingTally;
 #[derive(Debug)]
 pub struct RecordDecoder {
     pub(super) reader: RecordReader,
+    /// The kind of the source, with the state that only this kind needs.
     kind: KindState,
     erasures: DecoderErasures,
+    /// The open chunk, and the position: the next offset and the maximum event time so far.
     pub(crate) chunk: ChunkBuilder,
     /// While a backfill runs, a second decoder that adds the rows of the views being built.
     prepared: Option<Box<Self>>,
@@ -83,13 +85,14 @@ impl RecordDecoder {
     #[must_use]
     pub fn without_views(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
         let mut decoder = Self::new(plan, partition, start).without_row_view();
+        // Each view has a *projector*, which turns an event into that view's row.
         decoder.chunk.projectors.clear();
         decoder.chunk.open.views.clear();
         decoder
     }
 
-    /// Marks the decoder as reading a log, which enables the source's `undated` policy. The policy does not apply to
-    /// files, whose events rarely have a log timestamp.
+    /// Marks the decoder as reading a log. This enables the source's `undated` policy, which decides what happens to a
+    /// record without a log timestamp. The policy does not apply to files, whose events rarely have one.
     #[must_use]
     pub fn of_log(mut self) -> Self {
         self.reader.reads_log = true;
@@ -118,6 +121,7 @@ impl RecordDecoder {
         record: &RawRecord<'_>,
         inspect: impl FnMut(&ParsedRecord<'_>),
     ) -> Option<RecordOutcome> {
+        // A source's columns or schemas can change, so use those that were in force at this offset.
         self.reader.select_format(record.offset);
         let max_before = self.chunk.position.max;
         let outcome = self.process(record.offset, |this| this.classify(record, inspect))?;
@@ -129,7 +133,8 @@ impl RecordDecoder {
             self.chunk.last_record.set(record, epoch);
         }
         if self.prepared.is_some() {
-            // Let the backfill's decoder add its rows for this record.
+            // Let the backfill's decoder add its rows for this record. To judge the record's time in the same way, that
+            // decoder needs the maximum event time from before the record.
             self.prepare(record, outcome, max_before);
         }
         Some(outcome)
@@ -138,9 +143,12 @@ impl RecordDecoder {
     /// Like [`Self::record`], for a record that was read from columns instead of a payload. For a derived source,
     /// `event` contains the fields of the parent source.
     pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
-        // Only a replayed dead letter has an offset at which it was rejected.
+        // `rejected_at` marks the current record as the replay of a dead letter (a record that was rejected earlier). A
+        // record from columns is never one, so clear what the previous record has left.
         self.chunk.rejected_at = None;
         self.process(event.offset, |this| {
+            // The matcher returns remains only if the event belongs to an erased key. The remains are then classified
+            // in place of the event, because their times still decide the lateness of later records.
             if this.has_erasures()
                 && let Some(remains) = this.erasure_matcher().remains_of_event(event)
             {
@@ -189,10 +197,10 @@ impl RecordDecoder {
     }
 
     fn classify(&mut self, record: &RawRecord<'_>, mut inspect: impl FnMut(&ParsedRecord<'_>)) -> RecordOutcome {
-        // `skip_record` handles erased records. Stored remains have no payload, so such records are always checked.
-        if (self.has_erasures() || record.payload.is_none())
-            && let Some(outcome) = self.skip_record(record, &mut inspect)
-        {
+        // A record is erased if it belongs to an erased key, or if its remains, which have no payload, are already
+        // stored in its place. `skip_record` returns `None` for a record that it leaves to the classifier.
+        let may_be_erased = self.has_erasures() || record.payload.is_none();
+        if may_be_erased && let Some(outcome) = self.skip_record(record, &mut inspect) {
             return outcome;
         }
 

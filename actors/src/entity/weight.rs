@@ -1,9 +1,17 @@
 //! Overflow prevention for narrow cells. A page tracks upper bounds of its row count (weight) and of its numbers
 //! (magnitude), and widens its cells before an addition can overflow. Neither bound affects values.
 //!
-//! A page is the state of one entity. Narrow cells have 32-bit counts and 64-bit sums, and wide cells double that. The
-//! weight is the page's word `WEIGHT`. The magnitude is stored as a bit length in the low half of the word `END`, whose
-//! high half (`END_BITS`) is where the tiles end.
+//! A page is the state of one entity, as an array of 64-bit words. Narrow cells have 32-bit counts and 64-bit sums, and
+//! wide cells double that. These words of the page's header matter:
+//!
+//! ```text
+//! WEIGHT                        the bound on the number of rows
+//! END, high half (& END_BITS)   the index of the word at which the tiles end
+//! END, low half (as u32)        the bound on the numbers, as a bit length
+//! COUNTS, flag WIDE             whether the cells are wide
+//! ```
+//!
+//! For example, 1,000 rows (10 bits) of numbers up to a million (20 bits) have a sum of at most 30 bits.
 //!
 //! A *cell* holds the statistics of one column in a *tile* (time slice). Column 0 counts all rows.
 
@@ -29,6 +37,9 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Recounts the rows after the bound was exceeded, and widens the cells unless twice as many would fit.
+    ///
+    /// The weight still includes rows that have expired, so the true count may be much lower. The margin of two
+    /// prevents another recount right after this one.
     #[cold]
     pub(super) fn recount_or_widen(&mut self) {
         if self.form() == CellForm::Wide {
@@ -95,6 +106,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
             widen(narrow, &mut widened);
         }
 
+        // Grow the page, update the copied header with the new form and the new end of the tiles, and write it back.
         self.reserve(widened.len() - end);
         widened[COUNTS] |= WIDE;
         widened[END] = (widened[END] & !END_BITS) | ((widened.len() as u64) << 32);

@@ -48,7 +48,9 @@ impl TextProfile {
         self.frequent.keys().chain(self.sample.keys()).copied()
     }
 
+    /// Shrinks both maps to at most `TEXTS_MAX` entries.
     fn bound(&mut self) {
+        // The Misra-Gries step: subtract the smallest weight from all texts, and drop those that reach zero.
         while self.frequent.len() > TEXTS_MAX {
             let least = self.frequent.values().copied().min().unwrap_or(0);
             for weight in self.frequent.values_mut() {
@@ -87,6 +89,7 @@ impl TextProfile {
         frequent_hashes.sort_unstable();
         frequent_hashes.dedup();
 
+        // Without a significant share of new texts, their bin is empty on both sides.
         let [unseen, expected] = self.unseen_shares(reference, &frequent_hashes).unwrap_or_default();
         index_of_shares([
             self.bin_shares(&frequent_hashes, unseen, rows[0]),
@@ -108,10 +111,13 @@ impl TextProfile {
         self.frequent.get(&hash).copied().unwrap_or(0)
     }
 
-    /// Returns two shares among the rare texts: the served rows whose text the reference lacks, and the share that
-    /// chance would explain. The latter is the Good-Turing estimate: the reference's rows whose text occurs exactly
-    /// once. Returns `None` unless the first share is significantly larger.
+    /// Detects new texts among the rare ones. Returns the share of served rows whose text the reference lacks, and the
+    /// share that chance would explain. Returns `None` unless the first is significantly larger.
+    ///
+    /// Some new texts are normal, because the reference is only a sample too. If 10 % of its rows have a text that
+    /// occurs in no other row, then about 10 % of any further rows will have a new text (the Good-Turing estimate).
     fn unseen_shares(&self, reference: &Self, frequent: &[u32]) -> Option<[f64; 2]> {
+        // Only up to this hash are both samples complete, so that a text's absence from one means something.
         let last_hash = self.sampled_up_to().min(reference.sampled_up_to());
         let has_all_texts = last_hash == u32::MAX;
         // A confidence bound on the share of a profile's rare rows whose text satisfies `is_counted`.

@@ -61,6 +61,9 @@ pub(crate) struct PageSlab {
 }
 
 /// The smallest size class that fits `words`. The classes have 16, 18, ..., 30, 32, 36, ..., 60, 64, 72, ... words.
+///
+/// For example, 35 words lie in doubling 1, which starts at the base 32 and has steps of 4. One step covers the 3 words
+/// above the base, so the class is 1 * 8 + 1 = 9, with 36 words.
 fn class_of(words: usize) -> usize {
     let words = words.max(SMALLEST);
     let doubling = words.ilog2() - SMALLEST.ilog2();
@@ -151,6 +154,7 @@ impl PageSlab {
         }
 
         let new = self.allocate(words_of(class));
+        // Take the new chunk out of the slab, so that it can be written while the old slot is borrowed.
         let mut chunk = self.take(new);
         let (from, to) = span(new);
         chunk[from..to].copy_from_slice(self.words(*slot));
@@ -180,7 +184,8 @@ impl PageSlab {
         &mut self.chunks[slot.chunk as usize][from..to]
     }
 
-    /// Moves a page into a new slot, keeping its last `tail` words at the end.
+    /// Moves a page into a new slot. The slot may be larger than the page, whose last `tail` words (its raw rows) must
+    /// lie at the very end. So the spare words go in the middle: `front | spare | tail`.
     pub(crate) fn store(&mut self, StandalonePage { words, heap }: StandalonePage, tail: usize) -> SlabSlot {
         let mut slot = self.allocate(words.len());
         let mut guard = self.lend(&mut slot);
@@ -238,7 +243,8 @@ fn span(slot: SlabSlot) -> (usize, usize) {
     (from, from + words_of(slot.class.into()))
 }
 
-/// A borrowed slot. Its chunk is moved out of the slab until drop, so that each access needs only one indirection.
+/// A borrowed slot. The slot's chunk is moved out of the slab until drop, so that each access needs only one
+/// indirection.
 #[derive(Debug)]
 pub(crate) struct SlotGuard<'a> {
     slab: &'a mut PageSlab,
@@ -269,6 +275,8 @@ impl PageMemory for SlotGuard<'_> {
             return;
         }
 
+        // The new slot has another class, so it never lies in the chunk that this guard holds. The guard takes the new
+        // chunk and returns the old one.
         let new = self.slab.allocate(capacity);
         let (from, to) = span(new);
         let copied = (to - from).min(self.to - self.from);

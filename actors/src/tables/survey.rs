@@ -62,7 +62,8 @@ impl SurveyedFile {
 
     /// Whether the table may differ from the file.
     pub(super) fn is_changed(&self) -> bool {
-        // The loader clears the recorded version of a file that must be compared again.
+        // The loader clears the recorded version of a file that must be compared again. The count of returned rows
+        // matters because the same content yields more rows if the file is written again after an erasure.
         let differs =
             |before: &LoadedFile| before.version.is_none() || before.facts.returned_rows != self.facts.returned_rows;
         self.has_new_rows() || self.before.as_ref().is_some_and(differs)
@@ -80,11 +81,12 @@ impl<S: RecordSort> FileSurvey<S> {
         Self { files: Vec::new(), rows, is_dated, decoder: VersionDecoder::new(plan, source, now) }
     }
 
-    /// Adds the rows of the file at index `place`, which `read` passes to its callback.
+    /// Adds the rows of the file at index `place`, and stores its statistics. `read_rows` must pass each row of the
+    /// file to the callback that it receives.
     pub(super) fn read<E>(
         &mut self,
         place: usize,
-        read: impl FnOnce(&mut dyn FnMut(TableRecord) -> Result<(), LoadError>) -> Result<FileShape, E>,
+        read_rows: impl FnOnce(&mut dyn FnMut(TableRecord) -> Result<(), LoadError>) -> Result<FileShape, E>,
     ) -> Result<(), E> {
         let mut facts = FileFacts::default();
         self.decoder.first_problem = None;
@@ -92,7 +94,7 @@ impl<S: RecordSort> FileSurvey<S> {
         // `skips_erased` is always true, except under a deliberate bug of the simulator.
         let modified = self.files[place].modified.filter(|_| skips_erased());
 
-        let shape = read(&mut |record| {
+        let shape = read_rows(&mut |record| {
             // An erasure applies only to files that were written before it.
             let mut is_erased = false;
             if let Some(modified) = modified
@@ -109,11 +111,7 @@ impl<S: RecordSort> FileSurvey<S> {
             let row = if is_erased { self.decoder.unquoted(decode) } else { decode(&mut self.decoder) };
 
             facts.rows += 1;
-            // A running hash of all rows. Rejected rows and deletions have no checksum.
-            facts.content = match row.effect.checksum() {
-                Some(checksum) => xxh3_64_with_seed(&checksum.to_le_bytes(), facts.content),
-                None => xxh3_64_with_seed(row.record.payload.as_deref().unwrap_or_default(), facts.content),
-            };
+            facts.content = hash_with_row(facts.content, &row);
             match row.effect {
                 RowEffect::Nothing => facts.rejected += 1,
                 _ if self.is_dated => {
@@ -145,5 +143,14 @@ impl<S: RecordSort> FileSurvey<S> {
 
     fn push(&mut self, row: &SpooledRecord) -> Result<(), LoadError> {
         self.rows.push(if self.is_dated { row.time_order() } else { row.key_order() }, &row.to_bytes())
+    }
+}
+
+/// Extends the running hash of a file's rows. Rejected rows and deletions have no checksum, so their payload is used.
+#[inline]
+fn hash_with_row(hash: u64, row: &SpooledRecord) -> u64 {
+    match row.effect.checksum() {
+        Some(checksum) => xxh3_64_with_seed(&checksum.to_le_bytes(), hash),
+        None => xxh3_64_with_seed(row.record.payload.as_deref().unwrap_or_default(), hash),
     }
 }

@@ -3,6 +3,9 @@
 //! A read needs three kinds of permits: *slots*, which bound the reads in flight, a *turn* to execute, and *memory* for
 //! its reply. The size of the reply only becomes known while the read runs. An attempt that runs out of memory
 //! therefore releases what it has, waits until enough is available, and starts over.
+//!
+//! Reads wait in the order of their *rank*: first by class, and then by due time. The classes are `Peer` (part of a
+//! read that another node has admitted), `Client`, and last `Bulk` (such as a client's read with a large reply).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,6 +20,10 @@ use crate::{ReadAdmission, ReadRefusal};
 /// Waiting reads are served in the order of their `due` times, which are at most this long after their arrival. So a
 /// read with a long timeout cannot be overtaken forever by reads with short ones.
 const OVERTAKEN_MAX: Duration = Duration::from_secs(1);
+/// If the needed size is known, a retry reserves exactly that.
+const RETRY_EXACT: usize = 1;
+/// While answers are arriving, more may follow, so a retry reserves twice the bytes seen so far.
+const RETRY_DOUBLE: usize = 2;
 
 /// The bytes that one entity adds to a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,6 +122,7 @@ impl ReadTicket {
 
             let mut state = self.state.lock();
             state.turn = None;
+            // `hold` sets `wanted` when it refuses memory. An attempt that has failed for another reason is final.
             wanted = state.wanted.take();
             if result.is_ok() || wanted.is_none() {
                 return result;
@@ -128,12 +136,7 @@ impl ReadTicket {
         let ReadAdmission { limits, turns, memory, .. } = &*self.admission;
         if let Some(bytes) = wanted {
             if bytes > limits.reply_bytes {
-                let TicketState { rows, size, .. } = *self.state.lock();
-                let estimate = limits.reply_bytes / (size.fixed + size.variable_max).max(1);
-                // The error tells the client how many entities fit. The estimate ignores numbers wider than 64 bits, so
-                // it may wrongly suggest that all rows fit. The error then advises a quarter of them.
-                let fitting = if estimate < rows { estimate } else { rows / 4 };
-                return Err(ReadRefusal::TooLarge { bytes_max: limits.reply_bytes, fitting });
+                return Err(ReadRefusal::TooLarge { bytes_max: limits.reply_bytes, fitting: self.fitting_rows() });
             }
 
             let rank = self.rank_for(bytes);
@@ -153,6 +156,13 @@ impl ReadTicket {
         Ok(())
     }
 
+    /// How many entities a client should request, after its reply has turned out too large.
+    fn fitting_rows(&self) -> usize {
+        let TicketState { rows, size, .. } = *self.state.lock();
+        let estimate = self.admission.limits.reply_bytes / (size.fixed + size.variable_max).max(1);
+        // `size` ignores numbers wider than 64 bits, so the estimate may wrongly suggest that all rows fit.
+        if estimate < rows { estimate } else { rows / 4 }
+    }
     /// Releases the turn, because the read now waits for another node.
     pub fn end_turn(&self) {
         self.state.lock().turn = None;
@@ -173,7 +183,7 @@ impl ReadTicket {
         let mut state = self.state.lock();
         state.rows = rows;
         state.size = size;
-        self.hold(&mut state, rows * size.fixed, 1)
+        self.hold(&mut state, rows * size.fixed, RETRY_EXACT)
     }
 
     /// Reserves memory for the whole reply: the fixed-size part, plus `bytes` for its texts and lists.
@@ -183,7 +193,7 @@ impl ReadTicket {
     pub fn reserve_variable(&self, bytes: usize) -> Result<(), ReadRefusal> {
         let mut state = self.state.lock();
         let whole = state.rows * state.size.fixed + bytes;
-        self.hold(&mut state, whole, 1)
+        self.hold(&mut state, whole, RETRY_EXACT)
     }
 
     /// Raises the held memory to `bytes`. On failure, the next attempt reserves `factor` times as much.
@@ -223,8 +233,7 @@ impl AnswerMeter for ReadTicket {
     fn charge(&self, bytes: usize) -> bool {
         let mut state = self.state.lock();
         let charged = state.charged + bytes;
-        // More answers may follow, so a retry reserves twice the bytes seen so far.
-        let is_held = self.hold(&mut state, charged, 2).is_ok();
+        let is_held = self.hold(&mut state, charged, RETRY_DOUBLE).is_ok();
         if is_held {
             state.charged = charged;
         }

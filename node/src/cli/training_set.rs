@@ -134,12 +134,14 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         return run_step(arguments, plan, options);
     }
 
-    let (set, findings) = BucketFiles::with(|files| {
-        let upload = files.prepare_upload(&arguments.output, "--output")?;
+    // All work is done on local files. `bucket_files` downloads the inputs that lie in a bucket to temporary paths. An
+    // output for a bucket is also written to such a path, and uploaded at the end.
+    let (set, findings) = BucketFiles::with(|bucket_files| {
+        let upload = bucket_files.prepare_upload(&arguments.output, "--output")?;
         let output = upload.as_ref().map_or(&*arguments.output, |upload| &upload.path);
-        let spine = &*files.download(&arguments.spine, "--spine")?;
+        let spine = &*bucket_files.download(&arguments.spine, "--spine")?;
         let mut rows = arguments.read_spine(&plan, &options, spine, output)?;
-        let events = arguments.events(Some(files))?;
+        let events = arguments.events(Some(bucket_files))?;
 
         let definition_paths = definition_files(&definitions)?;
         let inputs = definition_paths.iter().chain(&arguments.compare).map(PathBuf::as_path);
@@ -166,7 +168,8 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
 
         let formula_warning = output::write(&set, output)?;
         set.report.warnings.extend(formula_warning);
-        files.restore_urls(&mut set.report.warnings);
+        // Warnings should name the user's URLs, and not the temporary paths.
+        bucket_files.restore_urls(&mut set.report.warnings);
         if let Some(upload) = upload {
             upload.run()?;
         }
@@ -270,16 +273,17 @@ fn event_input(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> any
     };
     let Some(url) = store_url(given)? else { return as_files() };
 
+    // A URL may also name ordinary event files. Even an invalid store URL may do so, because a file's key can contain
+    // characters that a store prefix cannot. A Spark step, which has no `files`, does not check this.
     let mut reader = match super::store::settings_from_url(&url, "--events") {
         Ok(settings) => HistoryReader::open(&settings)?,
-        // The URL may still name a file, whose key can contain characters that are invalid in a store prefix.
         Err(_) if files.is_some() && has_plain_files(given, "--events")? => return as_files(),
         Err(error) => return Err(error),
     };
-    // A valid store URL may also point to ordinary event files.
     if files.is_some() && has_plain_files(given, "--events")? {
         return as_files();
     }
+
     reader.allow_gap = allow_gap;
     Ok(EventInput::History(reader))
 }

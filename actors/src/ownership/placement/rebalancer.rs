@@ -2,8 +2,12 @@
 //! transfers.
 //!
 //! The *placement* names the nodes that should hold each range. A node *claims* a range that has no live owner, and
-//! receives any other by *transfer*. `claims` are the owners that nodes have announced. An *incarnation* is one run of
-//! a node's process. `engine.manifest(range)` is `Some` exactly if this node owns the range.
+//! receives any other by *transfer*. The parameter `claims` has the owners that nodes have announced. An *incarnation*
+//! is one run of a node's process. `engine.manifest(range)` is `Some` exactly if this node owns the range.
+//!
+//! A member's liveness is ordered `Alive < Suspect < Down`, so a suspect still counts as live. A member also declares
+//! an intent: to `Stay`, to `Pause` for a restart, or to `Leave` for good. A node that pauses, or goes down without
+//! leaving, is *absent*: other nodes own its ranges meanwhile, but its share of the placement is reserved for a while.
 
 use std::collections::BTreeMap;
 
@@ -78,9 +82,12 @@ impl Rebalancer {
             .members
             .iter()
             .filter(|member| member.liveness < MemberLiveness::Down && member.intent != MemberIntent::Leave);
-        // The argument of `candidate` is `is_absent`: the node's placement is reserved, but it owns nothing meanwhile.
-        let absent = self.absent.values().map(|(member, _)| member.candidate(true));
-        present.map(|member| member.candidate(member.intent == MemberIntent::Pause)).chain(absent).collect()
+        let present = present.map(|member| {
+            let is_absent = member.intent == MemberIntent::Pause;
+            member.candidate(is_absent)
+        });
+        let departed = self.absent.values().map(|(member, _)| member.candidate(true));
+        present.chain(departed).collect()
     }
 
     #[must_use]
@@ -108,12 +115,7 @@ impl Rebalancer {
         }
         self.due = now + REBALANCE_EVERY;
 
-        let is_at_rest = engine.are_ranges_at_rest() && engine.abandoned_leases().next().is_none();
-        if self.settled.as_ref() == Some(claims)
-            && self.members == members
-            && is_at_rest
-            && self.placement.range_count() == engine.range_count()
-        {
+        if self.is_still_settled(members, claims, engine) {
             return Vec::new();
         }
 
@@ -136,6 +138,19 @@ impl Rebalancer {
         effects
     }
 
+    /// Whether the last run left nothing to do, none of its inputs has changed, and the engine has no work in progress.
+    fn is_still_settled(
+        &self,
+        members: &[PlacementMember],
+        claims: &AnnouncedClaims,
+        engine: &OwnershipEngine,
+    ) -> bool {
+        let is_at_rest = engine.are_ranges_at_rest() && engine.abandoned_leases().next().is_none();
+        self.settled.as_ref() == Some(claims)
+            && self.members == members
+            && is_at_rest
+            && self.placement.range_count() == engine.range_count()
+    }
     /// Computes the placement and returns the ranges that this node should and may claim. `owns` tests current
     /// ownership.
     fn desired_ranges(
@@ -152,7 +167,8 @@ impl Rebalancer {
 
         let mut orphans = BTreeMap::new();
         for &range in ranges {
-            // A transfer target may have crashed before announcing its claim, so a released range counts as ownerless.
+            // An owner *releases* a range to the target of a transfer. The target may crash before it announces its
+            // claim, so a released range counts as ownerless.
             if !owns(range) && (self.is_claimable(range, claims) || claims.is_released(range)) {
                 let since = self.orphans.get(&range).copied().unwrap_or(now);
                 orphans.insert(range, since);
@@ -203,19 +219,21 @@ impl Rebalancer {
     /// Records joins and departures.
     fn update_members(&mut self, now: MonotonicTime, members: &[PlacementMember]) {
         if self.members != members {
-            for member in &self.members {
-                let is_present = members
+            for previous in &self.members {
+                let was_candidate = previous.liveness < MemberLiveness::Down && previous.intent != MemberIntent::Leave;
+                let is_still_live = members
                     .iter()
-                    .any(|current| current.node() == member.node() && current.liveness < MemberLiveness::Down);
-                if member.liveness < MemberLiveness::Down && member.intent != MemberIntent::Leave && !is_present {
-                    self.absent.insert(member.node(), (member.clone(), now));
+                    .any(|current| current.node() == previous.node() && current.liveness < MemberLiveness::Down);
+                if was_candidate && !is_still_live {
+                    self.absent.insert(previous.node(), (previous.clone(), now));
                 }
             }
             self.members = members.to_vec();
             self.changed = now;
         }
 
-        // A node's intent to leave may arrive with or after the report that it is down.
+        // A reservation ends when the grace period is over, when the node is back, or when the node turns out to have
+        // left for good. The intent to leave may arrive with or after the report that the node is down.
         let may_return =
             |member: &PlacementMember| member.liveness == MemberLiveness::Down && member.intent != MemberIntent::Leave;
         let is_awaited = |node: NodeId| members.iter().find(|member| member.node() == node).is_none_or(may_return);
@@ -234,6 +252,8 @@ impl Rebalancer {
             }
         }
 
+        // The lease of a process that is no member can block a claim too, and the loop above never reports it. Such a
+        // process is reported after a timeout, or immediately if its node has restarted.
         let blocking_claims = engine.ranges().into_iter().filter_map(|range| engine.ownership(range)?.blocked_by());
         // Abandoned leases count too: a process that ended during its start has a lease, but never became a member.
         let blocking: Vec<Incarnation> = blocking_claims

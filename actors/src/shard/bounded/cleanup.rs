@@ -18,7 +18,7 @@ use super::{BoundedShard, MemoryBound};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CleanupProgress {
     More,
-    /// A range has not switched to the erasure, or a snapshot scan still needs the old records.
+    /// A range has not activated the erasure's control entry yet, or a snapshot scan still needs the old records.
     Waiting,
     Done,
 }
@@ -47,6 +47,7 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::enforce_limit`].
     pub fn clean(&mut self, erasure: ControlIndex) -> io::Result<CleanupProgress> {
+        // A shard without a memory bound has no eviction store.
         let Self { shard, cleanup, bound: Some(MemoryBound { store, .. }), .. } = self else {
             return Ok(CleanupProgress::Done);
         };
@@ -60,6 +61,7 @@ impl BoundedShard {
                 let stage = CleanupStage::Reading { ranges: shard.ranges().collect(), hashes: Vec::new() };
                 *cleanup = EvictionCleanup { erasure, stage };
             }
+            // Check the next batch of the current range.
             CleanupStage::Reading { hashes, .. } if !hashes.is_empty() => {
                 let batch_start = hashes.len().saturating_sub(RELOAD_BATCH_MAX);
                 let numbers = shard.ranges.evicted_records(hashes.drain(batch_start..));
@@ -72,6 +74,7 @@ impl BoundedShard {
                 Some(range) => *hashes = shard.ranges.evicted_before(range, cleanup.erasure),
                 None if shard.ranges.is_scanning_records() => return Ok(CleanupProgress::Waiting),
                 None => {
+                    // `write` takes the records to add, which are none, and the records to delete.
                     store.write(&[], &shard.evictor().take_obsolete_records())?;
                     cleanup.stage = CleanupStage::Copying;
                 }

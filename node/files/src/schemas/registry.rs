@@ -1,4 +1,8 @@
 //! Reads schemas and their references through Confluent's registry API, and through Apicurio's for its global ids.
+//!
+//! Confluent files each schema under a name, its *subject*. A prefix of the subject selects a *context*, a namespace
+//! with its own ids: `:.staging:orders-value` lies in the context `:.staging:`. A schema refers to another by subject
+//! and version, and a subject without a prefix then lies in the context of the referring schema.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -190,8 +194,8 @@ impl RegistryClient {
         Ok(Some(RegisteredSchema { kind, content: descriptor.unwrap_or_else(|| text.into()), references }))
     }
 
-    /// The subject prefix of the registry context (namespace) in which a schema's references are resolved; empty for
-    /// the default context.
+    /// The prefix of the context in which `schema` lies; empty for the default context. `segments` and `query` are
+    /// those of the request that returned the schema.
     async fn context(
         &self,
         schema: &Value,
@@ -199,16 +203,16 @@ impl RegistryClient {
         query: Option<&(&str, String)>,
     ) -> anyhow::Result<String> {
         let has_references = schema["references"].as_array().is_some_and(|list| !list.is_empty());
-        let subject = match query {
+        let was_requested_with_subject = matches!(query, Some(("subject", _)));
+        let subject = if was_requested_with_subject && has_references && schema["subject"].is_null() {
             // Older registries do not name the subject in their answer, so it is taken from the schema's first listed
-            // version.
-            Some(("subject", _)) if has_references && schema["subject"].is_null() => {
-                let url = join(&self.settings.url, &[segments, &path(["versions"])].concat(), query)?;
-                let listed = self.get(&url, |_| true).await?.unwrap_or_default();
-                let versions: Value = serde_json::from_slice(&listed).unwrap_or_default();
-                plain(&versions[0]["subject"])
-            }
-            _ => plain(&schema["subject"]),
+            // version. Any 404 is accepted, and results in the default context.
+            let url = join(&self.settings.url, &[segments, &path(["versions"])].concat(), query)?;
+            let listed = self.get(&url, |_| true).await?.unwrap_or_default();
+            let versions: Value = serde_json::from_slice(&listed).unwrap_or_default();
+            plain(&versions[0]["subject"])
+        } else {
+            plain(&schema["subject"])
         };
         Ok(context_of(&subject).unwrap_or_default().to_owned())
     }
@@ -223,6 +227,7 @@ impl RegistryClient {
         let Some(body) = self.get(&join(&base, segments, None)?, is_not_found).await? else { return Ok(None) };
 
         let references_url = join(&base, &[segments, &path(["references"])].concat(), None)?;
+        // The schema exists, so any 404 for its references is an error.
         let listed = self.get(&references_url, |_| false).await?;
         let references = references(&serde_json::from_slice(&listed.unwrap_or_default())?, |reference| {
             let group = reference["groupId"].as_str().unwrap_or("default");
@@ -301,6 +306,7 @@ fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
+/// Parses a JSON list of references. `address` tells where the schema of one entry can be fetched.
 fn references(list: &Value, address: impl Fn(&Value) -> SchemaAddress) -> Vec<(String, SchemaAddress)> {
     list.as_array().into_iter().flatten().map(|reference| (plain(&reference["name"]), address(reference))).collect()
 }

@@ -50,7 +50,7 @@ impl PartitionWaits {
         let (ticket, since) = if let Some(current_wait) = self.dead_letters {
             current_wait
         } else {
-            // Begin a wait for the oldest unwritten ticket, if either queue is full.
+            // Begin a wait for the oldest unwritten ticket, if `decoded` or the writer's own queue is full.
             let Some((_, oldest)) = decoded.iter().find(|(_, ticket)| !writer.is_written(*ticket)) else {
                 return false;
             };
@@ -60,6 +60,8 @@ impl PartitionWaits {
             (*oldest, clock::monotonic())
         };
 
+        // Pausing discards the fetched records, so a new wait first blocks briefly in the hope of avoiding that. A
+        // partition that is paused already only checks its ticket.
         let begin = Instant::now();
         let is_written = writer.wait(ticket, if was_waiting { Duration::ZERO } else { *patience });
         *patience = patience.saturating_sub(begin.elapsed());

@@ -143,15 +143,19 @@ fn recovery(node: &Node) -> RecoveryStatus {
 /// Collects the status of the node by querying every shard.
 pub async fn status(node: &Node) -> NodeStatus {
     let shards = node.router.statuses().await;
-    let mut partitions = Vec::new();
-    let mut totals = PartitionCounters::default();
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
-    // After a range was split, its parts cannot tell how many of the earlier rows were theirs.
+    // A view's `rows` are counted per partition, over all ranges, whereas each range counts its own applied rows. So
+    // the two can be compared only if this node holds all ranges, at the same positions. After a range was split, its
+    // parts cannot tell how many of the earlier rows were theirs.
     let mut can_check_views = held == node.router.ranges() && !node.plans.has_split();
     let plan = node.router.plan();
-    let mut first_load_rows = BTreeMap::new();
+    // The log of a derived source is copied from its parent's. Use the parent's end, so that records that are not
+    // copied yet show as lag.
     let ends = plan.derivations().with_derived_ends(node.progress.log_ends());
 
+    let mut partitions = Vec::new();
+    let mut totals = PartitionCounters::default();
+    let mut first_load_rows = BTreeMap::new();
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start_position(partition);
@@ -165,8 +169,9 @@ pub async fn status(node: &Node) -> NodeStatus {
         can_check_views &= are_ranges_aligned;
 
         if plan.sources.has_table_log(partition.source()) {
-            // During the first load of a table, its rows are counted as unmatched, because only a hidden view of the
-            // backfill receives them. Report them as routed to the table.
+            // A table is first loaded by a backfill, into a view that is not served yet. The rows of that load match no
+            // served view, and so are counted as unmatched. Report them as routed, and add them to the table's view
+            // below.
             let rows = std::mem::take(&mut position.counters.unmatched);
             position.counters.routed += rows;
             first_load_rows.insert(partition.source(), rows);

@@ -2,6 +2,17 @@
 //!
 //! A depth-first search type-checks each formula after its dependencies, which also sorts the features and finds
 //! cycles. Functions return `None` after an error has been reported.
+//!
+//! A compiled formula refers to its inputs by *input index*. For a view with the results `sum` and `count`, the derived
+//! features `excess: request.amount - mean` and `mean: sum / count`, and the request value `amount`:
+//!
+//! ```text
+//! 0 sum, 1 count      the results of the features
+//! 2 mean, 3 excess    the derived features, each after its dependencies
+//! 4 amount            the request values
+//! ```
+//!
+//! The search itself identifies a derived feature by its *draft index*, the position at which the user wrote it.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +80,7 @@ enum VisitState {
 
 pub(super) struct DerivedResolver<'d> {
     view: FormulaScope<'d>,
-    /// How many results come before the derived ones.
+    /// The input index of the first derived feature.
     first: usize,
     /// Result indexes by name: features first, then derived features in sorted order.
     result_indexes: BTreeMap<&'d str, usize>,
@@ -79,6 +90,7 @@ pub(super) struct DerivedResolver<'d> {
     request_values: BTreeMap<&'d str, (usize, Option<ResultType>)>,
     /// Index of each derived feature in the draft.
     drafts: BTreeMap<&'d str, usize>,
+    /// By draft index.
     state: Vec<VisitState>,
     sorted: Vec<DerivedFeature>,
 }
@@ -92,12 +104,14 @@ impl<'d> DerivedResolver<'d> {
     ) -> Self {
         let results: Vec<&str> = results.collect();
         let first = results.len();
-        let values = (first + view.derived.len()..).zip(view.request.into_iter().flatten());
+        let first_request_index = first + view.derived.len();
+        let request_values = (first_request_index..)
+            .zip(view.request.into_iter().flatten())
+            .map(|(input_index, sent)| (sent.name.value.as_str(), (input_index, sent.kind.map(ResultType::from))))
+            .collect();
         Self {
             first,
-            request_values: values
-                .map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(ResultType::from))))
-                .collect(),
+            request_values,
             drafts: view.derived.iter().zip(0..).map(|(draft, at)| (draft.name.value.as_str(), at)).collect(),
             result_indexes: results.into_iter().zip(0..).collect(),
             result_types,
@@ -111,8 +125,8 @@ impl<'d> DerivedResolver<'d> {
     pub(super) fn resolve_all(mut self, errors: &mut ErrorCollector) -> Option<(Vec<DerivedFeature>, Vec<ResultType>)> {
         // Continue after a failure, so that all errors are reported.
         let mut has_failed = false;
-        for at in 0..self.state.len() {
-            let visited = self.visit(at, &mut Vec::new(), errors);
+        for draft_index in 0..self.state.len() {
+            let visited = self.visit(draft_index, &mut Vec::new(), errors);
             has_failed |= visited.is_none();
         }
         if has_failed {
@@ -128,29 +142,29 @@ impl<'d> DerivedResolver<'d> {
     }
 
     /// Appends a derived feature after its dependencies. `path` is the chain of its dependents being visited.
-    fn visit(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
-        match self.state[at] {
+    fn visit(&mut self, draft_index: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
+        match self.state[draft_index] {
             VisitState::Done => return Some(()),
             VisitState::Failed => return None,
             VisitState::InProgress => {
-                let begin = path.iter().position(|other| *other == at).unwrap_or(0);
+                let begin = path.iter().position(|other| *other == draft_index).unwrap_or(0);
                 self.report_cycle(&path[begin..], errors);
                 return None;
             }
             VisitState::Unvisited => {}
         }
 
-        self.state[at] = VisitState::InProgress;
-        path.push(at);
-        let done = self.resolve_one(at, path, errors);
+        self.state[draft_index] = VisitState::InProgress;
+        path.push(draft_index);
+        let done = self.resolve_one(draft_index, path, errors);
         path.pop();
-        self.state[at] = if done.is_some() { VisitState::Done } else { VisitState::Failed };
+        self.state[draft_index] = if done.is_some() { VisitState::Done } else { VisitState::Failed };
         done
     }
 
-    fn resolve_one(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
+    fn resolve_one(&mut self, draft_index: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
         let view = self.view;
-        let draft::DerivedDraft { name, formula: syntax, default: written } = &view.derived[at];
+        let draft::DerivedDraft { name, formula: syntax, default: written } = &view.derived[draft_index];
         let syntax = syntax.as_ref()?;
         if syntax.names().is_empty() && !view.is_joined {
             let message = "the expression must use a result or a request value";
@@ -167,6 +181,7 @@ impl<'d> DerivedResolver<'d> {
             _ => {
                 let wanted = if view.is_joined { None } else { Some(TypeClass::Number) };
                 let formula = expression::check_result(syntax, wanted, self, errors)?;
+                // `formula.of` is the type of one value. A formula with a maximum length yields a list of such values.
                 let list = formula.length_max().map(|max| ResultType::List(ListType::native(formula.of, max)));
                 let result_type = list.unwrap_or(formula.of.into());
                 (formula, result_type)
@@ -226,8 +241,8 @@ impl<'d> DerivedResolver<'d> {
             // Fails silently if the result has no type, because its error has been reported.
             return self.find(name).map(drop);
         }
-        if let Some(at) = self.drafts.get(name).copied() {
-            return self.visit(at, path, errors);
+        if let Some(draft_index) = self.drafts.get(name).copied() {
+            return self.visit(draft_index, path, errors);
         }
 
         if self.view.are_results_known {
@@ -296,8 +311,10 @@ impl NameResolver for DerivedResolver<'_> {
         self.find(&word.value).map(|(at, _)| at)
     }
 
+    /// The fields of the list of records with this name; empty for any other name.
     fn record_fields(&self, name: &str) -> Vec<String> {
         let Some(name) = request_name(name) else { return self.view.sequences.get(name).cloned().unwrap_or_default() };
+        // In a request, such a list is declared as one value per field: `recent_price` for `price` of `recent`.
         let values = self.view.request.into_iter().flatten();
         let lists = values.filter(|value| value.records.as_ref().is_some_and(|records| records.value == name));
         record_fields(name, lists.map(|list| list.name.value.as_str()))

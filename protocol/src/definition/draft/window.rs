@@ -2,6 +2,9 @@
 //!
 //! Windows are computed from tiles, each of which aggregates one slice of time. The hop is the step in which the old
 //! end of a rolling window moves. A baseline is a second window, against which an anomaly operator finds outliers.
+//!
+//! Each window of a feature yields one named *result*. `what` is the label of the setting that is being parsed, with
+//! which error messages begin.
 
 mod entry;
 
@@ -94,8 +97,11 @@ pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> W
     nonzero_duration(&word, "an offset", "1d", &what, errors).map_or(WindowShift::Nothing, WindowShift::Back)
 }
 
-/// The error message if the window cannot have an offset. A lifetime window cannot end in the past because old tiles
-/// are merged into it; the end of a window in progress cannot be rounded down.
+/// The error message if the window cannot have an offset.
+///
+/// An offset moves the end of a window into the past, so the events after that end must be left out. Only rolling and
+/// complete windows support that. A lifetime window, for example, has merged its old tiles into one total, from which
+/// nothing can be left out.
 fn offset_error(window: Window) -> Option<&'static str> {
     match window {
         Window::Lifetime => {
@@ -146,6 +152,7 @@ pub(super) fn several(
             break;
         }
 
+        // An entry must repeat neither an earlier window, as in `[1h, 60m]`, nor the name of an earlier result.
         let conflicts =
             |other: &&NamedWindow| added.iter().any(|new| is_same(new, other) || new.name.value == other.name.value);
         if let Some(other) = results.iter().find(conflicts) {

@@ -93,11 +93,15 @@ impl ReplicaContext {
         // The next range is chosen as late as possible, so that ranges that reads have asked for come first.
         let order = std::iter::from_fn(|| self.router.recovery().next_of(&mut remaining));
         let fetches = order.map(|range| async move { Ok((range, self.ownership.restore(range).await?)) });
+
+        // The pacer runs a few fetches ahead, and installs their snapshots one at a time. A snapshot that `can_wait` is
+        // installed only with a CPU permit.
         let can_wait = |(range, _): &(RangeId, _)| self.can_wait(&RangeSet::from_iter([*range]), cause);
         self.pacer.run(fetches, can_wait, |(range, stored)| self.install(&shard, range, stored)).await
     }
 
-    /// Installs one snapshot. While the snapshot is outdated, fetches the latest one and tries again.
+    /// Installs one snapshot. A snapshot is *outdated* if it was taken before the end of a backfill that has ended by
+    /// now. In that case, the latest snapshot is fetched until one can be installed.
     async fn install(
         &self,
         shard: &ShardHandle,

@@ -29,27 +29,36 @@ pub fn outdated_views(served: &Plan, target: &Plan, request: &BackfillRequest) -
     }
 
     let fills = FillPlan::all(served, target, request);
-    let is_outdated = |view: &&ViewPlan| {
-        let (Some(derived), Some(before)) = (target.sources.derived(view.source), served.sources.derived(view.source))
-        else {
-            return false;
-        };
-        // The source's maximum event time determines the oldest event that the view's windows need.
-        let clock = request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock);
-        let oldest_needed = needed_from(target.source_of(view), view.ladders.iter(), clock);
-        let is_replaced = |input: &LookupInput| {
-            let recomputed_times = fills.get(&view.source).and_then(|fill| fill.recomputed.get(&input.id));
-            let is_recomputed =
-                before.has_input(input.id) && recomputed_times.is_some_and(|times| oldest_needed < times.end);
-            // A repair is an automatic backfill that corrects approximate lookups.
-            let is_repair = !request.fill.repair.is_empty();
-            let reads_repaired_view = is_repair && request.rebuild.contains(&derived.lookups[input.lookup].view);
-            is_recomputed || reads_repaired_view
-        };
-        derived.inputs_of_view(view).any(is_replaced)
-    };
-
+    let is_outdated = |view: &&ViewPlan| uses_replaced_lookups(served, target, request, view, fills.get(&view.source));
     target.views.iter().filter(is_outdated).map(|view| view.name.clone()).collect()
+}
+
+/// Whether `view` has aggregated an *input* (a looked-up field) whose past values change. `fill` is the fill of the
+/// view's source, if there is one.
+fn uses_replaced_lookups(
+    served: &Plan,
+    target: &Plan,
+    request: &BackfillRequest,
+    view: &ViewPlan,
+    fill: Option<&FillPlan>,
+) -> bool {
+    let Some(derived) = target.sources.derived(view.source) else { return false };
+    let Some(served_derived) = served.sources.derived(view.source) else { return false };
+    // The source's maximum event time determines the oldest event that the view's windows need.
+    let clock = request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock);
+    let oldest_needed = needed_from(target.source_of(view), view.ladders.iter(), clock);
+    // A repair is an automatic backfill that corrects approximate lookups.
+    let is_repair = !request.fill.repair.is_empty();
+
+    let is_replaced = |input: &LookupInput| {
+        // A new input has no earlier values, and events that have left all windows do not matter.
+        let recomputed_times = fill.and_then(|fill| fill.recomputed.get(&input.id));
+        let is_recomputed =
+            served_derived.has_input(input.id) && recomputed_times.is_some_and(|times| oldest_needed < times.end);
+        let reads_repaired_view = is_repair && request.rebuild.contains(&derived.lookups[input.lookup].view);
+        is_recomputed || reads_repaired_view
+    };
+    derived.inputs_of_view(view).any(is_replaced)
 }
 
 /// Whether rebuilding a served view with lookups would lose events that its windows include at `now`. If a feature is
@@ -78,9 +87,12 @@ pub fn changes_lookups(
     clock: impl Fn(SourceId, &SourcePlan) -> Timestamp,
 ) -> bool {
     let request = BackfillRequest { import: Some(import.clone()), ..BackfillRequest::default() };
+    // An import changes no definitions, so the served plan is also the target.
     FillPlan::all(served, served, &request).iter().any(|(source, fill)| {
         let parent = served.sources.root_source(*source);
         let newest = clock(parent, &served.sources[parent]);
+        // `outdated` has the event times at which the import changes a looked-up view. Times after the newest event
+        // concern no event so far.
         fill.outdated.values().any(|times| times.start <= newest)
     })
 }
@@ -89,6 +101,7 @@ pub fn changes_lookups(
 /// derived source looks it up.
 #[must_use]
 pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
+    // Return `None` unless the name is that of a dated table.
     plan.source_of(plan.view(table)?).table()?.dated.as_ref()?;
     let readers = plan
         .derivations()
@@ -109,12 +122,9 @@ pub fn replacing_table<'p>(served: &Plan, target: &'p Plan) -> Option<&'p ViewPl
         let lacks_past = is_undated(target, view) || target.sources.has_row_key(view.source);
         lacks_past && served.table_of(view.source).is_none()
     };
-    served
-        .derivations()
-        .derived_sources()
-        .into_iter()
-        .filter(|id| in_target.contains(id) && drops_table_lookup(served, target, *id))
-        .find_map(|id| target.derivations().looked_up(id).find(is_new_without_past))
+    let in_both = served.derivations().derived_sources().into_iter().filter(|id| in_target.contains(id));
+    let mut losing_a_table = in_both.filter(|id| drops_table_lookup(served, target, *id));
+    losing_a_table.find_map(|id| target.derivations().looked_up(id).find(is_new_without_past))
 }
 
 /// Whether the derived source `id` stops looking up a table, or a source whose rows change.
@@ -131,7 +141,8 @@ fn differs_from_history(served: &Plan, target: &Plan, view: &ViewPlan) -> bool {
     let source = target.source_of(view);
     let has_other_ids = served.source(view.source).is_some_and(|before| before.event_id != source.event_id);
     let lacks_past = |since| {
-        // No backfill filled the column, and it lacks newer events than the source itself does.
+        // The change that added the column was not a completed (*switched*) backfill, and the column lacks newer events
+        // than the source itself does.
         !served.backfills.has_switched(since)
             && target.feature_coverage().newest_missing(view.source, since) > source.newest_missing(Timestamp::MIN)
     };

@@ -11,6 +11,9 @@
 //!                  (high and low 128 bits)
 //! ```
 //!
+//! A *measure* is what a column aggregates. The measure of a plain count has no value. `first` and `last` are only the
+//! oldest and the newest event time, while `first_row` and `last_row` also have the position and number of these rows.
+//!
 //! `n` counts the valid rows, and `bad` the invalid ones. `keeps` is the set of tracked statistics: `and` is the union
 //! of two sets, and `has` tests for all members of a set.
 
@@ -28,8 +31,8 @@ const NUMBERS: AccumulatorSet =
     AccumulatorSet::SUM.and(AccumulatorSet::SQUARES).and(AccumulatorSet::MIN).and(AccumulatorSet::MAX).and(ROWS);
 /// First and last row, which are equal for a single row.
 const ROWS: AccumulatorSet = AccumulatorSet::FIRST_ROW.and(AccumulatorSet::LAST_ROW);
-/// Accumulators of times, those of rows included.
-const TIMES: AccumulatorSet = AccumulatorSet::TIMES.and(ROWS);
+/// The accumulators that need a row's time: `FIRST` and `LAST` (together `AccumulatorSet::TIMES`), and both rows.
+const TIMES_AND_ROWS: AccumulatorSet = AccumulatorSet::TIMES.and(ROWS);
 
 /// Appends the accumulators that the column tracks.
 pub(super) fn put_cell(tracked: CellSpec, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
@@ -60,6 +63,7 @@ pub(super) fn put_cell(tracked: CellSpec, cell: &MeasureAccumulator, out: &mut V
 
 fn put_weights(keeps: AccumulatorSet, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
     if keeps.has(AccumulatorSet::WEIGHTS) {
+        // Fewer than 2^64 weights, each below 2^25, always fit into the low 128 bits.
         put(out, *cell.weights.low() as u128);
     }
     if keeps.has(AccumulatorSet::WEIGHTED) {
@@ -214,7 +218,7 @@ fn take_one(
         }
     }
 
-    if keeps.intersection(TIMES) != AccumulatorSet::NOTHING {
+    if keeps.intersection(TIMES_AND_ROWS) != AccumulatorSet::NOTHING {
         let time = Timestamp(input.word()?);
         row.ts = time;
         if keeps.has(AccumulatorSet::FIRST) {
@@ -285,6 +289,7 @@ fn check(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Result<(), Corrupt
         return Err(CorruptState("a sum does not match minimum and maximum"));
     }
     if keeps.has(AccumulatorSet::SQUARES) {
+        // `i64::MIN` is the number with the largest square.
         let most = SumOfSquares::of(i64::MIN).times(cell.n);
         // For a given sum, the squares are smallest if all numbers are equal.
         let least = if keeps.has(AccumulatorSet::SUM) {

@@ -49,11 +49,24 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
     }
     // Carry over the overflow bounds and the cell width. A new page starts narrow.
     page.copy_weight(old);
-    let form = old.form();
-    if form != page.form() {
+    if old.form() != page.form() {
         page.widen();
     }
 
+    copy_aggregates(old, &mut page, map);
+    copy_raw_rows(old, &mut page, map);
+    memory
+}
+
+/// Converts the lifetime aggregates (those without a window), and then the tiles from the oldest to the newest. Both
+/// pages must have the same cell width.
+fn copy_aggregates<M: PageMemory>(
+    old: &EntityPage<'_, M>,
+    page: &mut EntityPage<'_, StandalonePage>,
+    map: &ColumnRemap,
+) {
+    let new = page.shape;
+    let form = old.form();
     let copy_cells = |cells: &[u64], out: &mut [u64]| {
         for (column, from) in map.0.iter().enumerate() {
             if let Some(from) = from {
@@ -69,6 +82,7 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
                 && let Some(old_index) = old.shape.collection_index(old_column, *collects)
             {
                 collection.clone_from(&old_collections[old_index]);
+                // The new definition may allow fewer rows in a list, as with a smaller `last_n`.
                 collection.truncate(*collects);
             }
         }
@@ -100,18 +114,21 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, m
             index += 1;
         }
     }
+}
 
+fn copy_raw_rows<M: PageMemory>(old: &EntityPage<'_, M>, page: &mut EntityPage<'_, StandalonePage>, map: &ColumnRemap) {
+    let new = page.shape;
+    let old_heap = old.memory.heap();
     let mut words = vec![0; new.row_words()];
     for index in 0..old.raw_len() {
         let row = old.raw(index);
         let texts = move_row(old.shape, new, map, row, old_heap.texts(index), &mut words);
-        let (place, at) = page.insert_raw(row.order());
-        place.copy_from_slice(&words);
+        let (inserted_words, new_index) = page.insert_raw(row.order());
+        inserted_words.copy_from_slice(&words);
         if new.text_columns > 0 {
-            page.memory.heap_mut().insert_texts(at, texts);
+            page.memory.heap_mut().insert_texts(new_index, texts);
         }
     }
-    memory
 }
 
 /// Converts the stored rows of a tile, if any.

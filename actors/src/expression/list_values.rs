@@ -139,23 +139,31 @@ fn aggregate<'r>(
 
 /// The sum or the mean.
 fn total<'r>(function: ListFunction, numbers: impl Iterator<Item = ExpressionCell<'r>>, of: ValueType) -> CellResult {
-    let mut count = 0_u32;
-    // A type without a scale is a float.
-    let Some(scale) = of.scale() else {
-        let mut sum = 0.0_f64;
-        for cell in numbers {
-            count += 1;
-            if let Some(number) = f64::of(cell) {
-                sum += number;
-            }
-        }
-        return match function {
-            ListFunction::Sum => finite(sum).map(ExpressionCell::Float),
-            _ if count == 0 => Err(AbsenceReason::Null),
-            _ => finite(sum / f64::from(count)).map(ExpressionCell::Float),
-        };
-    };
+    match of.scale() {
+        Some(scale) => exact_total(function, numbers, scale),
+        None => float_total(function, numbers),
+    }
+}
 
+fn float_total<'r>(function: ListFunction, numbers: impl Iterator<Item = ExpressionCell<'r>>) -> CellResult {
+    let mut count = 0_u32;
+    let mut sum = 0.0_f64;
+    for cell in numbers {
+        count += 1;
+        if let Some(number) = f64::of(cell) {
+            sum += number;
+        }
+    }
+    match function {
+        ListFunction::Sum => finite(sum).map(ExpressionCell::Float),
+        _ if count == 0 => Err(AbsenceReason::Null),
+        _ => finite(sum / f64::from(count)).map(ExpressionCell::Float),
+    }
+}
+
+/// The sum or the mean of integers or decimals, which have `scale` digits after the point.
+fn exact_total<'r>(function: ListFunction, numbers: impl Iterator<Item = ExpressionCell<'r>>, scale: u8) -> CellResult {
+    let mut count = 0_u32;
     let mut sum = 0_i128;
     for cell in numbers {
         count += 1;

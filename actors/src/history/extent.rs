@@ -57,6 +57,15 @@ impl HistoryExtent {
     /// The gap between the end of one file (`before`) and the start of the next (`after`). Pass `None` as `before` to
     /// check ahead of the oldest file, as `after` to check past the newest, and as both if there is no file. An empty
     /// file covers no offsets, so its loss is not a gap.
+    ///
+    /// For example, with `start` at offset 100, the bookmark at 500, and the files 100..200 and 300..400:
+    ///
+    /// ```text
+    /// before  after  gap
+    /// None    100    up to 100, trimmed, so `lost` is `None`
+    /// 200     300    up to 300, the file from 200 is lost
+    /// 400     None   up to 500, the file from 400 is lost
+    /// ```
     #[must_use]
     pub fn gap(&self, before: Option<&HistoryLink>, after: Option<&HistoryLink>) -> Option<HistoryGap> {
         let end = self.gap_end(before, after)?;
@@ -96,17 +105,22 @@ impl HistoryExtent {
         bookmarked.or(self.start.is_some().then_some(self.end))
     }
 
-    /// The extent for a derived source, which enriches the events of a parent source from `start` on. Before `start`,
-    /// the parent's files serve as its history.
+    /// The extent for a derived source, which enriches the events of a parent source from `derived_from` on. Before
+    /// that, the parent's files serve as its history.
     #[must_use]
-    pub fn after_parent(&self, parent: &Self, start: LogCursor) -> Self {
-        let derived_bookmark = self.bookmark.filter(|link| link.next >= start.next);
-        // Until the derived source has files of its own, its history ends at `start`, provided that the parent had
-        // events.
-        let seam = HistoryLink { next: start.next, max: start.max, logged: start.max, applied: Timestamp::MIN };
-        let parent_had_events = start.max > Timestamp::MIN;
+    pub fn after_parent(&self, parent: &Self, derived_from: LogCursor) -> Self {
+        let derived_bookmark = self.bookmark.filter(|link| link.next >= derived_from.next);
+        // Until the derived source has files of its own, its history ends at `derived_from`, provided that the parent
+        // had events.
+        let seam = HistoryLink {
+            next: derived_from.next,
+            max: derived_from.max,
+            logged: derived_from.max,
+            applied: Timestamp::MIN,
+        };
+        let parent_had_events = derived_from.max > Timestamp::MIN;
         Self {
-            start: parent.start.filter(|first| first.from < start.next),
+            start: parent.start.filter(|first| first.from < derived_from.next),
             bookmark: derived_bookmark.or(parent_had_events.then_some(seam)),
             // Until its first record, a partition has an end but no files.
             end: if derived_bookmark.is_some() { self.end } else { 0 },

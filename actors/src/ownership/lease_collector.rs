@@ -73,7 +73,8 @@ impl LeaseCollector {
         Self { settings, requests, phase: LeasePhase::Surveying(LeaseSurvey::new()), abandoned: Vec::new() }
     }
 
-    /// The holders of old leases that are still open although their node has started again. They must be fenced first.
+    /// The holders of old leases that are still open although their node has started again. These leases must be fenced
+    /// before they can be deleted.
     pub(super) fn abandoned(&self) -> &[Incarnation] {
         &self.abandoned
     }
@@ -139,6 +140,8 @@ impl LeaseCollector {
                 Some(if old.is_empty() { idle } else { LeasePhase::Expiring { old } })
             }
             LeasePhase::Expiring { old } if ended.have_all_stopped(now) => {
+                // The guard covers only the holders that `ended` lists now. A candidate that is no longer listed is not
+                // known to have stopped.
                 old.retain(|holder| ended.has_stopped(now, *holder));
                 let manifests = BatchGet::keys(RangeId::split_evenly(ranges).into_iter().map(ObjectKey::Manifest));
                 Some(LeasePhase::Reading { old: std::mem::take(old), manifests })

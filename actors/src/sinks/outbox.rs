@@ -95,7 +95,8 @@ impl SinkOutbox {
         SinkCounts { waiting: self.entries().filter_map(Entry::record).count() as u64, ..self.counts }
     }
 
-    /// The ranges with a resend that their delivered position does not show yet.
+    /// The ranges whose buffered checkpoints are in the middle of a `sinks resend`, the command that sends all entities
+    /// again. The recorded positions of these ranges may not show that yet.
     pub(super) fn resending_ranges(&self) -> BTreeSet<RangeId> {
         let positions = self.entries().filter_map(Entry::checkpoint).flatten();
         positions.filter(|(_, position)| position.resend.is_some()).map(|(grant, _)| grant.range).collect()
@@ -170,6 +171,7 @@ impl SinkOutbox {
 
     /// Drops everything but dead letters.
     pub(super) fn clear(&mut self) {
+        // As in `retain`, a dropped record is counted when it is triggered again.
         self.counts.triggered -= self.counts().waiting;
         self.scoring.clear();
         self.ready.clear();

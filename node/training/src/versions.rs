@@ -106,6 +106,9 @@ pub(crate) fn rows_served_while_staged(plan: &Plan, spine: &Spine, reader: &Hist
 }
 
 /// For each feature of `view`, the evaluation times at which it was partial under `served` but is complete here.
+///
+/// For example, a feature with a window of 1h was added at 12:00 without a backfill. The cluster served partial values
+/// until about 13:00, while the training set computes them from the whole history.
 fn partial_periods(view: &ViewPlan, served: &Plan) -> Vec<Range<Timestamp>> {
     let Some(served_view) = served.view(&view.name) else { return Vec::new() };
     let period = |feature: &FeaturePlan| {
@@ -148,13 +151,20 @@ pub struct EarlierPlan {
 /// The fields of [`SourcePast`] that a training set uses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct StoredSourcePast {
+    /// The past events that were uploaded from files.
     import: Option<ImportedPast>,
+    /// An upper bound on the times of the events that the topic had deleted before the source was added.
     newest_deleted: Timestamp,
+    /// The offset after the first load of a table.
     first_load_end: Option<Offset>,
+    /// The time of the first load of a source with `row_key`.
     versions_from: Timestamp,
+    /// The backfills that loaded records into a table, but whose definitions are not served.
     unserved_stages: BTreeSet<ControlIndex>,
+    /// The end of each partition at the cluster's first start.
     backlog_ends: BTreeMap<u32, Offset>,
     earlier_formats: Vec<EarlierFormat>,
+    /// For a derived source, where its log begins and where its past lookups are stored.
     derived: DerivedPast,
 }
 
@@ -260,8 +270,12 @@ impl StoredPast {
         plan
     }
 
-    /// Limits each row with a token and a control index to the imported rows that were visible when it was served. If
-    /// that import has been replaced, the limit applies only to rows in one of the `passes`.
+    /// Limits each row with a *token* (the offsets that a past read saw) and a control index to the imported rows that
+    /// were visible when it was served.
+    ///
+    /// The limit is a number of rows, and only makes sense for the import of that time or an extension of it. If that
+    /// import has been replaced, a row is therefore limited only if it is in one of the `passes`: the groups of rows
+    /// that are computed separately, with their earlier imports.
     pub fn limit_tokens(&self, spine: &mut Spine, passes: &[ImportPass]) {
         let Some(latest) = self.latest else { return };
         let indexes: Vec<Option<ControlIndex>> = spine.control_indexes().collect();
@@ -269,9 +283,9 @@ impl StoredPast {
             let Some(index) = index.filter(|index| *index <= latest) else { continue };
             let pass = passes.iter().find(|pass| pass.rows.binary_search(&number).is_ok());
             for (source, stages) in &self.imports {
-                let has_pass = pass.is_some_and(|pass| pass.entries.contains_key(source));
+                let uses_earlier_import = pass.is_some_and(|pass| pass.entries.contains_key(source));
                 let Some(served) = stages.served_at(index) else { continue };
-                if served.replaced_at.is_none() || has_pass {
+                if served.replaced_at.is_none() || uses_earlier_import {
                     row.see_imported_rows(*source, served.rows);
                 }
             }
@@ -288,6 +302,8 @@ impl EarlierPlan {
         let mut plan = plan.clone();
         for reader in histories(events) {
             let Some(history) = reader.activations()? else { continue };
+            // Each entry names a source, and the last control index before its import was replaced. Restore the import
+            // of that time, and the lookups that were recorded for it.
             for (id, index) in &pass.entries {
                 let Some(served) = history.plan(*index) else { continue };
                 let root = plan.sources.root_source(*id);
@@ -301,6 +317,7 @@ impl EarlierPlan {
             }
         }
 
+        // Pass the earlier imports on to derived sources, and recompute which events the features lack.
         plan.inherit_pasts();
         plan.cover_from_start();
         Ok(Self { plan: Arc::new(plan), rows: pass.rows })

@@ -39,12 +39,17 @@ impl ChangeRights<'_> {
             return Err(format!("define the objects of owner {}; its grant is for {}", quoted(owner), self.define));
         }
 
-        // Check the objects that are added or changed.
-        for object in objects::all(&after).filter(|object| !object.is_unchanged_in(&before)) {
-            let earlier = object.namesake(&before);
+        self.check_added_and_changed(&before, &after)?;
+        self.check_removed(proposed, &before, &after)
+    }
+
+    /// Checks that the caller may define each added or changed object, and also the object whose name it takes.
+    fn check_added_and_changed(self, before: &YamlNode, after: &YamlNode) -> Result<(), String> {
+        for object in objects::all(after).filter(|object| !object.is_unchanged_in(before)) {
+            let earlier = object.namesake(before);
             let displaced = if earlier.is_none() && object.is(ObjectKind::Service) {
                 // In a sink's `features`, a new service would shadow a view of the same name.
-                objects::find(&before, ObjectReference { kind: ObjectKind::View, name: &object.name.value })
+                objects::find(before, ObjectReference { kind: ObjectKind::View, name: &object.name.value })
             } else {
                 earlier
             };
@@ -57,14 +62,18 @@ impl ChangeRights<'_> {
             }
             // `parts` omits metadata, so a change of metadata alone needs no further rights.
             if earlier.is_none_or(|earlier| metadata::parts(earlier) != metadata::parts(object)) {
-                self.check_names(object, &before, &after)?;
+                self.check_references(object, before, after)?;
+                self.check_place(object, before)?;
             }
         }
+        Ok(())
+    }
 
-        // Check the objects that are removed.
+    /// Checks that the objects of others are still present and unchanged in the part that the proposal replaces.
+    fn check_removed(self, proposed: &DefinitionSet, before: &YamlNode, after: &YamlNode) -> Result<(), String> {
         let is_replaced = |object: &WrittenObject<'_>| proposed.owner().is_none_or(|owner| owner == object.owner());
-        let mut replaced = objects::all(&before).filter(is_replaced);
-        if replaced.any(|object| !object.is_covered(self.define) && !object.is_unchanged_in(&after)) {
+        let mut replaced = objects::all(before).filter(is_replaced);
+        if replaced.any(|object| !object.is_covered(self.define) && !object.is_unchanged_in(after)) {
             let advice =
                 if proposed.owner().is_some() { "" } else { "; add --only to change just the objects of their owner" };
             return Err(format!(
@@ -115,16 +124,7 @@ impl ChangeRights<'_> {
         let sinks = target.sinks.iter().map(|sink| (ObjectKind::Sink, &sink.name));
 
         for (kind, name) in tables.chain(derived).chain(sinks) {
-            // The latest plan that declared an object of this name. A removed source stays in `sources`, so a source is
-            // declared only if its table or its derivation is.
-            let last = history.iter().rev().find_map(|&plan| match kind {
-                ObjectKind::Sink => plan.sink(name).map(|_| plan),
-                ObjectKind::Source if plan.sources.has_row_key(plan.sources.id_of(name)?) => {
-                    plan.table_of(plan.sources.id_of(name)?).map(|_| plan)
-                }
-                ObjectKind::Source => plan.derivations().declaring(plan.sources.id_of(name)?).next(),
-                _ => plan.has_table(name).then_some(plan),
-            });
+            let last = history.iter().rev().find_map(|&plan| declaring_plan(plan, kind, name));
             let was_of_others = last.is_some_and(|last| !self.define.covers(last, kind, name));
             if was_of_others && self.define.covers(target, kind, name) {
                 return Err(format!(
@@ -158,8 +158,8 @@ impl ChangeRights<'_> {
         Ok(())
     }
 
-    /// Checks that the caller may read the objects that `object` refers to, and may use its topic or files.
-    fn check_names(self, object: WrittenObject<'_>, before: &YamlNode, after: &YamlNode) -> Result<(), String> {
+    /// Checks that the caller may read the objects that `object` refers to.
+    fn check_references(self, object: WrittenObject<'_>, before: &YamlNode, after: &YamlNode) -> Result<(), String> {
         for reference in object.references(&[before, after]) {
             // An entity has no data, so anyone may refer to it.
             if reference.kind == ObjectKind::Entity || self.read.is_none() {
@@ -174,13 +174,19 @@ impl ChangeRights<'_> {
                 ));
             }
         }
+        Ok(())
+    }
 
-        // Without this check of topics and files, a table could read the events of others, and a sink could write them.
+    /// Checks that the caller may use the *place* of `object`: its topic or files. Otherwise a table could read the
+    /// events of others, and a sink could write them.
+    fn check_place(self, object: WrittenObject<'_>, before: &YamlNode) -> Result<(), String> {
         let Some(place) = object.place() else { return Ok(()) };
         let has_same_place = object.namesake(before).is_some_and(|earlier| earlier.place() == object.place());
         if has_same_place {
             return Ok(());
         }
+        // A sink writes to the place, which needs the right to define its other users. For any other object, the right
+        // to read them suffices.
         let is_allowed = |other: WrittenObject<'_>| match object.is(ObjectKind::Sink) {
             true => other.is_covered(self.define),
             false => self.may_read(other),
@@ -197,6 +203,22 @@ impl ChangeRights<'_> {
     }
 }
 
+/// The plan from which to take the owner of a sink, source or table, or `None` if `plan` does not declare the object.
+fn declaring_plan<'p>(plan: &'p Plan, kind: ObjectKind, name: &str) -> Option<&'p Plan> {
+    match kind {
+        ObjectKind::Sink => plan.sink(name).map(|_| plan),
+        ObjectKind::Source => {
+            // A removed source stays in `sources`, so a source is declared only if its table or its derivation is.
+            let id = plan.sources.id_of(name)?;
+            if plan.sources.has_row_key(id) {
+                plan.table_of(id).map(|_| plan)
+            } else {
+                plan.derivations().declaring(id).next()
+            }
+        }
+        _ => plan.has_table(name).then_some(plan),
+    }
+}
 /// Whether the running backfill of `served`, whose definitions are `text`, concerns only objects in `scope`.
 #[must_use]
 pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> bool {

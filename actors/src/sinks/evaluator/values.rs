@@ -66,8 +66,11 @@ impl SinkEvaluator {
         })
     }
 
-    /// The time at which a view of another entity is read. Rounding in the sink's own views may have moved the record
-    /// to a later time, at which a table would show rows that arrived after the event.
+    /// The time at which a view of another entity is read, normally the record's evaluation time `at`.
+    ///
+    /// `at` starts one tick after the event, but rounding in the sink's own views may have moved it to a later time. A
+    /// table would then show rows from after the event. So a table is read one tick after the original event time,
+    /// which the record's time column still has.
     #[must_use]
     pub fn lookup_time(&self, view: &SinkView, record: &SinkRecord) -> Timestamp {
         let has_table =
@@ -111,7 +114,8 @@ impl SinkEvaluator {
         if let Value::Timestamp(at) = result { Value::Int(at.0.into()) } else { result }
     }
 
-    /// Records the time and the offsets at which the view `read` was read, if the sink has a `tokens` slot.
+    /// Records the time and the offsets (the *token*) at which the view `read` was read, if the sink has a `tokens`
+    /// slot. The slot holds a JSON object with one entry per view, and the first entry for a view stays.
     pub fn add_token(&self, record: &mut SinkRecord, read: usize, as_of: Timestamp, token: &OffsetVector) {
         let Some(slot) = self.sink.tokens else { return };
         let offsets: BTreeMap<&str, BTreeMap<u32, Offset>> = match self.plan.reads().readable(read) {
@@ -184,8 +188,8 @@ impl SinkEvaluator {
         let mut conditions =
             self.sink.conditions.iter().zip(&self.conditions).filter(|(condition, _)| condition.stage == stage);
         let holds = conditions.all(|(condition, (filter, inputs))| {
-            // A `becomes` condition is compiled into two: one must hold now, and one must not hold for the previous
-            // values.
+            // `must_hold` is false for a negated condition. For example, `becomes: spend > 100` is compiled into two
+            // conditions: the comparison must hold now, and must not hold for the values before the event.
             with_row(&self.sink, record, inputs, |row| filter.holds(row)) == condition.must_hold
         });
         holds && (stage != ConditionStage::Features || !self.is_unchanged(record))

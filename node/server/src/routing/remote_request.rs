@@ -126,7 +126,7 @@ impl RemoteQuery {
         }
     }
 
-    fn read(self, index: ControlIndex) -> (RoutedRead, ReadConsistency) {
+    fn into_read(self, index: ControlIndex) -> (RoutedRead, ReadConsistency) {
         let selection = |(view, results): (usize, Vec<usize>)| ResultSelection { view, results: results.into() };
         let read = RoutedRead {
             index,
@@ -152,7 +152,7 @@ impl RemoteReply {
     }
 
     /// Adds this reply to `answers`. `entities` are the indexes of the requested entities in the read, and `views` is
-    /// the number of its views.
+    /// the number of its views. `charge` counts the reply against the node's memory for reads.
     pub(super) fn add_to(
         self,
         answers: &mut ReadAnswers,
@@ -168,11 +168,13 @@ impl RemoteReply {
                 if !is_charged {
                     return Err(ReadError::Overloaded);
                 }
-                answers.add(
-                    table,
-                    charge,
-                    (0..entities.len() * views).map(|row| ((entities[row / views], row % views), row)),
-                );
+                // The table is ordered by entity and then by view.
+                let placed_rows = (0..entities.len() * views).map(|row| {
+                    let entity = entities[row / views];
+                    let view = row % views;
+                    ((entity, view), row)
+                });
+                answers.add(table, charge, placed_rows);
                 Ok(())
             }
             Self::Refused(why) => Err(why),
@@ -215,7 +217,9 @@ impl ReadRouter {
     }
 
     async fn read_for_peer(&self, index: ControlIndex, query: RemoteQuery) -> Result<ReadAnswers, ReadError> {
-        let (mut read, consistency) = query.read(index);
+        let (mut read, consistency) = query.into_read(index);
+        // The ticket tracks the memory of this read. `ticket.run` waits for the read's turn, and repeats an attempt
+        // that has run out of memory.
         let ticket = self.admission.ticket(ReadClass::Peer, read.deadline.saturating_duration_since(Instant::now()));
         read.ticket = Some(Arc::clone(&ticket));
         // Charge the size of the request to the ticket.

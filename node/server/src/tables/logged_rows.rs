@@ -28,7 +28,7 @@ pub(super) struct LoggedRows<'a> {
     pub(super) is_cancelled: &'a AtomicBool,
     /// Receives each record.
     pub(super) take: &'a mut dyn FnMut(TableRecord) -> Result<(), LoadError>,
-    /// A decoder that recognizes erased records. It uses the loader's plan, which has all erasures.
+    /// A decoder that only recognizes erased records, under the loader's plan, which has all erasures.
     pub(super) erasures: RecordDecoder,
     /// Describes the first records that are lost.
     pub(super) gap: Option<String>,
@@ -55,6 +55,7 @@ impl LoggedRows<'_> {
     /// without a usable time under the plan in force at their offset.
     fn read_segment(&mut self, TableSegment { head, records, .. }: TableSegment) -> Result<Offset, LoadError> {
         let plans = self.services.plans.history();
+        // Unlike `self.erasures`, this decoder follows the plan of each offset, and is rebuilt when that changes.
         let mut decoder: Option<RecordDecoder> = None;
         for (offset, record) in (head.first..).zip(records) {
             let plan = plans.plan_at(self.partition, offset);
@@ -115,7 +116,12 @@ impl LoggedRows<'_> {
     }
 }
 
-/// Whether a record is erased: either its file was already rewritten, or an erasure would replace it (`remains`).
+/// Whether a record is erased, whether or not its file has been rewritten yet.
 fn is_erased(erasures: &mut RecordDecoder, record: &RawRecord<'_>) -> bool {
-    record.is_erased() || erasures.erasure_matcher().remains(record).is_some()
+    if record.is_erased() {
+        return true;
+    }
+    // The matcher returns the stub that replaces an erased record, and `None` for any other record.
+    let replacement = erasures.erasure_matcher().remains(record);
+    replacement.is_some()
 }

@@ -45,7 +45,7 @@ pub(crate) struct LookupPass<'a> {
     fill: Option<&'a FillPlan>,
     /// The values of the previous fill.
     earlier: FilledLookups,
-    /// The output. For a fill, its index has the offsets at which the pass ends.
+    /// The output, which starts as a copy of `earlier`. For a fill, its index has the offsets at which the pass ends.
     filled: FilledLookups,
     decoders: BTreeMap<PartitionId, RecordDecoder>,
     /// The records of the current batch.
@@ -188,20 +188,24 @@ impl<'a> LookupPass<'a> {
             None => decoder.set_filled_lookups(Some(&RecordLookups::default().encode())),
         }
 
-        let first = self.events.len();
-        let is_undecided = self.fill.is_some() && decoder.erasure_matcher().erases_by_lookups();
+        let first_event = self.events.len();
+        // If an erased key can come from a lookup, only `end_batch` can tell whether the record is erased, and needs
+        // its fields for that.
+        let lookups_may_erase = self.fill.is_some() && decoder.erasure_matcher().erases_by_lookups();
         let mut undecided = Vec::new();
         decode(decoder, &mut |event| {
             self.events.push(self.evaluator.begin(event));
-            if is_undecided {
+            if lookups_may_erase {
                 undecided.push(UndecidedEvent::new(event));
             }
         })?;
 
-        // The block that this fill copies may still contain the values of an erased record, which must be cleared.
+        // An erased record yields no events, but the output may have inherited values for it from the previous fill.
+        // The record then joins the batch, so that `end_batch` clears them.
         let has_erased_values = self.fill.is_some() && decoder.erased().is_some() && decoder.has_filled_lookups();
-        let events = &mut self.events[first..];
+        let events = &mut self.events[first_event..];
         if let Some(fill) = self.fill {
+            // Reuse the known values that are still valid. An event that gets all its values in this way is complete.
             let recorded = decoder.take_lookups();
             // Newly imported rows reuse no values: the same rows may have been imported before, among other events.
             let imported_times = if partition.is_import() { fill.imported.as_ref() } else { None };
@@ -214,7 +218,7 @@ impl<'a> LookupPass<'a> {
         }
 
         if events.iter().all(EventLookups::is_complete) && !has_erased_values {
-            self.events.truncate(first);
+            self.events.truncate(first_event);
         } else {
             self.bytes += size_of::<BatchRecord>() + events.iter().map(EventLookups::bytes).sum::<usize>();
             self.bytes += undecided.iter().map(UndecidedEvent::bytes).sum::<usize>();
@@ -257,6 +261,7 @@ struct BlockScan<'s, 'a> {
 }
 
 impl RecordVisitor for BlockScan<'_, '_> {
+    /// Adds a record whose payload must be parsed. `default` is its source, unless the record names another.
     fn record(&mut self, default: SourceId, record: &FileRecord<'_>, _: RowOfBlock<'_>) -> anyhow::Result<()> {
         let Self { pass, schemas } = self;
         if !pass.has_records_of(record.source(pass.sources.plan, default)?) {
@@ -271,6 +276,7 @@ impl RecordVisitor for BlockScan<'_, '_> {
         })
     }
 
+    /// Adds a record whose fields were already read from the columns of a file.
     fn event(
         &mut self,
         source: SourceId,

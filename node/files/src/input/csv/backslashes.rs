@@ -71,7 +71,8 @@ impl DialectTrial {
         (ends_row && self.is_malformed).then_some(true)
     }
 
-    /// The verdict at the end of the text (`has_ended`) or of the lookahead; `None` if both dialects fit.
+    /// Whether the text uses Spark's escapes, judged at the end of the text (`has_ended`) or of the lookahead. `None`
+    /// if there was no `\"` to tell the dialects apart.
     fn finish(&mut self, has_ended: bool) -> Option<bool> {
         // The last row may lack its line end.
         if has_ended && let Some(verdict) = self.take(b'\n') {
@@ -81,6 +82,8 @@ impl DialectTrial {
             return None;
         }
 
+        // No row was malformed, so an unclosed cell decides. For example, `"a\""` is a whole cell for Spark, but stays
+        // open in standard CSV. For `"a\"`, it is the reverse.
         let fits_spark = !has_ended || self.spark == CellState::Start;
         let standard_has_open_quote = self.standard == CellState::Quoted;
         Some(fits_spark && standard_has_open_quote)
@@ -187,8 +190,10 @@ impl<R: BufRead> StandardQuotes<R> {
 impl<R: BufRead> Read for StandardQuotes<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.output.fill_buf()?.is_empty() {
+            if buffer.is_empty() || self.input.fill_buf()?.is_empty() {
+                return Ok(0);
+            }
             match self.has_escapes {
-                _ if buffer.is_empty() || self.input.fill_buf()?.is_empty() => return Ok(0),
                 Some(false) => return self.input.read(buffer),
                 Some(true) => {
                     let piece = self.take_piece()?;

@@ -66,9 +66,11 @@ impl DatedFiles {
                 (ObjectKey::History(name), None) if is_verified(name, verified) => {
                     transfer.refresh(&listed.key, listed.bytes).await
                 }
+                // Skips a file that the copy has, unless `rewrites` shows that an erasure may have changed it since.
                 (_, copied_bytes) => transfer.update(listed, copied_bytes.copied(), rewrites).await,
             };
             let updates = stream::iter(&originals).map(|listed| Box::pin(update(listed)));
+            // For each original, `false` means that it was deleted after the listing.
             let found: Vec<bool> = updates.buffered(OBJECTS_MAX).try_collect().await?;
 
             for (listed, was_found) in originals.into_iter().zip(found) {

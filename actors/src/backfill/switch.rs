@@ -77,10 +77,13 @@ impl BackfillTracker {
     /// Measures the node's progress, and decides whether to request snapshots.
     pub fn tick(&mut self, backfill: &BackfillPlan, node: BackfillEnvironment<'_>) -> BackfillTick {
         let mut progress = BackfillProgress::measure(backfill, &node);
-        self.has_read |= progress.is_complete;
+        // `measure` checks only the past events. The other conditions of `is_complete` are added below.
+        let has_past_events = progress.is_complete;
+        self.has_read |= has_past_events;
         let loading = loading_table(backfill, &node);
-        let has_all_data = progress.is_complete && loading.is_none();
+        let has_all_data = has_past_events && loading.is_none();
 
+        // `durable` has the owned ranges whose latest snapshot includes the backfill.
         let is_durable = progress.durable.len() == node.owned.len();
         let wants_snapshots = has_all_data && !is_durable && self.next_snapshot_request <= node.now;
         if wants_snapshots {

@@ -9,6 +9,10 @@
 //! in `plan.views`. The `columns` of an `IncomingRow` are a bit mask of the ladder columns to update; `u64::MAX` means
 //! all.
 //!
+//! A shard may hold more ranges than a frame is meant for. The ranges that the frame advances are called *moving*. A
+//! range's *tail* buffers live rows for a backfill that is still behind. A range's `ids` are its recent event ids, by
+//! which it detects duplicates.
+//!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::sync::Arc;
@@ -70,7 +74,9 @@ impl Shard {
             return AppliedFrame { rows: self.applier().apply_backfill(frame, ranges) };
         }
 
-        while let Some(child) = self.applier().find_moving(ranges) {
+        // After a split, `ranges` may name a child of a range that this shard still holds whole. Split such ranges
+        // until the selection succeeds.
+        while let Err(child) = self.applier().select_moving(ranges) {
             self.split_for(child);
         }
         self.applier().apply_live(frame)
@@ -102,9 +108,10 @@ impl Shard {
 }
 
 impl FrameApplier<'_> {
-    /// Applies a live frame to the ranges that [`Self::find_moving`] has marked.
+    /// Applies a live frame to the ranges that `select_moving` has selected.
     fn apply_live(&mut self, frame: &Frame) -> AppliedFrame {
-        // Ranges at equal positions share a frontier. Only the marked ranges advance, so they may get a new one.
+        // Ranges at equal positions share a frontier. Count the moving ranges of each frontier first: if only some of
+        // them move, `advance` forks the frontier, and `moved` returns the fork.
         for (state, _) in self.ranges.iter().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             self.frontiers.mark(state.frontier);
         }
@@ -129,25 +136,25 @@ impl FrameApplier<'_> {
         AppliedFrame { rows }
     }
 
-    /// Sets `scratch.moving` for the shard's ranges that are in `ranges`, and returns `None`. If `ranges` has a child
-    /// (a part after a split) of one of them, stops and returns that child: the shard must split first.
-    fn find_moving(&mut self, ranges: &RangeSet) -> Option<RangeId> {
+    /// Sets `scratch.moving` for the shard's ranges that are in `ranges`. If `ranges` has a child (a part after a
+    /// split) of one of them, fails with that child: the shard must split first.
+    fn select_moving(&mut self, ranges: &RangeSet) -> Result<(), RangeId> {
         let moving = &mut self.scratch.moving;
         moving.clear();
         moving.resize(self.ranges.len(), false);
-        let first = self.ranges.first()?;
+        let Some(first) = self.ranges.first() else { return Ok(()) };
         // Both are sorted, so one merge pass finds every range of the set.
-        let mut advanced = ranges.iter_from(first.range).peekable();
+        let mut wanted = ranges.iter_from(first.range).peekable();
         for (state, is_moving) in self.ranges.iter().zip(moving).filter(|(state, _)| !state.is_loading) {
             // Skip the ranges of the set that end before this one begins.
-            while advanced.next_if(|range| range.last() < state.range.prefix).is_some() {}
-            let next = *advanced.peek()?;
+            while wanted.next_if(|range| range.last() < state.range.prefix).is_some() {}
+            let Some(&next) = wanted.peek() else { break };
             *is_moving = next.includes(state.range);
             if !*is_moving && state.range.includes(next) {
-                return Some(next);
+                return Err(next);
             }
         }
-        None
+        Ok(())
     }
 
     /// Applies the rows that lie in the ranges marked in `scratch.moving`, and returns their number.
@@ -159,6 +166,7 @@ impl FrameApplier<'_> {
         let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
         let heads = frame.chunk.rows.heads();
         let key_of = |at: usize| (usize::from(heads[at].view), heads[at].hash);
+        // If the pages exceed the CPU cache, the lookahead prefetches those of the coming rows.
         let fits_cpu_cache = self.slab.used_bytes() < CACHED_BYTES;
         let mut lookahead = (!fits_cpu_cache).then(|| PageLookahead::new(PageAccess::APPEND, heads.len()));
         for (index, row) in frame.chunk.rows.iter().enumerate() {
@@ -174,6 +182,8 @@ impl FrameApplier<'_> {
             let state = &mut self.ranges[range];
             // Note that the range has changed since its last snapshot began.
             state.changed = state.generation;
+
+            // Sample one row in every `SAMPLE_INTERVAL`, to find the hot keys.
             self.scratch.rows_since_sample += 1;
             if self.scratch.rows_since_sample == SAMPLE_INTERVAL {
                 self.scratch.rows_since_sample = 0;
@@ -189,6 +199,7 @@ impl FrameApplier<'_> {
                 bounds_of = Some(wanted);
             }
 
+            // `chunk.index` identifies the plan under which the rows were decoded.
             if frame.chunk.index == state.layout.plan.index {
                 let is_deferred = defer_row(state, frame.partition, &row, self.frontiers.positions(state.frontier));
                 if !is_deferred {
@@ -253,6 +264,8 @@ pub(super) fn admit(
 
 /// Applies a row to all ladders of its view, unless it is a duplicate. Returns `false` if the plan has no such view.
 /// `scratch` must contain the bounds of the range. Rows of prepared views are left out of the row counts.
+/// `hint` is the likely bucket of the entity's page in the table of the view's first ladder, so only that ladder gets
+/// it.
 #[inline(always)]
 pub(super) fn apply_row(
     state: &mut RangeState,
@@ -333,6 +346,7 @@ fn apply_older(
         return true;
     }
 
+    // A row whose key was erased after the older plan still counts as applied, but is added to no page.
     let is_erased = state.layout.plan.erasure_rules().erases_entity(old, row.key, plan.index)
         && !enabled(Mutation::X1AppliesErasedRow);
     for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {

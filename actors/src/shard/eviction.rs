@@ -1,6 +1,10 @@
 //! Eviction: the index of evicted entities, victim selection (clock algorithm) and reloading. [`super::BoundedShard`]
 //! does the I/O.
 //!
+//! In the clock algorithm, a *hand* cycles through the buckets of all page tables, and evicts the entities that were
+//! not used since its last visit. The `clocks` of a range are unrelated: they are the maximum event times of its
+//! sources.
+//!
 //! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A *scan*
 //! takes a snapshot of a range while rows still arrive, and each scan starts a new *generation*. A page's *mark* has
 //! the generation of its last change, whether the running scan has *visited* it, and whether it was *used* since the
@@ -59,10 +63,12 @@ struct EvictedEntity {
 /// The evicted entities of one range.
 #[derive(Debug, Default)]
 pub(crate) struct EvictedIndex {
+    /// Keyed by `spread(hash)`, which remixes the key hash, because all hashes of a range share their leading bits.
     entities: HashTable<EvictedEntity>,
     /// The sum of the entities' `keys`.
     keys: usize,
-    /// An entry `n -> e` means that the records from number `n` on were evicted after erasure `e`.
+    /// An entry `n -> e` means that the records from number `n` on were evicted after erasure `e`. For example, with
+    /// `{40 -> 7}`, record 39 may still contain data that erasure 7 removed, and record 40 cannot.
     erasures: BTreeMap<u64, ControlIndex>,
 }
 
@@ -218,6 +224,7 @@ impl EvictionState {
         for bucket in buckets {
             let Ok(entry) = state.evicted.entities.get_bucket_entry(bucket) else { continue };
             let evicted = *entry.get();
+            // The entity may have pages of several sources, so each of these sources must have reached the expiry.
             if evicted.expires_at <= self.origins.get(evicted.origins).slowest_clock(clocks) {
                 entry.remove();
                 state.evicted.keys -= usize::from(evicted.keys);
@@ -294,7 +301,7 @@ pub(super) struct EntityEvictor<'s> {
     ranges: &'s mut ShardRanges,
     frontiers: &'s FrontierTable,
     slab: &'s mut PageSlab,
-    records: &'s mut EvictionState,
+    eviction: &'s mut EvictionState,
     /// Working space for merging a page's old rows into tiles.
     leaving: &'s mut Vec<u64>,
 }
@@ -305,7 +312,7 @@ impl Shard {
             ranges: &mut self.ranges,
             frontiers: &self.frontiers,
             slab: &mut self.slab,
-            records: &mut self.records,
+            eviction: &mut self.records,
             leaving: &mut self.scratch.leaving,
         }
     }
@@ -326,21 +333,23 @@ impl EntityEvictor<'_> {
         let mut bounds: Vec<LadderBounds> = Vec::new();
 
         while buckets_left > 0 && self.slab.used_bytes() > goal {
-            let ClockHand { range, ladder, bucket } = self.records.hand;
+            // The hand advances like an odometer: through the buckets of a ladder's table, then through the ladders of
+            // a range, then through the ranges, and back to the start.
+            let ClockHand { range, ladder, bucket } = self.eviction.hand;
             let Some(state) = self.ranges.get_mut(range) else {
-                self.records.hand = ClockHand::default();
+                self.eviction.hand = ClockHand::default();
                 continue;
             };
             let Some(table) = state.tables.get_mut(ladder) else {
-                self.records.hand = ClockHand { range: range + 1, ..ClockHand::default() };
+                self.eviction.hand = ClockHand { range: range + 1, ..ClockHand::default() };
                 continue;
             };
             if bucket >= table.num_buckets() {
-                self.records.hand = ClockHand { range, ladder: ladder + 1, bucket: 0 };
+                self.eviction.hand = ClockHand { range, ladder: ladder + 1, bucket: 0 };
                 continue;
             }
 
-            self.records.hand.bucket += 1;
+            self.eviction.hand.bucket += 1;
             buckets_left -= 1;
             let Some(entry) = table.get_bucket_mut(bucket) else { continue };
             if entry.mark.is_used() {
@@ -368,8 +377,8 @@ impl EntityEvictor<'_> {
         if self.ranges.is_empty() || !self.slab.is_fragmented() {
             return;
         }
-        self.records.compacted = (self.records.compacted + 1) % self.ranges.len();
-        for entry in self.ranges[self.records.compacted].tables.iter_mut().flatten() {
+        self.eviction.compacted = (self.eviction.compacted + 1) % self.ranges.len();
+        for entry in self.ranges[self.eviction.compacted].tables.iter_mut().flatten() {
             self.slab.compact(&mut entry.slot);
         }
     }
@@ -381,7 +390,7 @@ impl EntityEvictor<'_> {
         // `expires_at` and `mark` start at their lowest values, and each page raises them.
         let mut evicted = EvictedEntity {
             hash,
-            number: self.records.next,
+            number: self.eviction.next,
             expires_at: Timestamp::MIN,
             mark: PageMark::restored(state.generation),
             keys: 0,
@@ -417,8 +426,8 @@ impl EntityEvictor<'_> {
             return None;
         }
 
-        evicted.origins = self.records.origins.intern(origins);
-        self.records.next += 1;
+        evicted.origins = self.eviction.origins.intern(origins);
+        self.eviction.next += 1;
         let last_erasure = layout.plan.erasures.last_index();
         if state.evicted.erasure_at(evicted.number) < last_erasure {
             // This is the range's first record since that erasure.
@@ -438,7 +447,7 @@ impl EntityEvictor<'_> {
             let Some(at) = self.ranges.find(hash) else { continue };
             let state = &mut self.ranges[at];
             let Some(evicted) = state.evicted.remove(hash, number) else { continue };
-            self.records.obsolete.push(number);
+            self.eviction.obsolete.push(number);
 
             // Mark the pages as visited, because a scan that started after the eviction reads the record instead. Mark
             // them as used, so that they are not evicted again immediately.
@@ -454,10 +463,10 @@ impl EntityEvictor<'_> {
     /// Returns the records that can be deleted, each only once.
     pub(super) fn take_obsolete_records(&mut self) -> Vec<u64> {
         // A scan may still need the record of an entity that was reloaded after it started.
-        if self.ranges.is_scanning_records() { Vec::new() } else { std::mem::take(&mut self.records.obsolete) }
+        if self.ranges.is_scanning_records() { Vec::new() } else { std::mem::take(&mut self.eviction.obsolete) }
     }
 
     pub(super) fn has_obsolete_records(&self) -> bool {
-        !self.records.obsolete.is_empty() && !self.ranges.is_scanning_records()
+        !self.eviction.obsolete.is_empty() && !self.ranges.is_scanning_records()
     }
 }

@@ -8,6 +8,9 @@
 //!
 //! A version that no file has any more is either *withdrawn* by a further record, or stays as a *stale* row. A version
 //! is *unlisted* if its file is not in the ledger. A file's *obstacle* is the reason why it cannot be loaded.
+//!
+//! A *prune* is a load that withdraws all stale rows. The table log is written in *segments*, each with a *cursor*: the
+//! loader's state after that segment, including the ledger. `self.head.cursor` is the current one.
 
 mod merge;
 mod scope;
@@ -28,6 +31,13 @@ use super::{LoadMode, TableLoader, verdict};
 use crate::listing::SourceFile;
 
 impl TableLoader {
+    /// Appends to the table log whatever makes the table agree with the `listed` files:
+    ///
+    /// 1. The *survey* reads and checks the files that have changed.
+    /// 2. The *scope* is the range of times that these changes affect. Other rows of those times are read too.
+    /// 3. The merge compares the rows of the files with those of the log, key by key.
+    /// 4. The differences are written, together with the updated ledger.
+    ///
     /// A file that is refused keeps its last good rows, and does not hold up the others.
     pub(super) fn load_dated(
         &mut self,
@@ -59,11 +69,14 @@ impl TableLoader {
         merge.visit(rows)?;
         let mut found = merge.found;
 
-        // Erased rows must not count for `max_missing`. If the ledger's counts still include them, compare everything.
-        if found.missing > 0 && !scope.is_whole && self.head.cursor.ledger.files.values().any(|file| file.needs_recount)
-        {
+        // `max_missing` limits the share of the table's rows that a load may find missing. A partial load takes the
+        // table's size from the ledger. If the ledger's counts still include erased rows, that size is too large, so
+        // start again and compare everything.
+        let relies_on_ledger_counts = found.missing > 0 && !scope.is_whole;
+        if relies_on_ledger_counts && self.head.cursor.ledger.files.values().any(|file| file.needs_recount) {
             return self.load_dated(ports, listed, dated, LoadMode::Compare);
         }
+        // `found.stored` counts only the logged versions that the merge has seen.
         let rows_before = if scope.is_whole { found.stored } else { version_count(&self.head.cursor.ledger) };
         self.check_missing(found.missing, rows_before.max(found.stored), mode)?;
 
@@ -71,13 +84,15 @@ impl TableLoader {
         count_rows(&mut found.report, compared.clone());
         let has_compared_file = compared.clone().next().is_some();
         let has_changes = found.report.changed + found.report.deleted > 0;
+        // A load that has neither compared nor changed anything leaves the previous report in place.
         if scope.is_whole || has_compared_file || has_changes {
             ledger.report = Some(found.report);
         }
         note_findings(&mut ledger, self.source_plan(), &files, &found.ties);
         self.count_stale_rows(&mut ledger, &scope, found.unwithdrawn);
 
-        // The newest timestamp in the changed files, which shows how late they arrived.
+        // The newest timestamp in the changed files shows how late they arrived. The time of a version includes the
+        // table's `delay`, which is subtracted again.
         let times = compared.map(|file| file.facts.times).filter(|times| !times.is_empty());
         let newest_timestamp = if scope.is_whole { None } else { times.map(|range| range.newest - dated.delay).max() };
 
@@ -90,7 +105,8 @@ impl TableLoader {
         };
 
         let mut writer = SegmentWriter::new(ports, self);
-        // Only the last segment gets a position, so an interrupted load is followed by a full comparison.
+        // The position lists the files that are loaded. Only the last segment gets one, so an interrupted load is
+        // followed by a full comparison.
         writer.cursor.position = SourcePosition::Unknown;
         found.changes.finish(|_, item| writer.push(TableRecord::take(&mut ByteReader(item))?))?;
         let cursor = &mut writer.cursor;
@@ -122,6 +138,7 @@ impl TableLoader {
             }
         }
 
+        // A gap describes a part of the table log that cannot be read.
         let since = scope.logged_since(&ledger.versions, ports.now());
         let offsets = scope::first_offset(&ledger.versions, since)..self.head.end;
         if !scope.times.is_empty()
@@ -134,16 +151,19 @@ impl TableLoader {
 
     /// Counts the stale rows, which the table retains although no file has them. Also drops removed files from the
     /// ledger if they have no rows or are too many.
+    /// `unwithdrawn` is the number of stale rows that this load could not withdraw.
     fn count_stale_rows(&self, ledger: &mut TableLedger, scope: &LoadScope, unwithdrawn: u64) {
         let TableLedger { files, versions, warnings, .. } = ledger;
-        // In a staged load (under definitions that are not served yet), or with a gap in the log, the table may have
-        // more rows of a file than this load has seen.
+        // Forget the removed files that have no versions left, but only if the counts can be trusted. In a staged load
+        // (under definitions that are not served yet), or with a gap in the log, the table may have more rows of a file
+        // than this load has seen.
         if self.staging.is_none() && versions.gap.is_none() {
             files.retain(|_, file| !file.is_gone || file.versions > 0);
+            // After a full comparison has found no unlisted version, later loads need not tolerate any.
             versions.are_all_listed |= scope.is_whole && versions.unlisted == 0;
         }
 
-        // Remember only the most recently removed files.
+        // Remember only the most recently removed files. The versions of the others become unlisted.
         let mut gone: Vec<_> =
             files.iter().filter(|(_, file)| file.is_gone).map(|(id, file)| (file.since, *id)).collect();
         gone.sort_unstable();

@@ -5,6 +5,9 @@
 //! *obstacle* is the reason why it cannot be loaded, and its *place* is its index in the listing. A *dated* table takes
 //! the time of each row from a column, while an *undated* one mirrors the current content of its source. Rows with the
 //! same key and time are *tied*. A load *starts over* if the table has a new source, so that no old row is retained.
+//!
+//! A load appends its changes to the *table log* in *segments*. Each segment ends with a *cursor*, the loader's state,
+//! which has the ledger and the *position*: the versions of the files that are loaded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,16 +58,19 @@ impl TableLoader {
         }
         let listed = versions(&files);
 
+        // Even with an unchanged listing, the ledger can call for a load: a present file must be read again, or the row
+        // count of a removed file may include erased rows.
         let is_current = |file: &LoadedFile| if file.is_gone { !file.needs_recount } else { file.version.is_some() };
         let is_loaded = matches!(&cursor.position, SourcePosition::Files(loaded) if *loaded == listed)
             && cursor.ledger.files.values().all(is_current);
         // The modes from `Compare` on compare even unchanged files.
         if is_loaded && mode < LoadMode::Compare {
+            // No file needs reading, so this normally writes nothing.
             SegmentWriter::new(ports, self).finish_unless_empty()?;
         } else {
             // A fingerprint of the listing, so that a refused one is not read at every poll.
-            let state = listed.iter().fold(0, |all, version| all ^ version);
-            self.unless_refused(state, mode, |this| match dated {
+            let fingerprint = listed.iter().fold(0, |all, version| all ^ version);
+            self.unless_refused(fingerprint, mode, |this| match dated {
                 Some(dated) => this.load_dated(ports, &files, dated, mode),
                 None => this.load_undated(ports, &files, mode),
             })?;
@@ -142,15 +148,17 @@ impl TableLoader {
         let origin = &source.origin();
         // A file that is still being written may look damaged, or complete (trace T9 in `docs/internals/protocols.md`).
         // So wait until `QUIET` after the last change, and list the files again.
-        if let Some(modified) = read.iter().map(|place| files[*place].modified).max() {
-            let quiet_at = modified.min(listed_at) + QUIET;
+        if let Some(last_change) = read.iter().map(|place| files[*place].modified).max() {
+            // A modification time in the future must not prolong the wait.
+            let quiet_at = last_change.min(listed_at) + QUIET;
             ports.pause((quiet_at - ports.now()).max(Span(0)))?;
-            let again = versions(&self.list(ports)?);
-            for place in read.into_iter().filter(|place| !again.contains(&files[*place].version())) {
+            let versions_after_pause = versions(&self.list(ports)?);
+            for place in read.into_iter().filter(|place| !versions_after_pause.contains(&files[*place].version())) {
                 let why = format!("{} is still being written", path_below(origin, &files[place].name));
                 survey.files[place].obstacle = Some(LoadError::Waiting(why));
             }
-            if table_of(source).dated.is_none() && again.len() != files.len() {
+            // The files of an undated table are one export, which is incomplete while files come or go.
+            if table_of(source).dated.is_none() && versions_after_pause.len() != files.len() {
                 return Err(LoadError::Waiting(format!("{origin} is still being written")));
             }
         }
@@ -172,7 +180,7 @@ impl TableLoader {
         files: &[SourceFile],
         mode: LoadMode,
     ) -> Result<(), LoadError> {
-        let FileSurvey { files, rows, .. } = self.survey(ports, files, true, mode)?;
+        let FileSurvey { files, rows, .. } = self.survey(ports, files, /* reads_all */ true, mode)?;
         verdict::outcome(&files)?;
         let is_changed =
             files.len() != self.head.cursor.ledger.files.len() || files.iter().any(SurveyedFile::is_changed);
@@ -213,6 +221,7 @@ pub(super) fn position(files: &[SurveyedFile]) -> SourcePosition {
 
 /// The ledger entry for a file that is being compared with the table, when the table log ends at `end`.
 pub(super) fn entry(file: &SurveyedFile, end: Offset) -> LoadedFile {
+    // `since` is where the table log ended when the file got its current rows.
     let since = match &file.before {
         Some(before) if !before.is_gone && !file.has_new_rows() => before.since,
         _ => end,

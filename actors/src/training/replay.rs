@@ -2,8 +2,13 @@
 //! Each *step* applies the rows that the next query newly sees, and then reads the entity. A *chain* is a sequence of
 //! steps that starts from an empty shard. A query's *clock* is the maximum event time among the records that it sees.
 //!
+//! For example, an entity with rows at the times 1, 2 and 5 and queries at 3 and 6 has one chain of two steps: apply 1
+//! and 2 and read, then apply 5 and read. An entity needs several chains if two of its queries each see a row that the
+//! other does not. Threads can share a bucket by each taking a *slice* of the queries of every chain.
+//!
 //! The rows are ordered by their step with a counting sort. If they do not fit into memory, they are first distributed
 //! to windows of consecutive steps in the spill file. A step may span windows, so one key may have any number of rows.
+//! These windows are unrelated to the time windows of features.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -122,6 +127,7 @@ impl TrainingPart<'_> {
             Some(counts) => counts,
             None => self.replay_in_windows(&schedule, &mut run)?,
         };
+        // Evaluate the remaining queries, from the step of the last row on.
         run.advance_to(schedule.steps.len());
         run.deliver();
         // All slices of a bucket count the same rows, so only the first reports them.
@@ -170,7 +176,9 @@ impl TrainingPart<'_> {
         let window_bytes = (memory / 2).max(1);
         let bytes = |row: &Row<'_>| row_bytes::<RowStep>(row) + SORT_BYTES;
 
-        // The first pass measures the bytes of each step, which give its start position in the sorted order.
+        // The first pass measures the bytes of each step, which determine its start position in the sorted order. For
+        // example, steps of 30, 90 and 20 bytes start at 0, 30 and 120. With windows of 100 bytes, the second step then
+        // spans windows 0 and 1.
         let mut positions = vec![0; schedule.steps.len()];
         let counts = RowPlacer::new(schedule, &duplicates).place_all(list.chunks(&**file), |(step, _), row| {
             positions[step as usize] += bytes(&row);
@@ -217,6 +225,7 @@ impl<'a> RowPlacer<'a> {
     fn place<'r>(&mut self, chunk: &'r RowChunk<RowOrigin>, mut take: impl FnMut(RowStep, Row<'r>)) {
         let mut last_matched_view = None;
         for (origin, row) in chunk.iter() {
+            // Some rows are already marked as duplicates. `duplicates` has those that were found by their event ids.
             let is_duplicate = matches!(origin.rule, DuplicateRule::Always | DuplicateRule::AlwaysWithId)
                 || self.duplicates.contains(self.index);
             self.index += 1;
@@ -291,8 +300,9 @@ impl<H: QueryHandler> ReplayRun<'_, H> {
             let query = &self.queries.list[number as usize];
             // The maximum event time that the shard assumes for these rows.
             let clock = match visible {
-                // A read must not be too far behind the clock. One tick before `as_of` is safe even for features that
-                // exclude the current event, which are evaluated at that tick.
+                // The query sees rows by their event time, so the replay chooses the clock. A read fails if its time is
+                // too far behind the clock. One tick before `as_of` is safe even for features that exclude the current
+                // event, which are evaluated at that tick.
                 VisibleRows::HappenedBefore(_) => query.as_of - Span::TICK,
                 // The clock of a table is its newest load, and its rows may be dated ahead of that.
                 _ if self.queries.view_of(query).table.is_some() => query.clock,

@@ -2,10 +2,12 @@
 //! entity in each view. Warnings name the likely cause, such as mismatched keys or times.
 //!
 //! An event's `applied_at` is the time at which it became visible to reads. In as-known mode, a row sees only the
-//! events that were applied before its cutoff.
+//! events that were applied before its cutoff. The cutoff is a time, or a *token*: the offsets of a served reply.
 //!
 //! The spine is the table of requested keys and times. A read index (`read`) identifies a view, or a join that reads a
 //! view with its own key.
+//!
+//! Views are computed in *rounds*: a join whose key is a feature needs a second round, after that feature is known.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,17 +112,17 @@ impl SummaryBuilder {
         plan: &Plan,
         spine: &Spine,
         reads: &[usize],
-        known: TrainingMode,
+        mode: TrainingMode,
         facts: &HistoryFacts,
     ) {
         let mut of_round = BTreeMap::new();
         for (read, view) in spine.reads(plan).into_iter().filter(|(read, _)| reads.contains(read)) {
             let mut counts =
                 ReadCounts { view: Some(view), sample_key: sample_key(plan, spine, read), ..ReadCounts::default() };
-            if let Some(first) = first_applied(&plan.views[view], known, facts) {
+            if let Some(first) = first_applied(&plan.views[view], mode, facts) {
                 counts.before_first_applied = rows_known_before(spine, read, first).count();
             }
-            if let Some(period) = unknown_topic(plan, view, known, facts) {
+            if let Some(period) = unapplied_period(plan, view, mode, facts) {
                 counts.before_topic =
                     rows_known_before(spine, read, period.first_applied).filter(|as_of| *as_of > period.from).count();
             }
@@ -158,7 +160,8 @@ impl SummaryBuilder {
             self.results = other.results;
             self.left_out = other.left_out;
         }
-        // Each part of a spine has the warnings about deprecated features.
+        // The parts of a spine repeat warnings, such as those about deprecated features. Taking the longest list
+        // instead of joining the lists avoids duplicates.
         if self.warnings.len() < other.warnings.len() {
             self.warnings = other.warnings;
         }
@@ -179,7 +182,7 @@ impl SummaryBuilder {
     pub(crate) fn finish(
         self,
         plan: &Plan,
-        known: TrainingMode,
+        mode: TrainingMode,
         facts: &HistoryFacts,
         replay: &ReplayCounts,
     ) -> (TrainingSummary, Vec<String>) {
@@ -204,15 +207,18 @@ impl SummaryBuilder {
             // Explain a view that has no value in any row.
             let found_nothing = counts.rows == counts.not_found;
             if found_nothing && let Some((spine_start, spine_end)) = spine_times {
+                // The first cause that applies is named: null keys, keys that no event has, events that were applied
+                // too late, and finally times that do not match. As-happened mode is no remedy if the events also
+                // happened after the spine.
                 let events_begin_too_late = entry.event_times.is_some_and(|(oldest, _)| oldest >= spine_end);
                 let cause = if counts.rows == 0 {
                     let keys: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
                     format!("`{}` is null in all of them", keys.join("` or `"))
                 } else if !replay.matched_views.contains(&(at as u16)) {
-                    other_keys(&entry.name, counts.sample_key, &events)
+                    other_keys(&entry.name, counts.sample_key.as_deref(), &events)
                 } else if entry.before_first_applied > 0
                     && !events_begin_too_late
-                    && let Some(first) = first_applied(view, known, facts)
+                    && let Some(first) = first_applied(view, mode, facts)
                 {
                     format!(
                         "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
@@ -229,14 +235,14 @@ impl SummaryBuilder {
             let is_covered = found_nothing && entry.before_first_applied >= counts.before_topic;
             if counts.before_topic > 0
                 && !is_covered
-                && let Some(unknown) = unknown_topic(plan, at, known, facts)
+                && let Some(period) = unapplied_period(plan, at, mode, facts)
             {
                 warnings.push(format!(
                     "{} rows of `{}` precede the first `applied_at` of `{}`, {}, and so lack the events that arrived later; to count events from the time at which they happened, use `--known as-happened`",
                     counts.before_topic,
                     entry.name,
                     plan.source_of(view).name,
-                    unknown.first_applied
+                    period.first_applied
                 ));
             }
 
@@ -248,21 +254,21 @@ impl SummaryBuilder {
                 && let Some(last) = last_event(plan, at, facts)
             {
                 ended_sources.insert(view.source);
-                let rows = if counts.after_events == 1 {
-                    "1 row lies".to_owned()
-                } else {
-                    format!("{} rows lie", counts.after_events)
-                };
-                let advice =
-                    "if the files end too early, these windows lack events: add newer files, or remove the rows";
-                let source = &plan.source_of(view).name;
-                warnings.push(format!("{rows} more than an hour after the last event of `{source}`, {last}; {advice}"));
+                warnings.push(ended_source_warning(&plan.source_of(view).name, last, &counts));
             }
 
             summary.views.push(entry);
         }
         (summary, warnings)
     }
+}
+
+/// The warning that some rows of the spine lie long after `last`, the last event of `source`.
+fn ended_source_warning(source: &str, last: Timestamp, counts: &ReadCounts) -> String {
+    let rows =
+        if counts.after_events == 1 { "1 row lies".to_owned() } else { format!("{} rows lie", counts.after_events) };
+    let advice = "if the files end too early, these windows lack events: add newer files, or remove the rows";
+    format!("{rows} more than an hour after the last event of `{source}`, {last}; {advice}")
 }
 
 /// The time of the last event of a view's source. `None` for a table, and for an event history, whose completeness is
@@ -279,8 +285,8 @@ fn last_event(plan: &Plan, view: usize, facts: &HistoryFacts) -> Option<Timestam
     partitions.chain(newest_of_view).max().filter(|last| *last > Timestamp::MIN)
 }
 
-fn first_applied(view: &ViewPlan, known: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {
-    facts.first_applied_at(view.source).filter(|_| known == TrainingMode::AsKnown)
+fn first_applied(view: &ViewPlan, mode: TrainingMode, facts: &HistoryFacts) -> Option<Timestamp> {
+    facts.first_applied_at(view.source).filter(|_| mode == TrainingMode::AsKnown)
 }
 
 /// The evaluation times of the rows that know only what was applied before `time`.
@@ -289,22 +295,23 @@ fn rows_known_before(spine: &Spine, read: usize, time: Timestamp) -> impl Iterat
     queries.filter(move |(_, cutoff)| matches!(cutoff, VisibilityCutoff::At(at) if *at < time)).map(|(as_of, _)| as_of)
 }
 
-/// The period in which a topic may have events, but none of them has been applied yet.
+/// The period in which a topic may have events, but none of them has been applied yet. For example, if a cluster starts
+/// on 10 May and reads a topic that begins on 3 May, an as-known row of 7 May sees none of the topic's events.
 #[derive(Clone, Copy)]
-struct UnknownTopic {
+struct UnappliedPeriod {
     /// The start of the period. Any earlier events come from an import.
     from: Timestamp,
     first_applied: Timestamp,
 }
 
-fn unknown_topic(plan: &Plan, at: usize, known: TrainingMode, facts: &HistoryFacts) -> Option<UnknownTopic> {
+fn unapplied_period(plan: &Plan, at: usize, mode: TrainingMode, facts: &HistoryFacts) -> Option<UnappliedPeriod> {
     let view = &plan.views[at];
-    if known != TrainingMode::AsKnown || plan.sources.has_table_log(view.source) {
+    if mode != TrainingMode::AsKnown || plan.sources.has_table_log(view.source) {
         return None;
     }
     let (oldest, _) = facts.views.get(at)?.times?;
     let from = plan.source_of(view).past.import.as_ref().map_or(oldest, |import| oldest.max(import.until()));
-    Some(UnknownTopic { from, first_applied: facts.first_applied_from_log(view.source)? })
+    Some(UnappliedPeriod { from, first_applied: facts.first_applied_from_log(view.source)? })
 }
 
 /// The first non-null key that the spine has for a read. `None` for a join with a `key`.
@@ -324,7 +331,7 @@ fn sample_key(plan: &Plan, spine: &Spine, read: usize) -> Option<Vec<String>> {
 }
 
 /// Explains that no keys match, with an example from each side, because they often differ only in spelling.
-fn other_keys(view: &str, requested: Option<Vec<String>>, events: &ViewEvents) -> String {
+fn other_keys(view: &str, requested: Option<&[String]>, events: &ViewEvents) -> String {
     let mut cause = format!("no key of the spine is in the events of `{view}`");
     if let Some(requested) = requested {
         let sample = events.sample_key.as_ref().map(|sample| format!(", the events {:?}", key::parts(sample)));

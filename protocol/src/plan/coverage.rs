@@ -8,6 +8,8 @@
 //! As the time of a missing event, `Timestamp::MIN` means that none is missing, and `Timestamp::MAX` that the time is
 //! unknown. An import supplies past events from files. A derived source adds values to its events by looking up the
 //! features of other views.
+//!
+//! A source's `past` describes its earlier events: which ones its topic has deleted, and which ones were imported.
 
 use serde::{Deserialize, Serialize};
 
@@ -39,20 +41,11 @@ impl Plan {
         }
 
         if level >= FormatLevel::IMPORT_INTERVALS {
-            // An import replaces only the records before its cutover offsets. Imports made at level 3 have none, so
-            // they get the offsets of the upgrade.
-            for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut self.sources) {
-                let cutover = || LogCutover::new(id, at, &OffsetVector::default());
-                past.import = past.import.as_ref().map(|import| import.cut_over(&cutover()));
-            }
+            self.set_missing_cutovers(at);
         }
 
         if level >= FormatLevel::COVERAGE_STARTS && self.index > ControlIndex(0) {
-            for (source, source_plan) in self.sources.with_ids() {
-                let Some(newest_logged) = at.max_event_time(source) else { continue };
-                let newest_missing = newest_missing_at_activation(source_plan, newest_logged, level);
-                self.coverage.push(CoverageStart { since: self.index, source, newest_missing });
-            }
+            self.add_coverage_starts(level, at);
         }
 
         // New sinks also start at the activation.
@@ -60,12 +53,34 @@ impl Plan {
             std::sync::Arc::make_mut(sink).start.clone_from(at);
         }
 
-        // Drop the entries that no column refers to.
+        self.drop_unused_coverage_starts();
+        self
+    }
+
+    /// An import replaces only the log records before its cutover offsets. Imports made at level 3 have no such
+    /// offsets, so they get those of the activation that upgrades the level.
+    fn set_missing_cutovers(&mut self, at: &ActivationPoint) {
+        for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut self.sources) {
+            let cutover = || LogCutover::new(id, at, &OffsetVector::default());
+            past.import = past.import.as_ref().map(|import| import.cut_over(&cutover()));
+        }
+    }
+
+    /// Records for each source which events the columns that this plan adds will lack.
+    fn add_coverage_starts(&mut self, level: FormatLevel, at: &ActivationPoint) {
+        for (source, source_plan) in self.sources.with_ids() {
+            let Some(newest_logged) = at.max_event_time(source) else { continue };
+            let newest_missing = newest_missing_at_activation(source_plan, newest_logged, level);
+            self.coverage.push(CoverageStart { since: self.index, source, newest_missing });
+        }
+    }
+
+    /// Drops the entries that no column refers to.
+    fn drop_unused_coverage_starts(&mut self) {
         self.coverage.retain(|start| {
             let ladders = self.views.iter().filter(|view| view.source == start.source).flat_map(|view| &view.ladders);
             ladders.flat_map(|ladder| &ladder.columns).any(|column| column.since == start.since)
         });
-        self
     }
 
     /// Sets the coverage of the first plan, whose columns lack only the events that their sources no longer had.
@@ -82,6 +97,7 @@ impl Plan {
 
 /// The time of the newest event that neither the source's topic nor its import has.
 fn newest_unavailable(source: &SourcePlan) -> Timestamp {
+    // The argument is the newest event that a reader of the topic skips, and `MIN` means that it skips none.
     source.newest_missing(Timestamp::MIN)
 }
 
@@ -120,6 +136,8 @@ pub(crate) fn first_whole_time(
 }
 
 /// The first evaluation time from which the window cannot reach back to `event`.
+///
+/// For example, a window of 1h with a hop of 5m is past an event at 12:02 from 13:05 on.
 fn first_time_after(event: Timestamp, window: Window, shift: WindowShift) -> Timestamp {
     // A window without a tail (an old end) is unbounded. A tail moves in steps of `hop`, so it must pass the whole hop
     // that contains the event.
@@ -202,6 +220,7 @@ impl<'p> FeatureCoverage<'p> {
     /// The time after which no event of `feature` has a partial lookup, as defined by `input_whole_from`.
     pub(super) fn partial_lookups_until(self, view: &ViewPlan, feature: &FeaturePlan) -> Timestamp {
         let Some(derived) = self.plan.sources.derived(view.source) else { return Timestamp::MIN };
+        // The plan also lists derived sources that were removed or are not served yet.
         if !self.plan.sources.declares_derived(view.source) {
             return Timestamp::MIN;
         }

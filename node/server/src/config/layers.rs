@@ -93,14 +93,14 @@ impl EffectiveSettings {
     ) -> Result<Self, ConfigError> {
         let mut layers = SettingsMerger::default();
         for setting in settings() {
-            layers.put(setting.name, setting.default.map(str::to_owned), SettingOrigin::Default, "");
+            layers.put_by_name(setting.name, setting.default.map(str::to_owned), SettingOrigin::Default);
         }
         if let Some((name, text)) = file {
             layers.file(name, text);
         }
         layers.environment(environment);
         for FlagValue { name, flag, value } in flags {
-            layers.put(name, Some(value.clone()), SettingOrigin::Flag((*flag).to_owned()), "");
+            layers.put_by_name(name, Some(value.clone()), SettingOrigin::Flag((*flag).to_owned()));
         }
 
         let SettingsMerger { values, kafka, connections, errors } = layers;
@@ -150,7 +150,7 @@ impl EffectiveSettings {
 }
 
 /// Applies the layers in rising precedence, and collects all errors. In its methods, `place` is the prefix of an error
-/// message, and `line` is the quoted source line that follows the message.
+/// message.
 #[derive(Default)]
 struct SettingsMerger {
     values: BTreeMap<&'static str, SettingValue>,
@@ -189,7 +189,7 @@ impl SettingsMerger {
                     let meant = advice(&key, |setting| setting.name.to_owned());
                     self.errors.push(format!("{place}there is no setting `{key}`; {meant}{}", quote(line)))
                 }
-                Some(setting) => self.put_at(setting, value, origin(line), &place, &quote(line)),
+                Some(setting) => self.put_setting(setting, value, origin(line), &place, &quote(line)),
             }
         }
     }
@@ -216,10 +216,11 @@ impl SettingsMerger {
         let value = if text.is_empty() { None } else { Some(text) };
         let place = format!("environment {name}: ");
 
+        // `key` is in lower case, so the second condition refuses a variable that is spelled in the wrong case.
         if let Some(setting) = SettingSpec::of(&key)
             && setting.variable() == name
         {
-            self.put_at(setting, value, SettingOrigin::Environment(name), &place, "");
+            self.put_setting(setting, value, SettingOrigin::Environment(name), &place, "");
         } else if key.starts_with(CONNECTIONS) {
             // Turn `connections.NAME__KEY` into `connections.NAME.KEY`.
             let dotted_key = match key.rsplit_once("__") {
@@ -233,10 +234,11 @@ impl SettingsMerger {
         }
     }
 
-    fn put(&mut self, name: &'static str, value: Option<String>, origin: SettingOrigin, line: &str) {
+    /// Applies a default or a flag.
+    fn put_by_name(&mut self, name: &'static str, value: Option<String>, origin: SettingOrigin) {
         let place = format!("{origin}: ");
         match SettingSpec::of(name) {
-            Some(setting) => self.put_at(setting, value, origin, &place, line),
+            Some(setting) => self.put_setting(setting, value, origin, &place, ""),
             None => self.errors.push(format!("{place}there is no setting `{name}`")),
         }
     }
@@ -273,7 +275,16 @@ impl SettingsMerger {
         self.kafka.insert(name.to_owned(), SettingValue { value: Some(value), origin, kind });
     }
 
-    fn put_at(&mut self, setting: &SettingSpec, value: Option<String>, origin: SettingOrigin, place: &str, line: &str) {
+    /// Validates and stores a value. `line` is the quoted line of the file that follows an error message, and is empty
+    /// if there is nothing to quote.
+    fn put_setting(
+        &mut self,
+        setting: &SettingSpec,
+        value: Option<String>,
+        origin: SettingOrigin,
+        place: &str,
+        line: &str,
+    ) {
         if let Some(value) = &value
             && let Err(why) = setting.kind.check(value)
         {

@@ -37,6 +37,7 @@ struct ReadAttempt<'a> {
     node: &'a Node,
     caller: &'a CallerIdentity,
     plan: &'a Plan,
+    /// The entities and the requested names are borrowed from the message. All other fields are in `request.options`.
     request: &'a BorrowedRequest<'a>,
     layout: &'a ReplyLayout,
     /// The read's place in admission control, which accounts for its memory.
@@ -108,6 +109,7 @@ impl ReadAttempt<'_> {
         if is_keyless { self.request.rows().max(1) } else { self.request.rows() }
     }
 
+    /// The form in which the client wants the reply.
     fn options(&self) -> ReplyOptions {
         let v1::GetFeaturesRequest { packed, known_layout, packed_vectors, keys, .. } = &self.request.options;
         ReplyOptions {
@@ -127,10 +129,12 @@ impl ReadAttempt<'_> {
 
     fn reply(&self, answers: AnswerColumns<'_>) -> Result<Vec<u8>, Status> {
         let Self { node, plan, layout, .. } = *self;
+        // The size of texts and lists is known only now, so their memory is reserved separately.
         let variable_bytes = layout.resolved.variable_bytes(answers);
         layout.resolved.check_lists(answers, variable_bytes).map_err(Status::invalid_argument)?;
         self.ticket.reserve_variable(variable_bytes)?;
 
+        // Feed the statistics of feature health and of usage.
         layout.resolved.sample(node, plan, answers);
         if !self.request.options.is_probe {
             layout.resolved.record_use(node, plan, self.caller);

@@ -164,6 +164,7 @@ fn result_types(features: &[(&FeatureDraft, Option<ResolvedFeature>)]) -> Vec<Op
     }
     types
 }
+
 /// The window and the field index of each result. A feature that is not a sequence has no fields, but still one result
 /// per window.
 fn windows_and_fields(feature: &FeatureDraft) -> impl Iterator<Item = (&NamedWindow, usize)> {

@@ -6,6 +6,9 @@
 //!
 //! A *cache* is a sink that writes to Redis. A *read index* numbers the views of `plan.views` and then the joined
 //! views, so `plan.views.get` returns `None` for a joined view.
+//!
+//! A view has two numbers. `ServiceResult::view` and `SinkView::view` are read indexes, whereas a parameter named
+//! `view` is an index into the sink's own list, `sink.views`.
 
 use crate::definition::compile::fields::FieldResolver;
 use crate::definition::draft::sink::{BodyDraft, ModelDraft, RecordDraft, SinkDraft};
@@ -50,7 +53,7 @@ impl<'p> SlotResolver<'p> {
     ) -> Option<()> {
         let mut views = Vec::new();
         for (at, feature) in features {
-            views.push(self.view(*at, feature.view, errors)?);
+            views.push(self.add_view(*at, feature.view, errors)?);
         }
 
         for field in &record.fields {
@@ -58,19 +61,17 @@ impl<'p> SlotResolver<'p> {
             if self.find(&field.value).is_none() {
                 self.check_unused(field.at, &field.value, errors)?;
                 let wanted = self.fields.class(&field.value).unwrap_or(TypeClass::Text);
-                self.field(field, &field.value, Some(wanted), errors)?;
+                self.field_slot(field, &field.value, Some(wanted), errors)?;
             }
         }
 
         let first_feature = self.sink.slots.len();
         for ((at, feature), view) in features.iter().zip(&views) {
-            if !self.sink.views[*view].current.results.contains(&feature.result) {
-                self.check_unused(
-                    *at,
-                    self.plan.reads().readable(feature.view).results().nth(feature.result)?,
-                    errors,
-                )?;
-                self.feature(*view, feature.result, false);
+            let has_column = self.sink.views[*view].current.results.contains(&feature.result);
+            if !has_column {
+                let name = self.plan.reads().readable(feature.view).results().nth(feature.result)?;
+                self.check_unused(*at, name, errors)?;
+                self.feature_slot(*view, feature.result, /* is_previous */ false);
             }
         }
 
@@ -86,16 +87,16 @@ impl<'p> SlotResolver<'p> {
             self.add_request_values(*at, view, errors);
             // To detect a change, the feature's previous value is needed too.
             if self.sink.trigger == SinkTrigger::Change && !self.sink.is_cache() {
-                self.feature(view, feature.result, true);
+                self.feature_slot(view, feature.result, /* is_previous */ true);
             }
         }
 
         // With a table or a joined view, the event's offset does not determine the values. `tokens` then has the
         // offsets at which each view was read.
-        let has_no_events = |view: &SinkView| {
+        let is_table_or_joined = |view: &SinkView| {
             self.plan.views.get(view.view).is_none_or(|stored| self.plan.sources.has_table_log(stored.source))
         };
-        if self.has_events() && self.sink.views.iter().any(has_no_events) {
+        if self.has_events() && self.sink.views.iter().any(is_table_or_joined) {
             self.sink.tokens = Some(self.push(SinkPlan::TOKENS, ResultType::Scalar(ValueType::Text)));
         }
 
@@ -112,12 +113,14 @@ impl<'p> SlotResolver<'p> {
         }
     }
 
+    /// Resolves the values in the body template of an HTTP sink. Each value comes as its text (`word`) and as the
+    /// expression parsed from that text (`tree`).
     pub(super) fn add_body(&mut self, draft: &BodyDraft, errors: &mut ErrorCollector) {
         self.reads_previous = false;
         let body = draft.map(&mut |(word, tree)| {
             let feature = word.value.strip_prefix(PREVIOUS).unwrap_or(&word.value);
             let is_field = word.value.strip_prefix(EVENT).is_some_and(|field| self.fields.contains(field));
-            // A name alone may also be a list, or a field without a type.
+            // A bare name bypasses the type check of expressions, because it may be a list, or a field without a type.
             let value = if is_field || self.find_feature(feature).is_some() {
                 self.slot_of(word, Some(self.class(&word.value).unwrap_or(TypeClass::Text)), errors)
                     .map(BodyValue::Slot)
@@ -170,6 +173,7 @@ impl<'p> SlotResolver<'p> {
         self.sink.slots.len() - 1
     }
 
+    /// Whether each record is triggered by an event, whose fields are then available.
     fn has_events(&self) -> bool {
         matches!(self.sink.trigger, SinkTrigger::Event | SinkTrigger::Change)
     }
@@ -177,6 +181,7 @@ impl<'p> SlotResolver<'p> {
     /// Reports an error and returns `None` if a column already has this name.
     fn check_unused(&self, at: TextLocation, name: &str, errors: &mut ErrorCollector) -> Option<()> {
         let added = [SinkPlan::EVENT_TIMESTAMP, SinkPlan::CREATED_TIMESTAMP, SinkPlan::AS_OF, SinkPlan::PREDICTION];
+        // The stage tells what has the name already: keys and fields come with the event, and features later.
         let why = match self.find(name).map(|slot| self.stage(slot)) {
             Some(ConditionStage::Event) => "is both a field and a feature",
             Some(_) => "is a feature of two views",
@@ -186,15 +191,16 @@ impl<'p> SlotResolver<'p> {
         reject(errors, at, format!("{} {why}, and records are flat; rename it, or do not list it", quoted(name)))
     }
 
-    /// Maps the read index `view` to an index into the sink's views. On first use, adds the view and its join keys.
-    fn view(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) -> Option<usize> {
-        if let Some(known) = self.sink.views.iter().position(|known| known.view == view) {
+    /// Adds a view and the columns of its join keys, unless the sink has the view already. Returns the view's index in
+    /// `sink.views`.
+    fn add_view(&mut self, at: TextLocation, read_index: usize, errors: &mut ErrorCollector) -> Option<usize> {
+        if let Some(known) = self.sink.views.iter().position(|known| known.view == read_index) {
             return Some(known);
         }
 
-        let readable = self.plan.reads().readable(view);
+        let readable = self.plan.reads().readable(read_index);
         // For a sink, any view of another entity or source counts as joined.
-        let is_joined = match self.plan.views.get(view) {
+        let is_joined = match self.plan.views.get(read_index) {
             Some(stored) => stored.source != self.sink.source || stored.entity != self.sink.entity,
             None => true,
         };
@@ -212,6 +218,7 @@ impl<'p> SlotResolver<'p> {
             if self.find(name).is_none() {
                 self.check_unused(at, name, errors)?;
                 let slot = self.push(name, ResultType::Scalar(ValueType::Text));
+                // The key of the sink's own entity comes with each record. Any other key is computed from the event.
                 if is_joined && self.has_events() {
                     let key = self.fields.key(&LocatedText { at, value: name.to_owned() }, errors)?;
                     self.sink.inputs.push((slot, EventInput::Key(key)));
@@ -221,7 +228,7 @@ impl<'p> SlotResolver<'p> {
         }
 
         self.sink.views.push(SinkView {
-            view,
+            view: read_index,
             name: readable.name().to_owned(),
             is_joined,
             keys,
@@ -232,7 +239,7 @@ impl<'p> SlotResolver<'p> {
 
     /// Returns a slot for a field of the triggering event. `name` is the field's own name for a column, which always
     /// gets a new slot, or `event.FIELD` for a reference, which may reuse one.
-    fn field(
+    fn field_slot(
         &mut self,
         field: &LocatedText,
         name: &str,
@@ -260,7 +267,7 @@ impl<'p> SlotResolver<'p> {
     }
 
     /// Returns the slot for the current or previous value of a result, and adds the slot on first use.
-    fn feature(&mut self, view: usize, result: usize, is_previous: bool) -> SlotIndex {
+    fn feature_slot(&mut self, view: usize, result: usize, is_previous: bool) -> SlotIndex {
         let readable = self.plan.reads().readable(self.sink.views[view].view);
         let name =
             [if is_previous { PREVIOUS } else { "" }, readable.results().nth(result).unwrap_or_default()].concat();
@@ -292,13 +299,18 @@ impl<'p> SlotResolver<'p> {
 
     /// Binds each request value of a view to the event field of the same name, if there is one.
     fn add_request_values(&mut self, at: TextLocation, view: usize, errors: &mut ErrorCollector) {
+        // This method runs for each feature of the view. The first call binds all values, and leaves none for the
+        // others.
         let already_bound = self.sink.views[view].request.len();
         for value in &self.plan.reads().readable(self.sink.views[view].view).request()[already_bound..] {
             let field = LocatedText { at, value: value.name.clone() };
             let wanted = self.fields.class(&value.name).unwrap_or(TypeClass::Text);
             let exists = self.has_events() && self.fields.contains(&value.name);
-            let slot =
-                if exists { self.field(&field, &[EVENT, &value.name].concat(), Some(wanted), errors) } else { None };
+            let slot = if exists {
+                self.field_slot(&field, &[EVENT, &value.name].concat(), Some(wanted), errors)
+            } else {
+                None
+            };
             self.sink.views[view].request.push(slot);
         }
     }
@@ -345,34 +357,46 @@ impl<'p> SlotResolver<'p> {
         errors: &mut ErrorCollector,
     ) -> Option<SlotIndex> {
         if let Some(field) = word.value.strip_prefix(EVENT) {
-            return self.field(&LocatedText { at: word.at, value: field.to_owned() }, &word.value, wanted, errors);
+            return self.field_slot(&LocatedText { at: word.at, value: field.to_owned() }, &word.value, wanted, errors);
         }
 
         let name = word.value.strip_prefix(PREVIOUS).unwrap_or(&word.value);
         let is_previous = self.reads_previous || name != word.value;
-        let has_previous = self.has_events() && self.sink.interval.is_none() && !self.sink.is_cache();
-        let why = match self.find_feature(name) {
-            _ if name == SinkPlan::PREDICTION && self.sink.model.is_none() => "needs a model; add `model` to the sink",
-            _ if name == SinkPlan::PREDICTION && is_previous => "has no previous value; use it in `where`",
-            _ if name == SinkPlan::PREDICTION => return self.find(name),
-            Some((view, _)) if is_previous && (!has_previous || self.sink.views[view].is_joined) => {
-                "has a previous value only at an event of its own entity and source, and not with `every` or `redis`; use its current value in `where`"
-            }
-            Some((view, result)) => return Some(self.feature(view, result, is_previous)),
-            None if let Some(slot) = self.find(&word.value) => return Some(slot),
-            None if self.fields.contains(name) => &format!("is a field; write {EVENT}{name}"),
-            None => {
-                let known = self.sink.views.iter().flat_map(|view| self.plan.reads().readable(view.view).results());
-                errors.add_unknown(
-                    word.at,
-                    format!("the views of the sink have no result {}", quoted(name)),
-                    name,
-                    known,
-                );
-                return None;
-            }
+        let refuse = |why: &str, errors: &mut ErrorCollector| -> Option<SlotIndex> {
+            reject(errors, word.at, format!("{} {why}", quoted(name)))
         };
-        reject(errors, word.at, format!("{} {why}", quoted(name)))
+
+        if name == SinkPlan::PREDICTION {
+            if self.sink.model.is_none() {
+                return refuse("needs a model; add `model` to the sink", errors);
+            }
+            if is_previous {
+                return refuse("has no previous value; use it in `where`", errors);
+            }
+            return self.find(name);
+        }
+
+        if let Some((view, result)) = self.find_feature(name) {
+            let has_previous = self.has_events()
+                && self.sink.interval.is_none()
+                && !self.sink.is_cache()
+                && !self.sink.views[view].is_joined;
+            if is_previous && !has_previous {
+                let why = "has a previous value only at an event of its own entity and source, and not with `every` or `redis`; use its current value in `where`";
+                return refuse(why, errors);
+            }
+            return Some(self.feature_slot(view, result, is_previous));
+        }
+
+        if let Some(slot) = self.find(&word.value) {
+            return Some(slot);
+        }
+        if self.fields.contains(name) {
+            return refuse(&format!("is a field; write {EVENT}{name}"), errors);
+        }
+        let known = self.sink.views.iter().flat_map(|view| self.plan.reads().readable(view.view).results());
+        errors.add_unknown(word.at, format!("the views of the sink have no result {}", quoted(name)), name, known);
+        None
     }
 }
 
@@ -407,6 +431,7 @@ impl NameResolver for SlotResolver<'_> {
         self.slot_of(word, None, errors)
     }
 
+    /// The fields of the sequence `name`, a feature such as `last_n: [item, price]` that has one list for each field.
     fn record_fields(&self, name: &str) -> Vec<String> {
         let name = name.strip_prefix(PREVIOUS).unwrap_or(name);
         let views = self.sink.views.iter().filter_map(|view| self.plan.views.get(view.view));

@@ -46,6 +46,8 @@ impl DeadLetterFile {
         mut filter: impl FnMut(DeadLetter) -> anyhow::Result<Option<DeadLetter>>,
     ) -> Result<(), DeadLetterError> {
         let mut is_first = true;
+        // `replace` runs the passes, and blocks the writers during the last one. A pass returns the bytes that it has
+        // copied.
         let pass = |old: &Database, new: &Database| {
             let entries = self.written_entries.lock().take(is_first);
             let marks = self.written_marks.lock().take(is_first);
@@ -76,7 +78,8 @@ impl DeadLetterFile {
                 }
             }
 
-            // The notes for expiry are few, and are copied whole in each pass.
+            // `FIRST_SEEN` lets dead letters without a timestamp expire. Each pass copies all of this small table.
+            // it.
             let mut first_seen = writing.open_table(FIRST_SEEN)?;
             for noted in reading.open_table(FIRST_SEEN)?.iter()? {
                 let (key, seen) = noted?;

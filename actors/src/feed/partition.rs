@@ -77,6 +77,7 @@ pub struct PartitionFeed {
     pub history: Arc<ActivationHistory>,
     local_reader: Option<LocalReader>,
     receiver: FeedReceiver,
+    /// Chooses the *reader*: the node that reads the log for this node's ranges.
     selection: ReaderSelection,
     /// This node is switching to reading the partition itself. A consumer takes a while to start, so the remote
     /// subscription stays until the first local chunk.
@@ -174,6 +175,7 @@ impl PartitionFeed {
             sender.activate(now, latest.index, latest.at.get(self.origin.partition), &mut out);
         }
         self.from_sender.extend(out);
+        // The receiver has dropped any frames of definitions that it did not know yet, and now requests them again.
         self.with_receiver(now, actions, |receiver, out| receiver.on_control(now, out));
     }
 
@@ -236,17 +238,10 @@ impl PartitionFeed {
         self.with_sender(now, actions, |sender, out| sender.on_tick(now, out));
 
         let current_reader = self.receiver.reader().unwrap_or(self.me.node);
-        let input = SelectionInput {
-            current: current_reader,
-            stays: candidates.iter().any(|candidate| candidate.node == current_reader),
-            placed: reader_of(self.origin.partition, candidates),
-            // A node without ranges is never behind.
-            next: self.receiver.frontier().map_or(Offset::MAX, |position| position.next),
-            end,
-            is_joined: self.receiver.is_joined(),
-        };
-        let wanted = self.selection.tick(input);
+        let wanted = self.select_reader(current_reader, candidates, end);
 
+        // When this node takes over from a remote reader, it stays subscribed there until its own decoder is ready.
+        // `chunk` or a later tick completes the switch.
         let is_taking_over = wanted == self.me.node && current_reader != wanted;
         self.is_switching_to_local = false;
         if is_taking_over {
@@ -265,6 +260,22 @@ impl PartitionFeed {
         }
     }
 
+    /// Advances the selection by one tick, and returns the node that should read the partition for this one.
+    fn select_reader(&mut self, current: NodeId, candidates: &[PlacementCandidate], end: Offset) -> NodeId {
+        let current_is_candidate = candidates.iter().any(|candidate| candidate.node == current);
+        let assigned_reader = reader_of(self.origin.partition, candidates);
+        // The selection compares `next` with `end`. A node without ranges is never behind.
+        let next = self.receiver.frontier().map_or(Offset::MAX, |position| position.next);
+        let are_all_ranges_at_frontier = self.receiver.is_joined();
+        self.selection.tick(SelectionInput {
+            current,
+            stays: current_is_candidate,
+            placed: assigned_reader,
+            next,
+            end,
+            is_joined: are_all_ranges_at_frontier,
+        })
+    }
     /// Subscribes to frames from `reader`.
     fn subscribe_to(&mut self, now: Timestamp, reader: NodeId, actions: &mut Vec<FeedAction>) {
         self.with_receiver(now, actions, |receiver, out| receiver.on_reader(now, reader, out));
@@ -386,7 +397,8 @@ impl PartitionFeed {
         match effect {
             ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, actions),
             ReceiverEffect::Send { to, message } => actions.push(FeedAction::Send(to, FeedMessage::ToReader(message))),
-            // Either side may be wrong, so read the log locally to find out.
+            // A frame contradicts the local position, for example in the topic id or the maximum event time. Either
+            // node may be wrong, so read the log locally. If the mismatch recurs then, the next arm halts.
             ReceiverEffect::Mismatch(_) if self.is_fed_remotely() => {
                 actions.push(FeedAction::Warn(
                     "the reader of this partition has a different history; this node reads the partition itself",

@@ -26,7 +26,7 @@ pub struct RangeRestore {
     requests: RequestIdAllocator,
     phase: RestorePhase,
     /// The part that the last attempt could not read.
-    missing: Option<ObjectKey>,
+    missing_part: Option<ObjectKey>,
     /// The lease that the last attempt did not find.
     missing_lease: Option<ObjectKey>,
 }
@@ -49,7 +49,7 @@ impl RangeRestore {
     #[must_use]
     pub fn new(range: RangeId, requests: RequestIdAllocator, manifest: Option<Manifest>) -> Self {
         let phase = manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of);
-        Self { range, parent: None, requests, phase, missing: None, missing_lease: None }
+        Self { range, parent: None, requests, phase, missing_part: None, missing_lease: None }
     }
 
     /// Sets the range from which this one was split.
@@ -66,8 +66,8 @@ impl RangeRestore {
     /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match &mut self.phase {
-            RestorePhase::Manifest(_, gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) => {
-                gather.accept(now, reply)
+            RestorePhase::Manifest(_, reads) | RestorePhase::Lease(_, _, reads) | RestorePhase::Parts(_, reads) => {
+                reads.accept(now, reply)
             }
             RestorePhase::Due(_) | RestorePhase::Ended => false,
         };
@@ -82,65 +82,60 @@ impl RangeRestore {
             self.phase = next;
         }
 
-        if let RestorePhase::Manifest(_, gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) =
+        if let RestorePhase::Manifest(_, reads) | RestorePhase::Lease(_, _, reads) | RestorePhase::Parts(_, reads) =
             &mut self.phase
         {
-            out.extend(gather.poll(now, &mut self.requests).into_iter().map(OwnershipEffect::Store));
+            out.extend(reads.poll(now, &mut self.requests).into_iter().map(OwnershipEffect::Store));
         }
     }
 
     /// Returns the next phase if the current one is complete.
     fn step(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
         let range = self.range;
-        let read_manifest = |wanted| RestorePhase::Manifest(wanted, BatchGet::keys([ObjectKey::Manifest(wanted)]));
-        let retry_later = || RestorePhase::Due(now + RECONCILE_EVERY);
+        let retry_later = || retry_after(now);
+        // Each `reads.done()?` returns while the store has not answered.
         match &self.phase {
             RestorePhase::Due(due) => (*due <= now).then(|| read_manifest(range)),
-            RestorePhase::Manifest(requested, gather) => match gather.done()?.get(&ObjectKey::Manifest(*requested))? {
-                // The parent's manifest is missing too.
-                None if *requested != range => Some(retry_later()),
-                None if self.parent.is_some() => self.parent.map(read_manifest),
-                // The range has never had an owner, so it starts empty.
-                None => {
-                    out.push(OwnershipEffect::Restored { range, manifest: None, parts: Vec::new() });
-                    Some(RestorePhase::Ended)
-                }
-                Some(object) => {
-                    let key = ObjectKey::Manifest(*requested);
-                    let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else {
-                        return Some(retry_later());
-                    };
-                    Some(match manifest.owner.map(ObjectKey::Lease) {
-                        Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
-                        // `for_child` adapts a parent's manifest to `range`, and keeps the parts of the range's own.
-                        None => parts_of(manifest.for_child(range)),
-                    })
-                }
-            },
-            RestorePhase::Lease(manifest, key, gather) => {
+            RestorePhase::Manifest(requested, reads) => {
+                let key = ObjectKey::Manifest(*requested);
+                let Some(object) = reads.done()?.get(&key)? else {
+                    return Some(self.after_missing_manifest(*requested, now, out));
+                };
+                let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else {
+                    return Some(retry_later());
+                };
+                Some(match manifest.owner.map(ObjectKey::Lease) {
+                    Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
+                    // `for_child` turns a parent's manifest into one for `range`, and leaves the range's own as it is.
+                    None => parts_of(manifest.for_child(range)),
+                })
+            }
+            RestorePhase::Lease(manifest, key, reads) => {
                 let mut manifest = manifest.clone();
-                if let Some(object) = gather.done()?.get(key)? {
+                if let Some(object) = reads.done()?.get(key)? {
                     let Some(lease) = decode_or_report::<Lease>(key, object, out) else { return Some(retry_later()) };
-                    // Retry if the manifest is outdated: retention may have deleted records that it needs.
+                    // The lease refers to a later manifest, so start again. The log may no longer have the records from
+                    // the positions of the outdated one.
                     if lease.record.is_newer_than(&manifest) {
                         return Some(retry_later());
                     }
                     lease.record.raise(&mut manifest);
                 } else if self.missing_lease.as_ref() != Some(key) {
-                    // A lease is deleted after a claim has moved its positions to a newer manifest, so read the
-                    // manifest again. If the same lease is missing a second time, continue without it.
+                    // When another node takes the range over, it moves the lease's positions into a new manifest, and
+                    // the lease is deleted. So read the manifest again. If the same lease is missing a second time,
+                    // continue without it.
                     self.missing_lease = Some(key.clone());
                     return Some(read_manifest(range));
                 }
                 Some(parts_of(manifest.for_child(range)))
             }
-            RestorePhase::Parts(manifest, gather) => {
-                let parts = match part_contents(manifest, gather.done()?) {
+            RestorePhase::Parts(manifest, reads) => {
+                let parts = match part_contents(manifest, reads.done()?) {
                     Ok(parts) => parts,
                     // The manifest may have been replaced, so read it again. A part that is missing twice in a row is
                     // lost.
                     Err(key) => {
-                        let previously_missing = self.missing.replace(key.clone());
+                        let previously_missing = self.missing_part.replace(key.clone());
                         if previously_missing.as_ref() == Some(&key) {
                             out.push(OwnershipEffect::Damaged { key, error: CodecError::Incomplete("snapshot part") });
                         }
@@ -153,6 +148,35 @@ impl RangeRestore {
             RestorePhase::Ended => None,
         }
     }
+
+    /// The next phase if the store has no manifest for `requested`, which is the restored range or its parent.
+    fn after_missing_manifest(
+        &self,
+        requested: RangeId,
+        now: MonotonicTime,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> RestorePhase {
+        let has_tried_parent = requested != self.range;
+        if has_tried_parent {
+            return retry_after(now);
+        }
+        if let Some(parent) = self.parent {
+            return read_manifest(parent);
+        }
+
+        // The range has never had an owner, so it starts empty.
+        out.push(OwnershipEffect::Restored { range: self.range, manifest: None, parts: Vec::new() });
+        RestorePhase::Ended
+    }
+}
+
+fn read_manifest(range: RangeId) -> RestorePhase {
+    RestorePhase::Manifest(range, BatchGet::keys([ObjectKey::Manifest(range)]))
+}
+
+/// The phase that starts the restore again after a pause.
+fn retry_after(now: MonotonicTime) -> RestorePhase {
+    RestorePhase::Due(now + RECONCILE_EVERY)
 }
 
 /// The phase that reads the parts of `manifest`.

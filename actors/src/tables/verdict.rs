@@ -60,21 +60,23 @@ impl FileJudge<'_> {
         }
     }
 
-    /// Refuses files that lack a declared column. If no file has the column, all are refused. Otherwise only the files
-    /// after the first that has it are refused, and only if they list their columns.
+    /// Refuses files that lack a declared column. `files` is sorted by time.
+    ///
+    /// If no file has the column, all are refused. Otherwise, the files before the first that has it are accepted,
+    /// because the column may have been added later. JSON files are accepted too, because they can omit null values.
     fn check_columns(&self, files: &mut [&mut SurveyedFile]) {
         let table = &self.source.name;
         let is_blank = |file: &SurveyedFile| file.facts.rows == 0 && !file.facts.has_schema;
         for (index, column) in (0..).zip(self.source.columns()) {
             let lacks = |file: &SurveyedFile| file.facts.lacking.contains(&index);
-            let first = files.iter().position(|file| !lacks(file) && !is_blank(file));
-            let why = match first {
+            let first_with_column = files.iter().position(|file| !lacks(file) && !is_blank(file));
+            let why = match first_with_column {
                 Some(first) => format!("which {} has; export it again", path_below(self.origin, &files[first].name)),
                 None => format!("which table `{table}` declares"),
             };
 
-            for file in &mut files[first.unwrap_or(0)..] {
-                if lacks(file) && !is_blank(file) && (first.is_none() || file.facts.has_schema) {
+            for file in &mut files[first_with_column.unwrap_or(0)..] {
+                if lacks(file) && !is_blank(file) && (first_with_column.is_none() || file.facts.has_schema) {
                     let why = format!("column `{column}` is missing, {why}");
                     match file.shape.as_ref().map(|shape| shape.found.after("; found: ")) {
                         Some(found) => self.refuse(file, QuotingMessage::new(&why, &found)),
@@ -89,13 +91,17 @@ impl FileJudge<'_> {
     /// files.
     fn check_line_ends(&self, files: &mut [&mut SurveyedFile]) {
         let count = |has_end| files.iter().filter(|file| file.facts.has_line_end == Some(has_end)).count();
-        let [ended, unterminated] = [true, false].map(count);
+        let [terminated, unterminated] = [true, false].map(count);
         for file in files.iter_mut().filter(|file| file.facts.has_line_end == Some(false) && self.doubts(file)) {
-            let unlike = match &file.before {
-                Some(before) if before.facts.has_line_end == Some(true) => "before",
-                // The subtraction leaves out this file itself.
-                _ if ended > 0 && ended >= unterminated - 1 => "in the other files",
-                _ => continue,
+            // `file.before` is the previous version of the file.
+            let was_terminated = file.before.as_ref().is_some_and(|before| before.facts.has_line_end == Some(true));
+            let others_unterminated = unterminated - 1;
+            let unlike = if was_terminated {
+                "before"
+            } else if terminated > 0 && terminated >= others_unterminated {
+                "in the other files"
+            } else {
+                continue;
             };
             let advice = self.advice("write it again with a line end");
             self.refuse(
@@ -133,6 +139,7 @@ impl FileJudge<'_> {
             return;
         };
 
+        // The refusal is attached to the first file with a rejected row. Files without any rows are not refused.
         if let Some(file) = files.iter_mut().find(|file| file.facts.rejected > 0) {
             let first = file.first_problem.clone().unwrap_or_default().after("; the first: ");
             self.refuse(file, QuotingMessage::new(&why, &first));

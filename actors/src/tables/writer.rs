@@ -5,6 +5,10 @@
 //! table can be read only after the end of its *first load*. A *staged* load runs under definitions that are not served
 //! yet.
 //!
+//! For a source with `row_key`, records are *linked* before they are written: each gets the version of its row that it
+//! replaces, so that aggregates can subtract that version. Linking is done in batches, so a record moves from
+//! `unlinked` to `records`, and from there into a segment.
+//!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use featuregrid_protocol::limits::SEGMENT_BYTES;
@@ -23,7 +27,7 @@ pub(super) struct SegmentWriter<'a, P> {
     head: &'a mut SegmentHead,
     /// The loader's state after the records pushed so far, which is stored with the next segment.
     pub(super) cursor: LoaderCursor,
-    /// The value of [`RecordHeaders::STAGE`] in all records.
+    /// In a staged load, the number of its backfill, which every record gets as the header [`RecordHeaders::STAGE`].
     stage: Option<String>,
     /// False while a change of a served table is staged: the table must not look loaded before those rows are served.
     may_end_first_load: bool,
@@ -42,7 +46,7 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         Self {
             ports,
             cursor: loader.head.cursor.clone(),
-            // Only the format levels with a stored ledger support this header.
+            // `has_ledger` tests for format level 4, from which on all nodes understand this header.
             stage: loader.staging.filter(|_| loader.has_ledger()).map(|staging| staging.index.0.to_string()),
             may_end_first_load: loader.staging.is_none_or(|staging| !staging.is_served),
             linker: loader.source_plan().row_key().map(|_| RowLinker::new(loader.head.end)),
@@ -108,13 +112,14 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
         if self.records.is_empty() { Ok(()) } else { self.append(false) }
     }
 
+    /// Whether this load must still record the end of the first load, if necessary in a segment without records.
     fn lacks_first_load(&self) -> bool {
         self.may_end_first_load && self.cursor.first_load.is_none()
     }
 
-    /// Writes one segment. `is_complete` tells whether it ends the load.
-    fn append(&mut self, is_complete: bool) -> Result<(), LoadError> {
-        let ends_first_load = is_complete && self.lacks_first_load();
+    /// Writes `records` and the cursor as one segment. `ends_load` means that the end of the source was reached.
+    fn append(&mut self, ends_load: bool) -> Result<(), LoadError> {
+        let ends_first_load = ends_load && self.lacks_first_load();
         let load_time = self.ports.now().max(self.head.load_time + Span::TICK);
         let mut segment = TableSegment {
             head: SegmentHead::default(),
@@ -131,7 +136,8 @@ impl<'a, P: LoaderPorts> SegmentWriter<'a, P> {
             if ends_first_load {
                 self.cursor.first_load = Some(FirstLoad { end, time: load_time });
             }
-            if is_complete && let Some(stage) = &mut self.cursor.ledger.stage {
+            // A staged load records the offset at which it first reached the end of the source.
+            if ends_load && let Some(stage) = &mut self.cursor.ledger.stage {
                 stage.end.get_or_insert(end);
             }
             segment.head = SegmentHead { first, end, load_time, cursor: self.cursor.clone() };

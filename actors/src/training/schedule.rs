@@ -8,6 +8,9 @@
 //! A *token* lists, per partition, the offsets that a served reply included. An *import* supplies past events from
 //! files. If a token has no offset for the import, the query's evaluation time determines which imported rows it sees.
 //!
+//! For example, with two partitions, the tokens (3, 5) and (4, 7) form a chain. The token (6, 6) sees more than (4, 7)
+//! of one partition and less of the other, so it begins a second chain.
+//!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::ops::Range;
@@ -43,6 +46,8 @@ pub(super) enum VisibleRows {
     Token(u32, Timestamp),
 }
 
+/// What a query sees, and its index in `TrainingQueries::list`.
+type QueryVisibility = (VisibleRows, u32);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplayStep {
     /// An index into `TrainingQueries::list`.
@@ -109,15 +114,16 @@ impl<'a> ReplaySchedule<'a> {
         let is_table = self.queries.view_of(query).table.is_some();
         let source = self.queries.source_of(query);
 
+        // If the end of the initial load is unknown, the changes of a source with `row_key` come from files. Files do
+        // not tell when a change became visible, so only its time can decide.
+        if source.has_row_key() && source.past.first_load_end.is_none() {
+            return VisibleRows::HappenedBefore(query.as_of);
+        }
+
         // A cutoff says how much of the source the cluster had applied. For a table, a cutoff that does not include the
         // initial load is ignored.
         let cutoff_applies = || !is_table || self.queries.sees_first_load(query);
         match query.cutoff {
-            // The source's rows change, and it is unknown when the initial load of its rows ended. The changes then
-            // come from files, which do not tell when they became visible.
-            _ if source.has_row_key() && source.past.first_load_end.is_none() => {
-                VisibleRows::HappenedBefore(query.as_of)
-            }
             InternedCutoff::At(time) if cutoff_applies() => VisibleRows::AppliedBy(time),
             InternedCutoff::Token(token) if cutoff_applies() => VisibleRows::Token(token, query.as_of),
             // No cutoff applies. A table's row is already in force at its own time, hence the extra tick.
@@ -127,12 +133,12 @@ impl<'a> ReplaySchedule<'a> {
     }
 
     /// Puts each query into the first chain that it can continue.
-    fn token_chains(&self, queries: &mut [(VisibleRows, u32)]) -> Vec<Vec<(VisibleRows, u32)>> {
+    fn token_chains(&self, queries: &mut [QueryVisibility]) -> Vec<Vec<QueryVisibility>> {
         let view = self.queries.view_of(&self.queries.list[queries[0].1 as usize]);
         let has_import = self.queries.plan.source_of(view).past.import.is_some();
         let import = PartitionId::import(view.source);
         // A query's token, and the time that limits its imported rows if the token does not.
-        let limits_of = |(visible, _): &(VisibleRows, u32)| match *visible {
+        let limits_of = |(visible, _): &QueryVisibility| match *visible {
             VisibleRows::Token(token, as_of) => {
                 let token = &self.queries.tokens[token as usize];
                 let is_import_limited_by_time = has_import && !token.0.contains_key(&import);
@@ -147,10 +153,10 @@ impl<'a> ReplaySchedule<'a> {
             (token.0.values().map(|next| u128::from(*next)).sum::<u128>(), as_of)
         });
 
-        let mut chains: Vec<Vec<(VisibleRows, u32)>> = Vec::new();
+        let mut chains: Vec<Vec<QueryVisibility>> = Vec::new();
         for query in queries.iter() {
             let (token, as_of) = limits_of(query);
-            let can_follow = |previous: &(VisibleRows, u32)| {
+            let can_follow = |previous: &QueryVisibility| {
                 let (previous_token, previous_as_of) = limits_of(previous);
                 // A limit on the imported rows by time cannot be compared with one by offset.
                 let is_comparable = previous_as_of.is_some() == as_of.is_some();
@@ -164,7 +170,7 @@ impl<'a> ReplaySchedule<'a> {
         chains
     }
 
-    fn add_chain(&mut self, chain: &[(VisibleRows, u32)], QuerySlice { number, count }: QuerySlice) {
+    fn add_chain(&mut self, chain: &[QueryVisibility], QuerySlice { number, count }: QuerySlice) {
         let share = &chain[chain.len() * number / count..chain.len() * (number + 1) / count];
         let first = self.steps.len() as u32;
         let steps = share.iter().enumerate();
@@ -182,8 +188,9 @@ impl<'a> ReplaySchedule<'a> {
         let chains = self.find(row.head.view, row.head.hash, row.key)?.chains.clone();
         let plan = &self.queries.plan;
         let is_change = plan.sources.has_row_key(origin.partition.source()) && !enabled(Mutation::U9ByEventTime);
-        // A change of a row counts from the later of its event time and the time of the change. Subtracting a tick
-        // makes the change visible at exactly that time.
+        // A change of a row counts from the later of its event time and the time of the change, `applied_at`. The test
+        // below is `ts < time`, so a tick (one microsecond) is subtracted to make the change visible at exactly
+        // `applied_at`.
         let ts = if is_change { row.head.ts.max(origin.applied_at - Span::TICK) } else { row.head.ts };
         let offset = row.head.place.offset();
 
@@ -200,6 +207,7 @@ impl<'a> ReplaySchedule<'a> {
 
         Some(self.chains[chains.start as usize..chains.end as usize].iter().filter_map(move |chain| {
             let steps = &self.steps[chain.start as usize..chain.end as usize];
+            // After the first step that sees the row, all steps of the chain do, so a binary search finds that step.
             let at = steps.partition_point(|step| !sees(step));
             (at < steps.len()).then_some(chain.start + at as u32)
         }))

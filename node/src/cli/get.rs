@@ -103,10 +103,20 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     }
     let response = client.get_features(request).await.map_err(at(&arguments.address))?.into_inner();
     print_deprecations(&response.deprecations);
+    print_reply(&arguments, &target, &description, &response)?;
+    Ok(ExitCode::SUCCESS)
+}
 
+fn print_reply(
+    arguments: &GetArguments,
+    target: &ReadTarget<'_>,
+    description: &Description,
+    response: &GetFeaturesResponse,
+) -> anyhow::Result<()> {
     let names: Vec<_> =
         response.features.iter().map(|column| QualifiedName { view: &column.view, feature: &column.feature }).collect();
-    // Report the latest evaluation time and the largest staleness among the requested views.
+    // Report the latest evaluation time and the largest staleness among the requested views. The reply may also list
+    // views that were read only for a join.
     let is_requested =
         |column: &&ViewColumn| target.view() == Some(&column.view) || names.iter().any(|name| name.view == column.view);
     let views = response.views.iter().filter(is_requested);
@@ -118,16 +128,11 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     // `i64::MAX` means unknown.
     let staleness_ms = staleness.filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
 
-    let mut seen = BTreeSet::new();
-    for name in &names {
-        let is_new = seen.insert((name.view, name.feature));
-        if !is_new {
-            bail!("`{}` is listed twice; remove one of them", name.feature);
-        }
-    }
+    refuse_duplicates(&names)?;
     // A name includes its view only if it would be ambiguous otherwise.
-    let column_names = QualifiedName::column_names(&names, false);
-    let mut features = first_entity(&response);
+    let always_names_view = false;
+    let column_names = QualifiedName::column_names(&names, always_names_view);
+    let mut features = first_entity(response);
     for (shown, name) in features.iter_mut().zip(&column_names) {
         shown.feature = name;
     }
@@ -154,7 +159,7 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
             let mut report = json!({
                 "status": statuses, "flags": flags, "effective_instant": evaluation_time.to_string(),
                 "epoch": latest_view.epochs.first(), "control_index": response.control_index,
-                "token": furthest_offsets(&response), "tokens": spine_tokens(&description, &response),
+                "token": furthest_offsets(response), "tokens": spine_tokens(description, response),
                 "staleness_ms": staleness_ms,
             });
 
@@ -169,7 +174,18 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
             say!("{}", with_values(&report, &[("features", &features)], order)?);
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
+}
+
+fn refuse_duplicates(names: &[QualifiedName<'_>]) -> anyhow::Result<()> {
+    let mut seen = BTreeSet::new();
+    for name in names {
+        let is_new = seen.insert((name.view, name.feature));
+        if !is_new {
+            bail!("`{}` is listed twice; remove one of them", name.feature);
+        }
+    }
+    Ok(())
 }
 
 /// The highest next offset of each partition among all tokens of the reply.

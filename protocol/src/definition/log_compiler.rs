@@ -4,6 +4,10 @@
 //! The control log is the numbered list of all changes to the definitions. The plan (compiled definitions) of an entry
 //! depends on its text and on the previous plan. Each column of aggregates and each sink also records the index of the
 //! entry that added it, so a plan can be reused at another index only if its entry added neither.
+//!
+//! For example, entry 1 adds a feature, and the entries 2 and 3 repeat its text. The plan of entry 1 cannot be reused,
+//! because its new column records the index 1. Entry 2 is compiled too, and changes no view. Entry 3 then has the same
+//! inputs as entry 2, and reuses its plan.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -42,9 +46,9 @@ struct ParsedText {
     metadata: Arc<PlanMetadata>,
     /// The plan that was last compiled from the text.
     plan: Option<Plan>,
-    /// The plan that preceded `plan`; `None` if `plan` cannot be reused, because its entry changed views or sinks or
-    /// had a backfill.
-    unchanged_from: Option<Plan>,
+    /// The plan that preceded `plan`. After an equivalent one, `plan` can be reused. `None` if `plan` can never be
+    /// reused, because its entry changed views or sinks or had a backfill.
+    reusable_after: Option<Plan>,
 }
 
 impl ControlLogCompiler {
@@ -111,8 +115,8 @@ impl ControlLogCompiler {
             share_equal_parts(&mut plan, earlier);
         }
 
-        parsed.unchanged_from = match previous {
-            Some(previous) if is_cacheable && have_same_state(previous, &plan) => Some(previous.clone()),
+        parsed.reusable_after = match previous {
+            Some(previous) if is_cacheable && have_same_views_and_sinks(previous, &plan) => Some(previous.clone()),
             _ => None,
         };
         parsed.plan = Some(plan.clone());
@@ -138,14 +142,15 @@ impl ParsedText {
         let is_part = false;
         let draft = Arc::new(draft::read(&root, &SourceText::new(&text), is_part, &mut errors));
         let metadata = Arc::new(metadata::read(&root, &draft, &mut errors));
-        errors.is_empty().then_some(Self { text, draft, metadata, plan: None, unchanged_from: None })
+        errors.is_empty().then_some(Self { text, draft, metadata, plan: None, reusable_after: None })
     }
 
     /// The result of compiling the text after `previous`, if the compiler would read the same inputs as last time.
     fn repeat_after(&self, previous: &Plan, index: ControlIndex) -> Option<Plan> {
-        let earlier = self.unchanged_from.as_ref()?;
-        // Compare the parts of the previous plan that the compiler reads.
-        let has_same_inputs = have_same_state(earlier, previous)
+        let earlier = self.reusable_after.as_ref()?;
+        // Compare the parts of the previous plan that the compiler reads. The sources may differ in their imports and
+        // erasures, so these are made equal before the comparison.
+        let has_same_inputs = have_same_views_and_sinks(earlier, previous)
             && earlier.coverage == previous.coverage
             && earlier.erasures.join_keys() == previous.erasures.join_keys()
             && with_imports_and_erasures(earlier.sources.clone(), previous) == previous.sources;
@@ -168,7 +173,7 @@ impl ParsedText {
 }
 
 /// Compares the parts of plans that record the index at which they began.
-fn have_same_state(one: &Plan, other: &Plan) -> bool {
+fn have_same_views_and_sinks(one: &Plan, other: &Plan) -> bool {
     one.views == other.views && one.row_views == other.row_views && one.sinks == other.sinks
 }
 

@@ -56,7 +56,11 @@ pub fn removed_owners<'p>(old: &'p Plan, new: &'p Plan) -> impl Iterator<Item = 
 /// Reports what is protected in `old`, and would be removed or redefined. `root` is the tree of `new`.
 pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: &mut ErrorCollector) {
     let redefined = redefined_results(old, new);
-    // Reports an error if the object is removed or changed, or if any of its results or their inputs is redefined.
+    // Reports at most one error for a protected `subject`, which is `object` or one of its features. The error names
+    // the first of these causes that applies:
+    // - `object` is removed;
+    // - one of the subject's `results`, or a result that they are computed from, is redefined;
+    // - the definition of `object` itself has changed (`is_changed`).
     let mut check = |subject: String, object: ObjectReference<'_>, is_changed: bool, results: Vec<ServiceResult>| {
         let cause = old.lineage().with_inputs(results).intersection(&redefined).next().copied();
         let (what, place) = if objects::find(root, object).is_none() {
@@ -84,14 +88,18 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
             let object = ObjectReference { kind, name };
             let results = results_of(old, object);
             if metadata.own.is_protected {
+                // `parts` has one text for the settings and one for each field. All protected parts must remain, so
+                // adding a field is allowed.
+                let has_changed_text = || {
+                    objects::find(root, object)
+                        .is_some_and(|now| !metadata.protected_parts.is_subset(&metadata::parts(now)))
+                };
                 let is_changed = match kind {
                     // A view changes only through its results, which `check` compares.
                     ObjectKind::View => false,
                     ObjectKind::Service => redefined_services(old, new).any(|service| service.name == *name),
-                    ObjectKind::Sink if has_other_records(old, new, name) => true,
-                    // `parts` has one text for the settings and one for each field. Adding fields is allowed.
-                    _ => objects::find(root, object)
-                        .is_some_and(|now| !metadata.protected_parts.is_subset(&metadata::parts(now))),
+                    ObjectKind::Sink => has_other_records(old, new, name) || has_changed_text(),
+                    ObjectKind::Source | ObjectKind::Entity => has_changed_text(),
                 };
                 check(format!("{} `{name}`", kind.name()), object, is_changed, results);
                 continue;
@@ -102,7 +110,9 @@ pub(super) fn check_protection(old: &Plan, new: &Plan, root: &YamlNode, errors: 
                 metadata.results.get(old.reads().result_name(*result)).is_some_and(|declared| declared.is_protected)
             };
             for result in results.into_iter().filter(is_protected) {
-                check(format!("feature `{}`", old.reads().feature_reference(result)), object, false, vec![result]);
+                let subject = format!("feature `{}`", old.reads().feature_reference(result));
+                let is_changed = false;
+                check(subject, object, is_changed, vec![result]);
             }
         }
     }

@@ -10,6 +10,9 @@
 //! of the real partition maps to the start of the interval plus o. The last offset of the interval means that the range
 //! has nothing more to read.
 //!
+//! For example, if the interval is 1000..=1999, a range at 1040 reads offset 40 of the real partition next. A range at
+//! 1999 is done, and one below 1000 has not begun.
+//!
 //! A row is what one event contributes to a view, and live frames are the batches of rows from ordinary ingestion. A
 //! ladder is a group of a view's aggregates. An import supplies past events from files, as one more virtual partition.
 
@@ -173,15 +176,18 @@ impl BackfillPlan {
         }
     }
 
-    /// The offset of [`Self::cursor`], from offsets alone.
+    /// The offset of [`Self::cursor`]. `all` has a range's offsets in both the real and the backfill partitions.
     #[must_use]
     pub fn next_offset(&self, partition: PartitionId, all: &OffsetVector) -> Option<Offset> {
         let position = PartitionPosition::start(all.get(partition.backfill()));
         self.cursor(partition, &[(partition.backfill(), position)].into()).map(|cursor| cursor.next)
     }
 
-    /// How far a range may read `partition`: to its live offset, or to the end of an import. `None` while its live
-    /// offset lies before the backfill's entry.
+    /// How far a range may read the past of `partition`. An import is read to its end.
+    ///
+    /// A real partition is read up to the range's *live offset*, which ordinary ingestion has reached, and where live
+    /// frames take over. Frames before `at` have no rows of the prepared views and cannot take over, so the result is
+    /// `None` until the live offset reaches `at`.
     #[must_use]
     pub fn end(&self, partition: PartitionId, positions: &PartitionPositions) -> Option<Offset> {
         if partition.is_import() {
@@ -218,7 +224,8 @@ impl BackfillPlan {
         self.target.view(&prepared.name).map_or(prepared.id, |view| view.id)
     }
 
-    /// A plan of the prepared views alone, for records that were written under `in_force` (trace G10).
+    /// The plan for decoding the past records that were written while the plan `in_force` was active. The result has
+    /// only the prepared views, and the record formats of that time (docs/internals/protocols.md, trace G10).
     #[must_use]
     pub fn decoding_plan(&self, in_force: &Plan) -> Plan {
         // The mutation is a deliberate bug that only the simulator enables.

@@ -1,4 +1,11 @@
 //! Checks each row of an import by reading it as a backfill will, and passes the usable ones to the sort.
+//!
+//! An *import* is a set of past events from the user's files. Each row passes two visitors:
+//!
+//! 1. `BlockChecker` receives the row from the file, and `RowChecker::add` encodes it as it will be stored.
+//! 2. `ImportReader` reads the encoded row back into `TrialDecoder`, which finds its event times and problems.
+//!
+//! A visitor's `record` gets a row with a payload, and its `event` gets a row of a CSV or Parquet file.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -136,12 +143,12 @@ impl<'p> RowChecker<'p> {
     }
 
     /// Decodes and counts one row, and passes it to the sorter if it has an event in the imported interval.
-    fn add(&mut self, imported: &ImportedRow<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+    fn add(&mut self, imported: &ImportedRow<'_>, location: RowOfBlock<'_>) -> anyhow::Result<()> {
         let Self { trial, counts, options: ImportOptions { from, until, skip_invalid, .. }, .. } = self;
         let encoded = imported.encode()?;
         trial.times.clear();
         // Decoding fills `trial.times` and `trial.problem`. The row's time is not known yet, so `MIN` is a placeholder.
-        self.reader.read(&encoded, counts.rows, Timestamp::MIN, row, trial)?;
+        self.reader.read(&encoded, counts.rows, Timestamp::MIN, location, trial)?;
         counts.rows += 1;
 
         let mut problem = trial.problem.take();
@@ -214,11 +221,11 @@ struct BlockChecker<'a, 'p, 'b> {
 }
 
 impl RecordVisitor for BlockChecker<'_, '_, '_> {
-    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, location: RowOfBlock<'_>) -> anyhow::Result<()> {
         if record.source(self.checker.plan, source)? != source {
             bail!(ClassifiedError::invalid("the row is of another source; import the files of each source separately"));
         }
-        self.checker.add(&ImportedRow::of(record), row)
+        self.checker.add(&ImportedRow::of(record), location)
     }
 
     fn event(
@@ -226,23 +233,23 @@ impl RecordVisitor for BlockChecker<'_, '_, '_> {
         _: SourceId,
         _: &FileRecord<'_>,
         fields: &[DecodedField<'_>],
-        row: RowOfBlock<'_>,
+        location: RowOfBlock<'_>,
     ) -> anyhow::Result<()> {
         let BlockRows::Table(block) = &self.block.rows else { bail!("the row has neither a payload nor columns") };
         let table = *self.table.get_or_insert_with(|| self.checker.table_number(block.header()));
         self.checker.check_id(fields)?;
-        self.checker.add(&ImportedRow::Cells { table, cells: block.cells(row.index) }, row)
+        self.checker.add(&ImportedRow::Cells { table, cells: block.cells(location.index) }, location)
     }
 }
 
 impl TrialDecoder<'_> {
     /// Reports the outcome of decoding a row, and sets `problem` if the row is invalid or its time is implausible.
-    fn judge(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>, row: RowOfBlock<'_>) {
+    fn judge(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>, location: RowOfBlock<'_>) {
         let Some(outcome) = outcome else { return };
-        self.report.record(&self.decoder, record, outcome, || row.at.to_string());
+        self.report.record(&self.decoder, record, outcome, || location.at.to_string());
         self.problem = match outcome {
-            // `Dead` means that the row would become a dead letter. If it has passed the time checks, it still counts
-            // as accepted and is imported.
+            // `Dead` means that the row would become a dead letter. A row that has passed the time checks and is only
+            // rejected by a view still counts as accepted, and takes the next arm.
             RecordOutcome::Dead(_) if !outcome.is_accepted() => self
                 .decoder
                 .explainer()
@@ -261,7 +268,7 @@ impl TrialDecoder<'_> {
 }
 
 impl RecordVisitor for TrialDecoder<'_> {
-    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, row: RowOfBlock<'_>) -> anyhow::Result<()> {
+    fn record(&mut self, source: SourceId, record: &FileRecord<'_>, location: RowOfBlock<'_>) -> anyhow::Result<()> {
         // `|_| 0` would supply a missing offset, but `ImportReader` always sets one.
         let (_, raw) = record.to_raw(self.plan, source, |_| 0)?;
         self.schemas.prepare(&mut self.decoder, record, &raw)?;
@@ -269,7 +276,7 @@ impl RecordVisitor for TrialDecoder<'_> {
         // A copied event history contains placeholders for erased records, which have only their event times. These are
         // imported too.
         self.times.extend(self.decoder.erased_times().map(|times| times.newest));
-        self.judge(&raw, outcome, row);
+        self.judge(&raw, outcome, location);
         Ok(())
     }
 
@@ -278,12 +285,12 @@ impl RecordVisitor for TrialDecoder<'_> {
         source: SourceId,
         record: &FileRecord<'_>,
         fields: &[DecodedField<'_>],
-        row: RowOfBlock<'_>,
+        location: RowOfBlock<'_>,
     ) -> anyhow::Result<()> {
         let (_, event) = record.to_event(self.plan, source, fields, |_| 0)?;
         self.times.extend(event.event_time);
         let outcome = self.decoder.event(&event);
-        self.judge(&RawRecord { log_timestamp: event.log_timestamp, ..RawRecord::default() }, outcome, row);
+        self.judge(&RawRecord { log_timestamp: event.log_timestamp, ..RawRecord::default() }, outcome, location);
         Ok(())
     }
 }

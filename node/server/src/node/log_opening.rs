@@ -37,7 +37,8 @@ pub(super) struct LogOpening {
     pub(super) progress: Arc<IngestProgress>,
     pub(super) plans: Arc<PlanRegistry>,
     pub(super) objects: Arc<dyn ObjectStore>,
-    /// The start offsets in the control log.
+    /// The offsets at which the cluster began to read, as recorded with its definitions in the control log. The start
+    /// offsets of partitions that were found later are in `StartOffsets`.
     pub(super) v0: OffsetVector,
     pub(super) started_at: MonotonicTime,
 }
@@ -82,9 +83,12 @@ impl LogOpening {
         let request_plan = Arc::clone(&plan);
         let request = move || {
             log.follow(&request_plan)?;
-            Ok((clock::monotonic(), bounds(&*log, &partitions_of(&*log, &request_plan)?)?, log.identities()?))
+            let inspected_at = clock::monotonic();
+            let (earliest_offsets, ends) = bounds(&*log, &partitions_of(&*log, &request_plan)?)?;
+            Ok((inspected_at, earliest_offsets, ends, log.identities()?))
         };
-        let (inspected_at, (earliest_offsets, mut ends), identities) = outage_policy.spawn_request(request).await?;
+        // The policy decides whether to wait for brokers that do not answer.
+        let (inspected_at, earliest_offsets, mut ends, topic_ids) = outage_policy.spawn_request(request).await?;
 
         let stored = StartOffsets::of(Arc::clone(&self.objects));
         // A partition starts at its offset in the control log, or else at its earliest offset when a node first found
@@ -100,10 +104,10 @@ impl LogOpening {
         if self.log.is_embedded() {
             require_records(&*self.log, &plan, &ends, samples, &self.objects).await?;
         }
-        watch::check_topic_ids(&mut KnownTopics::of(Arc::clone(&self.objects)), identities, &self.progress).await?;
+        watch::check_topic_ids(&mut KnownTopics::of(Arc::clone(&self.objects)), topic_ids, &self.progress).await?;
 
         self.progress.record_ends_under(&plan, LogEndSample { at: inspected_at, ends: ends.clone() });
-        // No read depends on a source that a backfill is still adding.
+        // The rebuild need not wait for a source that a backfill is still adding, because no read depends on it.
         ends.0.retain(|partition, _| plan.source(partition.source()).is_some_and(|source| !source.past.is_pending));
         self.progress.rebuild.begin(self.started_at, ends);
         Ok(())
@@ -121,6 +125,7 @@ impl LogOpening {
         let watcher = TopicWatcher {
             log: Arc::clone(&self.log),
             plans: Arc::clone(&self.plans),
+            // The watcher has not seen any source yet.
             sources: 0,
             known: KnownTopics::of(Arc::clone(&self.objects)),
             start_offsets: StartOffsets::of(Arc::clone(&self.objects)),
@@ -140,6 +145,7 @@ impl LogOpening {
                 let _ = recovery.failure.set(format!("{error:#}"));
                 return Ok(());
             }
+            // The task never ends, and so owns the watcher's threads until it is cancelled.
             let _threads = watcher.start()?;
             std::future::pending::<std::io::Result<()>>().await
         })

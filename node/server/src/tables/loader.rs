@@ -30,7 +30,7 @@ use crate::services::NodeServices;
 
 /// The pause between two segments from a topic, and between two attempts for a request.
 const TOPIC_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause between two attempts while something is missing, unless `check` is shorter.
+/// The pause between two attempts while something is missing, unless `file_interval` is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum pause before a load that a sink requests, if the last load wrote a segment. Limits writes to the store.
 const PAUSE_AFTER_SEGMENT: Duration = Duration::from_millis(250);
@@ -51,7 +51,7 @@ pub(super) struct RunningLoader {
 struct SharedLoader {
     table: String,
     /// The interval at which files are checked for changes; zero for a topic.
-    check: Duration,
+    file_interval: Duration,
     /// The right to run the loader, which ends when the plan or the responsible node changes.
     grant: LoaderGrant,
     /// Set if the rows are loaded for a backfill, under definitions that are not served yet.
@@ -93,12 +93,14 @@ impl RunningLoader {
     ) -> Option<Self> {
         let source = plan.source_of(table);
         let files = source.files();
+        // The view that holds the loaded rows: a staged load fills the backfill's hidden view instead of the served
+        // one.
         let rows_view = staging.map_or(table.id, |staging| staging.rows);
         let shared = Arc::new(SharedLoader {
             grant: LoaderGrant::new(services, &source.name, index)?,
             table: source.name.clone(),
             staging,
-            check: Duration::from_micros(files.map_or(0, |files| files.check.0.unsigned_abs())),
+            file_interval: Duration::from_micros(files.map_or(0, |files| files.check.0.unsigned_abs())),
             state: Mutex::new(LoaderState {
                 requests: Vec::new(),
                 holds: BTreeMap::new(),
@@ -134,9 +136,10 @@ impl RunningLoader {
     }
 
     pub(super) fn status(&self) -> LoaderStatus {
-        let SharedLoader { table, check, grant, state, .. } = &*self.shared;
+        let SharedLoader { table, file_interval, grant, state, .. } = &*self.shared;
         let state = state.lock();
-        let lag = Span::from(state.at_end.elapsed().saturating_sub(*check));
+        // The regular pause between two checks of the files does not count as lag.
+        let lag = Span::from(state.at_end.elapsed().saturating_sub(*file_interval));
         let held = (!state.holds.is_empty()).then(|| "an erasure has paused its loader".to_owned());
         let paused = grant.waiting_for.lock().clone().or(held).map(|why| Err(LoadError::Waiting(why)));
         LoaderStatus { table: table.clone(), outcome: paused.or_else(|| state.outcome.clone()), lag }
@@ -219,9 +222,11 @@ impl SharedLoader {
         }
     }
 
+    /// Prepares the erasure of each hold, and returns when all holds are released or have expired.
     fn serve_holds(&self, loader: &mut Option<TableLoader>, ports: &NodePorts<'_>, table: &ViewPlan) {
         while let Some(HoldPreparation { erasure, answer }) = self.next_preparation() {
-            // A predecessor may have written a last segment, which a loader notices only when it writes.
+            // The table's previous loader may have written one more segment, which this one would notice only at its
+            // next write. Dropping the loader makes `with_loader` start at the real end of the log.
             if loader.as_ref().is_some_and(|loader| loader.head().end < ports.log.end()) {
                 *loader = None;
             }
@@ -251,25 +256,31 @@ impl SharedLoader {
             // A success or a refusal answers the requests. After any other error, they stay for the next attempt.
             let is_final = matches!(loaded, Ok(_) | Err(LoadError::Refused(_)));
             if is_final {
+                // Even the highest mode may not satisfy every request: `Prune` does not include `Accept`.
                 for (_, sender) in requests.extract_if(.., |(requested, _)| mode.includes(*requested)) {
                     let _ = sender.send(loaded.clone());
                 }
             }
 
-            let is_topic = self.check.is_zero();
-            let pause = if is_topic || !requests.is_empty() {
-                TOPIC_INTERVAL
-            } else if is_final {
-                self.check
-            } else {
-                self.check.min(RETRY_INTERVAL)
-            };
+            let pause = self.pause_after_load(is_final, &requests);
             let minimum_pause =
                 pause.min(if ports.log.end() == end_before_load { PAUSE_AFTER_CHECK } else { PAUSE_AFTER_SEGMENT });
             // An explicit request ends the pause immediately; that of a sink only after the minimum.
             self.wait_for_request(LoadMode::Requested, minimum_pause);
             self.wait_for_request(LoadMode::Periodic, pause - minimum_pause);
             self.serve_holds(&mut loader, ports, table);
+        }
+    }
+
+    /// The time until the next load, unless a new request arrives. `is_final` is false if the load must be retried.
+    fn pause_after_load(&self, is_final: bool, unanswered: &[LoadRequest]) -> Duration {
+        let is_topic = self.file_interval.is_zero();
+        if is_topic || !unanswered.is_empty() {
+            TOPIC_INTERVAL
+        } else if is_final {
+            self.file_interval
+        } else {
+            self.file_interval.min(RETRY_INTERVAL)
         }
     }
 }

@@ -38,7 +38,8 @@ pub(super) struct NeededFiles {
 }
 
 impl NeededFiles {
-    /// An event's time exceeds its log time by at most the allowed skew, so earlier days can be skipped.
+    /// Selects the files with the `needed` records. An event's time exceeds its log time by at most `max_skew`, so the
+    /// days before `needed.from - max_skew` have no needed event.
     pub(super) async fn find(
         history: &PartitionHistory,
         source: &SourcePlan,
@@ -92,8 +93,10 @@ impl NeededFiles {
         Ok(())
     }
 
-    /// The ids of skipped events may still matter for deduplication, so reading starts where all earlier ids have
-    /// expired.
+    /// Adds the older files whose event ids can make a needed event a duplicate.
+    ///
+    /// For example, the selection starts at a maximum event time of 12:00, and ids are retained for an hour. Files are
+    /// then added, in doubling numbers, until the first one starts at a maximum before 11:00.
     async fn extend_for_event_ids(
         &mut self,
         store: &dyn ObjectStore,

@@ -6,6 +6,9 @@
 //!
 //! A message is addressed by step name and task number, where `None` means all tasks. The spine is the table of
 //! requested keys and times, and a scope lists the sources and times that are needed.
+//!
+//! The steps run in one *round*, or in two if the key of a join is itself a feature. A *derived source* extends the
+//! events of a parent source with values that it looks up in other views.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,6 +37,7 @@ impl StepTask<'_> {
     /// spine.
     pub(super) fn plan_groups(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Vec<String>> {
         let mut scope = QueryScope::new(self.options.known);
+        // The number of keys is not known yet, so the filter starts at its largest size, and shrinks afterwards.
         let mut filter = KeyFilter::with_capacity(usize::MAX);
         let mut findings = HistoryFindings::default();
         for message in &mut inbox {
@@ -51,6 +55,7 @@ impl StepTask<'_> {
         filter.shrink();
 
         let mut warnings = Vec::new();
+        // Every round has the same spine, so only the first reports on it.
         if self.round == 0 {
             warnings = self.checks.judge(&findings, self.events)?;
             outbox.send(("finish", Some(0)), &StepMessage::Findings(findings))?;
@@ -93,6 +98,7 @@ impl StepTask<'_> {
         let mut groups =
             events::list(&past.apply_without_erasures(&self.plan), self.events, &scope, self.group_records)?;
         self.check_changing_rows()?;
+        // A data frame has no files to send: the engine passes its parts to `decode` itself.
         groups.retain(|group| self.events[group.input].path(&self.plan) != Some(Path::new(FRAME)));
 
         outbox.send(("all", None), &StepMessage::Past(past, lookups_of))?;
@@ -121,6 +127,8 @@ impl StepTask<'_> {
         Ok(())
     }
 
+    /// The step `link`: checks the decoded groups, and passes their totals to the next steps. Nothing is passed on
+    /// while some groups must be decoded again.
     pub(super) fn link(&self, mut inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<()> {
         // The first message tells who planned the groups: `Scope` comes from `plan`, and `Oldest` from `lookups`.
         let planned = inbox.next().transpose()?;
@@ -172,6 +180,9 @@ struct LinkedGroups {
 /// Lateness and deduplication depend on the maximum event time of the preceding records. A group assumes the maximum
 /// that was stored with its files, which is wrong if the current definitions extract other times. Such a group is sent
 /// to `decode` again, with the correct start.
+///
+/// For example, group 1 ends with a maximum of 10:05, but group 2 has assumed 10:00. Group 2 may then have accepted
+/// events that are late, and is decoded again from 10:05.
 fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Option<LinkedGroups>> {
     let mut all = EventTotals::default();
     let mut progress = ProgressIndex::default();
@@ -189,6 +200,7 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
             _ => return Err(misrouted()),
         };
 
+        // A part of a data frame has no group, and is not chained.
         if let Some(group) = group {
             let mut starts = BTreeMap::new();
             let mut has_right_starts = true;
@@ -196,27 +208,28 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
                 // The group's first record in the partition, and the time at which it became visible to reads.
                 let Some((offset, applied_at)) = span.first else { continue };
                 let partition_start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
-                let end = ends.entry(partition).or_insert(partition_start);
-                starts.insert(partition, *end);
-                let assumed_wrong_max = span.start.max != end.cursor.max;
-                let overlaps_previous = span.start.next < end.cursor.next;
+                let linked_end = ends.entry(partition).or_insert(partition_start);
+                starts.insert(partition, *linked_end);
+                let assumed_wrong_max = span.start.max != linked_end.cursor.max;
+                let overlaps_previous = span.start.next < linked_end.cursor.next;
                 if assumed_wrong_max || overlaps_previous {
                     has_right_starts = false;
                 }
 
-                let before =
+                let previous_applied_at =
                     all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |earlier| earlier.last_applied_at);
-                // For records from before the cluster's first start, `applied_at` is derived from the maximum event
-                // time. So the order can only be checked if all starts were right.
+                // Records must become visible in the order of their offsets. For records from before the cluster's
+                // first start, `applied_at` is derived from the maximum event time, so the order can only be checked if
+                // all starts were right.
                 let can_check_order = is_linked && has_right_starts;
-                if can_check_order && applied_at < before {
-                    return Err(out_of_order(plan, partition, offset, applied_at, before));
+                if can_check_order && applied_at < previous_applied_at {
+                    return Err(out_of_order(plan, partition, offset, applied_at, previous_applied_at));
                 }
 
                 // If the group has not raised the maximum, the value is only its assumption and must be ignored.
                 let raised_max = if span.end.max > span.start.max { span.end.max } else { Timestamp::MIN };
-                end.cursor = LogCursor { next: span.end.next, max: end.cursor.max.max(raised_max) };
-                end.first_offset.get_or_insert(offset);
+                linked_end.cursor = LogCursor { next: span.end.next, max: linked_end.cursor.max.max(raised_max) };
+                linked_end.first_offset.get_or_insert(offset);
                 progress.push(partition, group.number, span);
             }
 
@@ -235,7 +248,9 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
 fn out_of_order(plan: &Plan, id: PartitionId, offset: u64, applied_at: Timestamp, before: Timestamp) -> anyhow::Error {
     let has_recorded_lookups = plan.source(id.source()).is_some_and(|source| source.past.derived.is_recorded);
     let partition = plan.sources.partition_name(id);
-    // The times of a derived source are raised to the last time of its parent, but only within a group.
+    // A record of a derived source counts as visible no earlier than the last record of its parent. A group makes this
+    // correction only with the records that it has read itself, so the split causes the disorder, and the history is
+    // not at fault.
     if has_recorded_lookups {
         return anyhow::anyhow!("{partition} cannot be split into groups at offset {offset}; increase `group_records`");
     }

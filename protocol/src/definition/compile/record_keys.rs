@@ -2,6 +2,9 @@
 //!
 //! An erasure names a join key and a value. For each source, the plan therefore lists how to extract each join key from
 //! a record. When such a definition changes, the old one remains as a fallback for older records.
+//!
+//! For example, the path of `user_id` changes from `uid` to `user.id`. An old record has nothing at `user.id`, so an
+//! erasure falls back to `uid`.
 
 use std::collections::BTreeSet;
 
@@ -43,9 +46,12 @@ pub(super) fn resolve(
 
 /// The earlier key definitions of a source that differ from the current ones, newest first.
 fn fallbacks(before: &SourcePlan, now: &SourcePlan) -> Vec<FallbackKey> {
+    // Whether `key`, as `earlier_source` defined it, must remain as a fallback.
     let is_needed = |key: &NamedKey, earlier_source: &SourcePlan| {
         let Some(new) = now.past.keys.declared.iter().find(|declared| declared.is_version_of(key)) else {
-            // A removed key remains, except that of a lookup or of a table: later records belong to other entities.
+            // The key was removed. An event source retains it, so that its old records can still be erased. A lookup or
+            // a table does not: its later records belong to other entities, and must not be erased just because they
+            // still have the old field.
             return key.lookup.is_none() && !now.is_table();
         };
         // A plain field is referenced by an index, which may shift, so only its definition is compared.

@@ -108,7 +108,8 @@ pub fn compile_backfill(
     backfill_target(request, served, index, || compiler.compile(&request.definitions, file))
 }
 
-/// The plan after a backfill: the compiled definitions, plus what the request adds to the past of each source.
+/// The plan after a backfill: the compiled definitions, plus what the request adds to the `past` of each source. The
+/// past records which events were imported from files, and which were deleted before the cluster could read them.
 fn backfill_target(
     request: &BackfillRequest,
     served: &Plan,
@@ -117,10 +118,12 @@ fn backfill_target(
 ) -> Result<Plan, DefinitionErrors> {
     // An import that only appends events keeps all existing state, so nothing is compiled.
     let is_addition = request.import.as_ref().is_some_and(|import| import.scope == ImportScope::Addition);
-    let mut plan = match is_addition {
-        // `after_end(false)` cancels any running backfill.
-        true => Plan { index, backfills: served.backfills.after_end(false), ..served.clone() },
-        false => compile()?,
+    let mut plan = if is_addition {
+        // Any running backfill ends without taking effect.
+        let has_switched = false;
+        Plan { index, backfills: served.backfills.after_end(has_switched), ..served.clone() }
+    } else {
+        compile()?
     };
 
     for (id, SourcePlan { past, .. }) in (0..).map(SourceId).zip(&mut plan.sources) {
@@ -137,6 +140,7 @@ fn backfill_target(
             // The source's maximum event time never falls below its newest imported event.
             past.clock_floor = past.clock_floor.max(import.newest);
         }
+        // State that begins with this backfill is complete only for times after `newest_missing`.
         plan.coverage.push(CoverageStart { since: index, source: id, newest_missing });
     }
 

@@ -7,6 +7,9 @@
 //! There is one *evaluator* of lookups for the definitions in force, and a second if a running backfill has other
 //! lookups. An approximate value has a *mark*, so that a later backfill can repair it. The *remains* of an erased
 //! record are its offset and times. `Mutation` branches are deliberate bugs that only tests enable.
+//!
+//! Up to three kinds of decoders see a record: `parent` decides whether it is accepted, `decoders` extract the fields
+//! that `parent` lacks, and `eraser` checks it against later erasures.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -63,7 +66,8 @@ pub(super) struct PendingRecord {
 }
 
 impl PartitionLoader {
-    /// `begin` is the first offset of the parent that belongs to the cluster.
+    /// Continues the derived log of `partition` after its last segment, whose `head` has the end offset and the
+    /// loader's saved state. `begin` is the first offset of the parent that belongs to the cluster.
     pub(super) fn new(history: &ActivationHistory, partition: PartitionId, head: &SegmentHead, begin: Offset) -> Self {
         let plan = &history.latest().plan;
         let cursor = cursor_under(history, partition, head);
@@ -115,6 +119,7 @@ impl PartitionLoader {
             RecordDecoder::without_views(Arc::clone(plan), partition, self.parent.position().clone()).of_log();
         self.next_switch = history.next_switch(partition, offset).map_or(Offset::MAX, |(at, _)| at);
 
+        // These decoders extract the fields of other definitions, from records that were written under `plan`.
         let decoder_of = |definitions: &Plan, partition| {
             let decoding_plan = definitions.as_under(plan);
             RecordDecoder::without_views(Arc::new(decoding_plan), partition, PartitionPosition::start(0))
@@ -144,6 +149,7 @@ impl PartitionLoader {
                 events[at].push(evaluators[at].begin(event));
             }
         });
+        // A record that was read before has no outcome.
         let Some(outcome) = outcome else { return };
         // The replay of a rejected record is skipped, because the original was already copied.
         if !outcome.is_accepted() || record.repeats_rejected() {
@@ -159,21 +165,14 @@ impl PartitionLoader {
             });
         }
 
-        let RawRecord { offset, log_timestamp, admit, key, payload, .. } = *record;
-        let mut headers = record.headers.to_vec();
-        // A producer must not be able to set these internal headers.
-        headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER) && name != RecordHeaders::REWRITTEN);
-        let copy = TableRecord { key: key.map(<[u8]>::to_vec), payload: payload.map(<[u8]>::to_vec), headers };
-        // An erased record is copied only as its remains. If the erased key is itself a looked-up value, it is not
-        // known yet, so the readers and the later rewrite of the segment handle it.
-        let remains = match (self.parent.erased(), &mut self.eraser) {
-            (Some(remains), _) => Some(remains.clone()),
-            (None, Some(eraser)) => eraser.erasure_matcher().remains(&record.with_content(&copy)),
-            (None, None) => None,
-        };
-        if remains.is_some() {
-            for rows in &mut events {
-                rows.clear();
+        let RawRecord { offset, log_timestamp, admit, .. } = *record;
+        let copy = copy_without_internal_headers(record);
+        let remains = self.remains_if_erased(record, &copy);
+        let is_erased = remains.is_some();
+        if is_erased {
+            // Only the remains are queued, and these need no lookups.
+            for lookups in &mut events {
+                lookups.clear();
             }
         }
 
@@ -195,6 +194,15 @@ impl PartitionLoader {
         });
     }
 
+    /// What replaces the record that `parent` has just decoded, or `None` if it is not erased. If the erased key is
+    /// itself a looked-up value, it is not known yet, so the readers and the later rewrite of the segment handle it.
+    fn remains_if_erased(&mut self, record: &RawRecord<'_>, copy: &TableRecord) -> Option<TableRecord> {
+        match (self.parent.erased(), &mut self.eraser) {
+            (Some(remains), _) => Some(remains.clone()),
+            (None, Some(eraser)) => eraser.erasure_matcher().remains(&record.with_content(copy)),
+            (None, None) => None,
+        }
+    }
     /// Takes the records before `until`, up to the first that lacks a lookup. `None` if the derived log would not grow.
     pub(super) fn take_segment(
         &mut self,
@@ -221,7 +229,8 @@ impl PartitionLoader {
             segment.places.push(place);
         }
 
-        // Advance past any refused records, up to the next pending one.
+        // Refused records are never queued, but the segment covers their offsets too. For example, if 7 was taken, 8
+        // and 9 were refused and 10 is pending, the segment ends at 10.
         let (next, max, refused) = match self.pending.front() {
             Some(pending) => (pending.place.offset, pending.max_before, pending.refused_before),
             None => (self.parent.position().next, self.parent.position().max, self.refused),
@@ -277,4 +286,11 @@ impl PartitionLoader {
         }
         RecordLookups(rows)
     }
+}
+
+/// The content of a record, without the internal headers, which a producer must not be able to set.
+fn copy_without_internal_headers(record: &RawRecord<'_>) -> TableRecord {
+    let mut headers = record.headers.to_vec();
+    headers.retain(|(name, _)| !name.starts_with(RecordLookups::HEADER) && name != RecordHeaders::REWRITTEN);
+    TableRecord { key: record.key.map(<[u8]>::to_vec), payload: record.payload.map(<[u8]>::to_vec), headers }
 }

@@ -22,12 +22,12 @@ pub struct DerivedEvaluators(Vec<DerivedEvaluator>);
 #[derive(Debug)]
 pub(crate) struct DerivedEvaluator {
     program: FormulaProgram,
-    /// The source of each cell.
+    /// Where each cell comes from. The program reads its inputs from a row of cells.
     inputs: Vec<FormulaInput>,
     /// Whether the formula uses a list or a histogram, directly or through other formulas. If so, even a non-null
     /// result can have the status OVERFLOW.
     uses_lists: bool,
-    /// A longer result is invalid.
+    /// A longer text result becomes null.
     text_bytes_max: usize,
     /// The result type.
     of: ValueType,
@@ -58,11 +58,14 @@ impl DerivedEvaluators {
         Self(all)
     }
 
+    /// Compiles formulas on their own, as joined views need them. For a feature view, `new` then also limits the length
+    /// of texts. `resolve` tells what an input number of a formula refers to.
     pub(crate) fn of_formulas(formulas: &[DerivedFeature], resolve: impl Fn(usize) -> FormulaInput) -> Self {
         let compiled = formulas.iter().map(|derived| {
             let mut inputs = ExpressionInputs::default();
             let program = match derived.formula.kind {
                 ExpressionKind::Input(input) => {
+                    // Register the input as cell 0, which `run` copies.
                     inputs.cell(input, derived.formula.of);
                     FormulaProgram::Copy
                 }
@@ -101,6 +104,7 @@ impl DerivedEvaluators {
         sent: TypedRequestRow<'_>,
         tally: &EvaluationTally,
     ) -> FeatureReading {
+        // The time is never read, because `as_of()` is available only in joined views.
         self.0[derived].evaluate(readings, sent, Timestamp::MIN, tally)
     }
 
@@ -150,8 +154,8 @@ impl DerivedEvaluator {
         };
         let mut cells: smallvec::SmallVec<[ExpressionCell<'_>; 8]> = smallvec::SmallVec::new();
         let mut has_overflowed_input = false;
-        for given in &self.inputs {
-            let cell = match *given {
+        for input in &self.inputs {
+            let cell = match *input {
                 FormulaInput::Request(value) => of_request(sent.get(value)),
                 FormulaInput::Result(result) => {
                     let reading = &readings[result];

@@ -84,7 +84,9 @@ pub struct HealthMonitor {
     oversized_hour: AtomicU32,
     /// The profiles that were last read from the object store.
     stored: Mutex<Arc<StoredProfiles>>,
+    /// The state of this node's reads and writes of stored profiles.
     exchange: tokio::sync::Mutex<StoreExchange>,
+    /// A cache of the summaries of past hours, for reports.
     timeline: tokio::sync::Mutex<report::PastHours>,
 }
 
@@ -179,6 +181,7 @@ impl HealthMonitor {
             }
         };
 
+        // Store this node's profiles, and fetch those of the other nodes. A maximum age of zero forces the fetch.
         let exchanging = async {
             loop {
                 if is_leased() {

@@ -89,13 +89,13 @@ impl NodeTables {
 
     async fn supervise(self: Arc<Self>) {
         let _guard = LoaderGuard(&self);
-        let mut checked = None;
+        let mut warned_for_index = None;
         let mut warnings = BTreeSet::new();
         loop {
             let plan = self.services.plans.latest();
-            if checked != Some(plan.index) {
+            if warned_for_index != Some(plan.index) {
                 self.warn_of_unshared_topics(&plan, &mut warnings);
-                checked = Some(plan.index);
+                warned_for_index = Some(plan.index);
             }
 
             let refusal = self.run_loaders(&plan);
@@ -120,7 +120,8 @@ impl NodeTables {
         *logged = warnings;
     }
 
-    /// Starts the loaders that this node should run. Returns why the source of a staged table is refused.
+    /// Starts the loaders that this node should run, and stops the others. If the loader of a staged table has refused
+    /// its source, returns the reason, which fails the backfill.
     fn run_loaders(&self, served: &Plan) -> Option<QuotingMessage> {
         let mut loaders = self.loaders.lock();
         loaders.retain(|_, loader| loader.continues(&self.services));
@@ -128,18 +129,21 @@ impl NodeTables {
         let mut refusal = None;
         for (_, table) in served.loaded_tables() {
             let staging = self.staging(served, table);
+            // A loader is replaced when the staging of its table begins or ends.
             if loaders.get(&table.source).is_none_or(|loader| loader.staging() != staging) {
                 loaders.remove(&table.source);
                 // A staged table is loaded under the backfill's target plan.
-                let plan: &Plan = match served.backfill() {
+                let loading_plan: &Plan = match served.backfill() {
                     Some(backfill) if staging.is_some() => &backfill.target,
                     _ => served,
                 };
-                let table = plan.view(&table.name).unwrap_or(table);
-                let log = || self.services.segment_logs.of(table.source);
-                let started = RunningLoader::start(&self.services, log, served.index, plan, table, staging);
+                let definition = loading_plan.view(&table.name).unwrap_or(table);
+                let log = || self.services.segment_logs.of(definition.source);
+                // No loader starts if another node is responsible for the table.
+                let started =
+                    RunningLoader::start(&self.services, log, served.index, loading_plan, definition, staging);
                 if let Some(loader) = started {
-                    loaders.insert(table.source, loader);
+                    loaders.insert(definition.source, loader);
                 }
             }
 
@@ -165,7 +169,8 @@ impl NodeTables {
     fn staging(&self, served: &Plan, table: &ViewPlan) -> Option<TableStaging> {
         TableStaging::of(served, &table.name).filter(|staging| {
             let has_begun = || self.services.segment_logs.of(table.source).stage(staging.index).is_some();
-            // A fill computes the lookups of past events before they are read, and needs the new rows for that.
+            // `fills` lists the derived sources whose lookups the backfill computes for past events. This happens
+            // before the events are read, and needs the new rows.
             let is_looked_up = |backfill: &BackfillPlan| {
                 backfill
                     .fills

@@ -142,6 +142,8 @@ impl<'a> CompletenessCheck<'a> {
     fn stored_sources(&self) -> anyhow::Result<Vec<SourceId>> {
         let mut stored: Vec<SourceId> = self.plan.sources.ids().collect();
         for id in self.plan.derivations().derived_sources() {
+            // If a table is replaced by files, the recorded values may not match its rows, so the lookups are computed
+            // anew.
             let uses_recorded = self.replaced.is_empty()
                 && self.reader.served_plan()?.is_some_and(|served| is_recorded(self.plan, id, served));
             if !uses_recorded {
@@ -170,18 +172,26 @@ impl<'a> CompletenessCheck<'a> {
                 let coverage = self.coverage.sources.get(source);
                 let complete_until = coverage.and_then(|coverage| coverage.complete_until);
 
+                // `coverage` may be that of the parent. The comparison still holds, because a derived source has the
+                // partition numbers and offsets of its parent.
                 let covers_token = |token: &OffsetVector| {
                     let Some(coverage) = coverage else { return false };
                     covers(coverage, view.source, &self.plan.sources.token_of(view.source, token))
                 };
                 let covers_time = |time: Timestamp| complete_until.is_some_and(|until| time <= until);
-                let gap = match (cutoff, self.mode) {
-                    (VisibilityCutoff::Token(token), _) if !covers_token(token) => Gap::Token,
+                let needed_until = match (self.mode, cutoff) {
                     // The row needs all events that had happened before `as_of`.
-                    (_, TrainingMode::AsHappened) if !covers_time(as_of) => Gap::Time,
+                    (TrainingMode::AsHappened, _) => Some(as_of),
                     // The row needs the events that had arrived by the time `at`.
-                    (VisibilityCutoff::At(at), TrainingMode::AsKnown) if !covers_time(*at) => Gap::Time,
-                    _ => continue,
+                    (TrainingMode::AsKnown, VisibilityCutoff::At(at)) => Some(*at),
+                    (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => None,
+                };
+                let gap = if matches!(cutoff, VisibilityCutoff::Token(token) if !covers_token(token)) {
+                    Gap::Token
+                } else if needed_until.is_some_and(|time| !covers_time(time)) {
+                    Gap::Time
+                } else {
+                    continue;
                 };
                 worst = worst.max(Some(gap));
                 incomplete.sources.insert(source.clone(), complete_until);

@@ -6,7 +6,11 @@
 //!
 //! A derived source has the settings and the fields of its parent, followed by two fields for each looked-up result (an
 //! "input"): the value, and a mark that is set if the value is approximate or was found late.
-//! A slot is the index of a field.
+//! A slot is the index of a field. For example, with three inherited fields, input 0 has its value in slot 3 and its
+//! mark in slot 4, and input 1 has slots 5 and 6.
+//!
+//! The `past` of a source holds what the definitions do not state, such as its imports (past events from files). A
+//! control entry is one numbered change of a cluster. The root of a derived source is its parent.
 //!
 //! A source is pending if the plan lists it but the definitions in force do not. `enabled(Mutation::..)` guards a
 //! deliberate bug, and is false outside the simulator.
@@ -212,7 +216,9 @@ impl ViewPlan {
 }
 
 impl Plan {
-    /// Passes the imports of each parent, and the record of its missing events, to its derived sources.
+    /// Updates the `past` of each derived source from its parent. Both have the same events, so they must agree on what
+    /// was imported (`import`, and its newest time `clock_floor`), on what retention had deleted (`newest_deleted`),
+    /// and on what the log held at the first start (`backlog_ends`).
     pub fn inherit_pasts(&mut self) {
         for source in self.derivations().derived_sources() {
             let parent = self.sources[self.sources.root_source(source)].past.clone();
@@ -311,8 +317,9 @@ impl<'p> DerivationGraph<'p> {
         ends
     }
 
-    /// `at`, with each derived partition and its parent at the greater of their offsets (docs/internals/protocols.md,
-    /// section L, rule R4).
+    /// Aligns the offsets `at` which new definitions take effect, so that a parent and its derived sources switch at
+    /// the same record (docs/internals/protocols.md, section L, rule R4). For example, if a partition is at 10 in the
+    /// parent, and at 8 and 12 in two derived sources, all three switch at 12.
     #[must_use]
     pub fn aligned(self, at: &ActivationPoint) -> ActivationPoint {
         let mut at = at.clone();

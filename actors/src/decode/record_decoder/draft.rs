@@ -28,10 +28,12 @@ impl RecordDecoder {
         rows: &mut RowBatch,
         decode: impl FnOnce(&mut Self) -> Option<RecordOutcome>,
     ) -> Option<DraftTimes> {
+        // The decoder appends to its own batch, so put the caller's batch in its place for this one record.
         std::mem::swap(&mut self.chunk.open.rows, rows);
         let outcome = decode(self);
         std::mem::swap(&mut self.chunk.open.rows, rows);
 
+        // Reset the offset and the times, so that the next record also counts as the first of its partition.
         self.chunk.position.next = 0;
         // After a single record, these two fields hold its oldest and newest event time.
         let oldest = std::mem::replace(&mut self.chunk.last_event_time, Timestamp::MIN);
@@ -71,6 +73,7 @@ impl RecordDecoder {
         rows: &[RowHead],
     ) -> Option<Timestamp> {
         let max_before = self.chunk.accept_times(record, oldest, newest).ok()?;
+        // Each view of the source has a projector, and its counters are at the same index.
         for row in rows {
             if let Some(at) = self.chunk.projectors.iter().position(|projector| projector.index == row.view) {
                 self.chunk.open.views[at].rows += 1;
@@ -78,6 +81,8 @@ impl RecordDecoder {
         }
 
         let outcome = if rows.is_empty() { RecordOutcome::Unmatched } else { RecordOutcome::Routed(rows.len()) };
-        self.process(record.offset, |_| outcome).map(|_| max_before)
+        // Advance the offset and count the outcome, as for a record that this decoder has classified itself.
+        self.process(record.offset, |_| outcome)?;
+        Some(max_before)
     }
 }

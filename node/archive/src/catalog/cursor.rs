@@ -2,6 +2,8 @@
 //!
 //! History files are stored in one folder per day, and `name.from` is a file's first offset. A `RunDay` stands for the
 //! partition's files in one such folder, which are known only after the folder has been *listed* in the object store.
+//!
+//! Each day belongs to a *run*: the files of one source within an interval of offsets.
 
 use std::collections::VecDeque;
 
@@ -47,20 +49,20 @@ impl<'a> FileCursor<'a> {
     /// goes backward, so all days from there on are listed.
     pub(super) async fn at_offset(mut days: Vec<RunDay<'a>>, offset: Offset) -> Result<Self, StoreTimeoutError> {
         // Go back to the newest day whose first file begins at or before `offset`.
-        let mut first = days.len();
-        while first > 0 {
-            if !days[first - 1].is_listed() {
-                let passed_days = days.len() - first;
-                let batch_start = first.saturating_sub(listing_width(passed_days));
-                RunDay::list_all(days[batch_start..first].to_vec()).await?;
+        let mut start_day = days.len();
+        while start_day > 0 {
+            if !days[start_day - 1].is_listed() {
+                let passed_days = days.len() - start_day;
+                let batch_start = start_day.saturating_sub(listing_width(passed_days));
+                RunDay::list_all(days[batch_start..start_day].to_vec()).await?;
             }
-            first -= 1;
-            if days[first].files().next().is_some_and(|file| file.name.from <= offset) {
+            start_day -= 1;
+            if days[start_day].files().next().is_some_and(|file| file.name.from <= offset) {
                 break;
             }
         }
 
-        let mut cursor = Self::new(days.split_off(first), WalkOrder::OldestFirst);
+        let mut cursor = Self::new(days.split_off(start_day), WalkOrder::OldestFirst);
         cursor.enter_next_day();
         // Of the files that begin at or before `offset`, only the last can contain it.
         let begun = cursor.files.partition_point(|file| file.name.from <= offset);
@@ -108,6 +110,7 @@ impl<'a> FileCursor<'a> {
             WalkOrder::OldestFirst => self.files.extend(day.files()),
             WalkOrder::NewestFirst => self.files.extend(day.files().rev()),
         }
+        // If this day already has a file beyond the offsets of its run, the later days of that run need no listing.
         while self.days.front().is_some_and(|next| day.rules_out(*next)) {
             self.days.pop_front();
         }

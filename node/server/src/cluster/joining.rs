@@ -3,7 +3,8 @@
 //! lease object in the store, from which `leases` finds those nodes.
 //!
 //! *Seeds* are the configured addresses of other nodes. An *incarnation* is one run of a node's process. An *obstacle*
-//! is a reason for waiting that is shown in the node's status. `leases.confirm` tests whether a holder is running.
+//! is a reason for waiting that is shown in the node's status. `leases.candidates` are the lease holders that may be
+//! running, and `leases.confirm` tests whether one of them is.
 
 mod leases;
 
@@ -79,6 +80,7 @@ pub async fn prepare(
     loop {
         let leases = StoredLeases::load(&**store).await;
         if !is_name_in_use(members, &**store, &leases).await {
+            // The leases also tell which other nodes to wait for during the join.
             members.prepare_join(store.location(), AwaitedMembers::of(members.node(), &leases.listed, &leases.open));
             return Ok(task);
         }
@@ -92,6 +94,8 @@ async fn is_name_in_use(members: &ClusterMembers, store: &dyn ObjectStore, lease
     let (same_name, other_names): (Vec<_>, Vec<_>) =
         leases.candidates().into_iter().partition(|holder| holder.node == members.node());
     let Some(&newest) = same_name.last() else { return false };
+    // Only nodes with other names indicate another installation. A holder of the same name alone may be this node's
+    // previous process.
     if other_names.is_empty() {
         return false;
     }
@@ -107,9 +111,11 @@ pub fn store_name(members: &ClusterMembers, store: Arc<dyn ObjectStore>, plans: 
     let key = ObjectKey::NodeName(members.node());
     let name = NodeName(members.name().to_owned());
     tasks::spawn(TaskKind::ClusterJoin, (store, plans, key, name), |(store, plans, key, name)| async move {
-        while plans.format_level() < FormatLevel::NODE_NAMES
-            || get_or_create(&*store, key.clone(), &name).await.is_err()
-        {
+        loop {
+            let may_store = plans.format_level() >= FormatLevel::NODE_NAMES;
+            if may_store && get_or_create(&*store, key.clone(), &name).await.is_ok() {
+                break;
+            }
             tokio::time::sleep(LISTING_INTERVAL).await;
         }
     })

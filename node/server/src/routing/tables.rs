@@ -2,6 +2,9 @@
 //!
 //! One node runs the *loader* of a table, which copies its source to the table log. Other nodes send commands to the
 //! loader, and the loader fetches the stored rows from whichever nodes hold them.
+//!
+//! Rows are fetched in two forms. `stored_keys` lists all rows of a range, each only as its key and a checksum.
+//! `stored_records` returns the records of selected rows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -105,8 +108,10 @@ impl ReadRouter {
     /// Raises `at_least` to the end of the first load of each table in the read, so that no half-loaded table answers
     /// (`docs/internals/protocols.md`, T R4). Also applies the requested offsets of a parent to its derived sources.
     ///
-    /// Fails if a first load has not ended. `Ok(Some(error))` is the error to report instead of `Behind` if the read
-    /// does not reach these offsets. There is none if the caller requested offsets too.
+    /// - `Err`: a first load has not ended, so the read fails immediately.
+    /// - `Ok(Some(error))`: the read proceeds, and waits only for first loads. If that wait times out, the caller
+    ///   reports `error`, which names the table, instead of the general `Behind`.
+    /// - `Ok(None)`: the read proceeds, and a timeout is reported as usual.
     pub(super) fn require_first_loads(&self, read: &mut RoutedRead) -> Result<Option<ReadError>, ReadError> {
         let plan = self.plan();
         // The definitions have changed, so the view numbers of the read do not fit `plan`.
@@ -129,9 +134,9 @@ impl ReadRouter {
                 table: plan.source_of(table).name.clone(),
                 records: self.progress.log_end(partition),
             };
-            let end = self.progress.first_loads.read().get(&table.source).copied().ok_or_else(loading)?;
+            let first_load_end = self.progress.first_loads.read().get(&table.source).copied().ok_or_else(loading)?;
             let next = read.at_least.0.entry(partition).or_default();
-            *next = end.max(*next);
+            *next = first_load_end.max(*next);
             if !has_requested_offsets {
                 timeout_error = Some(loading());
             }
@@ -165,6 +170,7 @@ impl ReadRouter {
     pub async fn stored_records(&self, query: RecordQuery) -> Option<Vec<StoredRow>> {
         let Some(remote) = &self.remote_reads else { return self.local_records(query).await };
         let replicas = self.replicas.view();
+        // A range that is served locally, or by no node, has no remote holders.
         let parts = split(&query, |hash| holders(&replicas, remote, replicas.range_of(hash)));
         let replies = parts.into_iter().map(|(holders, query)| async move {
             if holders.is_empty() {

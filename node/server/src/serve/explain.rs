@@ -6,6 +6,12 @@
 //! The state consists of *tiles*, each the aggregate of one time slice. A *read index* (`read`) numbers views, joined
 //! views and their joins. `request.scan` limits the records of a scan, where 0 means all.
 //!
+//! A call has three steps:
+//!
+//! 1. `entity` computes the *explained* value, from the live state or from a replay.
+//! 2. If events are requested, `check_events` replays them, and compares the result with the explained value.
+//! 3. If the request has an earlier reply, `check_served` compares that reply with the explained value.
+//!
 //! `joined` explains the results of joined views, and `reply` encodes the answer.
 
 mod joined;
@@ -118,11 +124,17 @@ struct Explainer<'a> {
     report: Option<ScanReport>,
 }
 
+/// How a replay compares with the explained state, for one tile or for the whole window.
+struct ReplayComparison {
+    has_equal_value: bool,
+    replayed_value: Option<String>,
+    tiled_events: u64,
+    replayed_events: u64,
+}
 impl Explainer<'_> {
-    async fn explain(&mut self, view: usize) -> Result<v1::ExplainResponse, Status> {
-        let plan = Arc::clone(&self.plan);
+    fn check_join_keys(&self, view: usize) -> Result<(), Status> {
         let request = self.request;
-        let names = plan.reads().readable(view).join_keys();
+        let names = self.plan.reads().readable(view).join_keys();
         if names.len() != request.keys.len() || !names.iter().all(|name| request.keys.contains_key(*name)) {
             return Err(Status::invalid_argument(format!(
                 "the join keys of `{}` are: {}",
@@ -133,6 +145,13 @@ impl Explainer<'_> {
         if request.keys.values().any(|value| value.len() > KEY_PART_BYTES_MAX) {
             return Err(Status::invalid_argument(format!("a key has at most {KEY_PART_BYTES_MAX} bytes")));
         }
+        Ok(())
+    }
+
+    async fn explain(&mut self, view: usize) -> Result<v1::ExplainResponse, Status> {
+        let plan = Arc::clone(&self.plan);
+        let request = self.request;
+        self.check_join_keys(view)?;
         let wants_events = request.events || request.tile_micros.is_some();
         let has_events = matches!(plan.reads().readable(view), ReadableView::Stored(view) if view.table.is_none());
         // With an earlier reply, a request for the events of a table or a joined view is ignored rather than refused.
@@ -191,35 +210,45 @@ impl Explainer<'_> {
     async fn entity(&mut self, read: usize, query: &ExplainQuery) -> Result<EntityExplanation, Status> {
         let view = &self.plan.views[query.view];
         let partitions = self.node.partitions().into_iter().filter(|partition| partition.source() == view.source);
-        // A replay is bounded by the offsets `ends`, and includes only the records that were visible at `known_at`.
-        let (as_of, ends, known_at) = match self.served(read)? {
-            // A table stores its earlier rows, so it needs no replay.
-            Some(served) if view.table.is_some() => {
-                return self
-                    .state(&ExplainQuery { as_of: AsOf::At(Timestamp(served.as_of_micros)), ..query.clone() })
-                    .await;
+        let Some(served) = self.served(read)? else {
+            let state = self.state(query).await?;
+            let needs_replay = state.is_out_of_range && self.request.as_of_micros.is_some();
+            if !needs_replay {
+                return Ok(state);
             }
-            Some(served) => {
-                let end = |partition: PartitionId| {
-                    Some((partition, LogCursor::start(*served.offsets.get(&partition.number())?)))
-                };
-                let ends: BTreeMap<_, _> = partitions.filter_map(end).collect();
-                if ends.len() < served.offsets.len() {
-                    return Err(Status::invalid_argument(
-                        "the reply has offsets of partitions that this cluster lacks",
-                    ));
-                }
-                (Timestamp(served.as_of_micros), ends, Timestamp::MAX)
-            }
-            None => match self.state(query).await? {
-                state if state.is_out_of_range && self.request.as_of_micros.is_some() => {
-                    let ends = state.positions.iter().map(|(partition, at)| (*partition, LogCursor::start(at.next)));
-                    (state.requested, ends.collect(), state.requested)
-                }
-                state => return Ok(state),
-            },
+            // Replay what a read at the requested time would have seen.
+            let ends = state.positions.iter().map(|(partition, at)| (*partition, LogCursor::start(at.next))).collect();
+            let known_at = state.requested;
+            drop(state);
+            return self.replay_entity(query, known_at, ends, known_at).await;
         };
 
+        let as_of = Timestamp(served.as_of_micros);
+        // A table stores its earlier rows, so it needs no replay.
+        if view.table.is_some() {
+            return self.state(&ExplainQuery { as_of: AsOf::At(as_of), ..query.clone() }).await;
+        }
+
+        // The offsets of the earlier reply tell exactly which records it has seen, so no time limits the replay.
+        let end =
+            |partition: PartitionId| Some((partition, LogCursor::start(*served.offsets.get(&partition.number())?)));
+        let ends: BTreeMap<_, _> = partitions.filter_map(end).collect();
+        if ends.len() < served.offsets.len() {
+            return Err(Status::invalid_argument("the reply has offsets of partitions that this cluster lacks"));
+        }
+        self.replay_entity(query, as_of, ends, Timestamp::MAX).await
+    }
+
+    /// Recomputes the entity at `as_of`, from the records that lie before the offsets `ends` and were visible at the
+    /// time `known_at`.
+    async fn replay_entity(
+        &mut self,
+        query: &ExplainQuery,
+        as_of: Timestamp,
+        ends: BTreeMap<PartitionId, LogCursor>,
+        known_at: Timestamp,
+    ) -> Result<EntityExplanation, Status> {
+        let view = &self.plan.views[query.view];
         let from = needed_from(self.plan.source_of(view), view.ladders.iter(), as_of);
         let bounds = ScanBounds { known_at, ..self.bounds(query, ends.clone(), from, Timestamp::MAX) };
         let query = ExplainQuery { as_of: AsOf::At(as_of), ..query.clone() };
@@ -234,7 +263,8 @@ impl Explainer<'_> {
 
     /// Explains one entity from the live state, on whichever node holds it.
     async fn state(&self, query: &ExplainQuery) -> Result<EntityExplanation, Status> {
-        // The table of an earlier reply may have another number now.
+        // The live state is addressed by the view numbers of the latest definitions. With an earlier reply, only tables
+        // are read from it, and a table may have another number now.
         let view = &self.plan.views[query.view];
         let latest = self.node.router.plan();
         let same_table = latest.view_index(&view.name).filter(|index| latest.views[*index].table == view.table);
@@ -318,6 +348,8 @@ impl Explainer<'_> {
         });
         let tile = tile.transpose()?;
 
+        // The reply lists the events of the tile, or of all windows including their baselines. The scan covers the
+        // times `from..to`, which may be wider, because the value can depend on events outside its windows.
         let windows = || explained.windows.iter().flat_map(|window| [&window.own].into_iter().chain(&window.baseline));
         let time = explained.reading.evaluation_time;
         let windows_start = windows().map(|window| window.start).min().unwrap_or(time);
@@ -337,6 +369,8 @@ impl Explainer<'_> {
         // recorded, and all partitions are scanned.
         let mut ends = explained.positions.clone();
         ends.retain(|partition, _| explained.partitions.is_empty() || explained.partitions.contains(partition));
+
+        // Tell the replay whether the entity exists, because the scanned interval may contain none of its events.
         let features = &explained.reading.readings[..self.plan.views[query.view].features.len()];
         let is_found =
             features.iter().any(|feature| ![ValueStatus::NotFound, ValueStatus::OutOfRange].contains(&feature.status));
@@ -357,7 +391,7 @@ impl Explainer<'_> {
         Ok(())
     }
 
-    /// Compares the served value and event count with those of the replay, for one tile or for the whole window.
+    /// Compares the explained value and event count with those of the replay, for one tile or for the whole window.
     fn compare(
         &self,
         explained: &EntityExplanation,
@@ -370,27 +404,42 @@ impl Explainer<'_> {
         let in_window = |explanation: &EntityExplanation| {
             explanation.tiles.iter().filter(|tile| tile.in_window).map(|tile| tile.events).sum()
         };
-        let FeatureReading { value: served_value, partial_coverage, .. } = reading(explained);
-        // `counts` has the number of events in the state and in the replay. The replay of a tile yields at most one
-        // tile.
-        let (is_equal, replayed_value, counts): (_, _, [u64; 2]) = match (tile, replayed.tiles.first()) {
+        let FeatureReading { value: explained_value, partial_coverage, .. } = reading(explained);
+        // The replay of a tile yields at most one tile.
+        let comparison = match (tile, replayed.tiles.first()) {
             (None, _) => {
                 let value = reading(replayed).value;
-                (served_value == value, Some(value), [explained, replayed].map(in_window))
+                ReplayComparison {
+                    has_equal_value: explained_value == value,
+                    replayed_value: Some(value.to_string()),
+                    tiled_events: in_window(explained),
+                    replayed_events: in_window(replayed),
+                }
             }
-            (Some(tile), Some(again)) => (tile.value == again.value, again.value.clone(), [tile.events, again.events]),
-            (Some(tile), None) => (tile.events == 0, None, [tile.events, 0]),
+            (Some(tile), Some(replayed_tile)) => ReplayComparison {
+                has_equal_value: tile.value == replayed_tile.value,
+                replayed_value: replayed_tile.value.as_ref().map(ToString::to_string),
+                tiled_events: tile.events,
+                replayed_events: replayed_tile.events,
+            },
+            (Some(tile), None) => ReplayComparison {
+                has_equal_value: tile.events == 0,
+                replayed_value: None,
+                tiled_events: tile.events,
+                replayed_events: 0,
+            },
         };
 
-        let [tiled, found] = counts;
+        let ReplayComparison { has_equal_value, replayed_value, tiled_events: tiled, replayed_events: found } =
+            comparison;
         let fewer = (found < tiled).then(|| {
             let advice =
                 if self.request.scan == Some(0) { "" } else { "; after `dlq replay`, --scan all finds the others" };
             format!("the tiles count {tiled} events, but only {found} were found{advice}")
         });
-        let difference =
-            (!is_equal || found != tiled).then(|| format!("the tiles count {tiled} events, and the replay {found}"));
-        let value = replayed_value.map(|value| value.to_string()).unwrap_or_default();
+        let difference = (!has_equal_value || found != tiled)
+            .then(|| format!("the tiles count {tiled} events, and the replay {found}"));
+        let value = replayed_value.unwrap_or_default();
         v1::ExplainCheck { value, events: listing.count, ..self.verdict(partial_coverage, fewer, difference) }
     }
 
@@ -400,24 +449,28 @@ impl Explainer<'_> {
         let report = self.report.as_ref();
         let has_erased_records = report.is_some_and(|report| report.erased > 0);
         let has_other_plans = report.is_some_and(|report| report.has_other_plans);
+        let lacks_events = lack.is_some();
 
         let (verdict, reason) = if let Some(gap) = report.and_then(|report| report.gap.clone()) {
             ("incomplete", gap)
         } else if is_partial {
             ("incomplete", "the feature has partial_coverage: it lacks older events".to_owned())
-        } else {
-            match (lack, difference) {
-                (Some(why), _) | (None, Some(why)) if has_erased_records => (
+        } else if let Some(why) = lack.or(difference) {
+            // A mismatch counts as `different` only if no known cause accounts for it.
+            if has_erased_records {
+                (
                     "incomplete",
                     format!("{why}; some records were erased, and a served value keeps them until a rebuild"),
-                ),
-                (Some(why), _) => ("incomplete", why),
-                (None, Some(why)) if has_other_plans => {
-                    ("incomplete", format!("{why}; some events were counted under earlier definitions"))
-                }
-                (None, Some(why)) => ("different", why),
-                (None, None) => ("equal", String::new()),
+                )
+            } else if lacks_events {
+                ("incomplete", why)
+            } else if has_other_plans {
+                ("incomplete", format!("{why}; some events were counted under earlier definitions"))
+            } else {
+                ("different", why)
             }
+        } else {
+            ("equal", String::new())
         };
         v1::ExplainCheck {
             verdict: verdict.to_owned(),
@@ -446,9 +499,8 @@ impl Explainer<'_> {
         let mut check = match reply.check.take() {
             Some(of_events) if of_events.verdict != "equal" => of_events,
             of_events => {
-                let view = self.plan.reads().readable_index(&self.request.view);
-                let has_table =
-                    view.is_some_and(|view| self.plan.reads().stored_views(view).any(|stored| stored.table.is_some()));
+                // A table may have dropped the row that the earlier reply saw, which would account for a difference.
+                let has_table = self.view_reads_table();
                 let lack =
                     (has_table && difference.is_some()).then(|| "a table has its old rows only for `keep`".to_owned());
                 let (value, events) = of_events.map_or((explained.value, 0), |check| (check.value, check.events));
@@ -470,5 +522,11 @@ impl Explainer<'_> {
             }
         }
         reply.check = Some(check);
+    }
+
+    /// Whether the requested view is a table or joins one.
+    fn view_reads_table(&self) -> bool {
+        let view = self.plan.reads().readable_index(&self.request.view);
+        view.is_some_and(|view| self.plan.reads().stored_views(view).any(|stored| stored.table.is_some()))
     }
 }

@@ -1,4 +1,7 @@
 //! The `ReplayDeadLetters` call: appends dead letters (records that ingest has rejected) to their topics again.
+//!
+//! An *import* replaces the events of an interval of time with those from files, so it may already contain the event of
+//! a dead letter.
 
 use std::sync::Arc;
 
@@ -54,6 +57,7 @@ impl DeadLetterSelection {
             return Ok(Self { filter, sources: None });
         }
 
+        // Select the named source, or else each source that the caller's limited rights cover.
         let names = filter.source.as_deref().map_or_else(|| plan.object_names(ObjectKind::Source), |name| vec![name]);
         let ids = names
             .into_iter()
@@ -123,8 +127,9 @@ impl DeadLetterReplay<'_> {
             return Ok(());
         }
 
-        // `remains` is `Some` if an erasure affects the record.
-        if self.eraser.remains(&dead_letter)?.is_some() {
+        // The eraser returns a placeholder, the remains, only for a record that an erasure affects.
+        let is_erased = self.eraser.remains(&dead_letter)?.is_some();
+        if is_erased {
             self.erased += 1;
             return Ok(());
         }

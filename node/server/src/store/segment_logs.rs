@@ -3,6 +3,9 @@
 //!
 //! Such a log is a series of objects, its *segments*, each named by its first offset and starting where the previous
 //! one ends.
+//!
+//! `cluster.log` is a different log: the control log, which tells the definitions in force and the current key ranges.
+//! The *manifest* of a range has the offsets of its snapshot.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,9 +51,9 @@ impl NeededRecords {
             .map(|partition| plan.sources.root_partition(*partition))
             .collect();
 
-        let mut logs = Vec::new();
+        let mut requests = Vec::new();
         for (id, source) in plan.sources.with_ids() {
-            let mut add = |log| logs.push(Self::of(&**store, cluster, log, source.log_name()));
+            let mut add = |log| requests.push(Self::of(&**store, cluster, log, source.log_name()));
             match &source.kind {
                 SourceKind::Events => {}
                 SourceKind::Table(_) | SourceKind::ChangingRows(..) => add(SegmentLog::new(Arc::clone(store), id)),
@@ -61,7 +64,7 @@ impl NeededRecords {
                 }
             }
         }
-        try_join_all(logs).await
+        try_join_all(requests).await
     }
 
     async fn of(

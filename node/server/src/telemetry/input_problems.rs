@@ -134,22 +134,12 @@ impl InputProblems {
         }
 
         problems.schemas.add(decoder);
-        if outcome == RecordOutcome::Tombstone && is_current && !problems.has_tombstone {
-            problems.has_tombstone = true;
-            if let Some(text) = decoder.explainer().explain_tombstone() {
-                tracing::warn!(source = source.name, offset = record.offset, "{text}");
-            }
+        if outcome == RecordOutcome::Tombstone && is_current {
+            problems.warn_of_first_tombstone(decoder, record);
         }
 
         let faulty_slot = decoder.faults().last().map(|fault| fault.slot);
-        let reason = match outcome.refusal() {
-            Some(reason) => reason,
-            None if faulty_slot.is_some() => "partly used",
-            None if decoder.explainer().finds_no_rows(outcome) => "no rows",
-            // The last possible problem is an implausible event time.
-            None if has_event => epoch::implausibility(decoder.last_event_time())?,
-            None => return None,
-        };
+        let reason = problem_of(decoder, outcome, has_event)?;
 
         let is_recent = problems.examples.get(&(reason, faulty_slot)).is_some_and(|(written, _)| *written == now);
         // A refused record needs an explanation for its dead letter. Otherwise, one example per second is enough.
@@ -212,6 +202,20 @@ impl InputProblems {
     }
 }
 
+/// Names the most serious problem of the record that `decoder` processed last. Returns `None` if the record is fine.
+fn problem_of(decoder: &RecordDecoder, outcome: RecordOutcome, has_event: bool) -> Option<&'static str> {
+    if let Some(reason) = outcome.refusal() {
+        Some(reason)
+    } else if !decoder.faults().is_empty() {
+        Some("partly used")
+    } else if decoder.explainer().finds_no_rows(outcome) {
+        Some("no rows")
+    } else if has_event {
+        epoch::implausibility(decoder.last_event_time())
+    } else {
+        None
+    }
+}
 impl SourceProblems {
     /// The problems of the decoder's source, or `None` if another decoder of the source already uses a newer plan.
     fn current<'s>(sources: &'s mut BTreeMap<SourceId, Self>, decoder: &RecordDecoder) -> Option<&'s mut Self> {
@@ -223,6 +227,15 @@ impl SourceProblems {
         (index == problems.index).then_some(problems)
     }
 
+    fn warn_of_first_tombstone(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
+        if self.has_tombstone {
+            return;
+        }
+        self.has_tombstone = true;
+        if let Some(text) = decoder.explainer().explain_tombstone() {
+            tracing::warn!(source = decoder.source_plan().name, offset = record.offset, "{text}");
+        }
+    }
     /// Explains the fields that are missing from the first event, and removes each one as soon as an event contains it.
     fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
         let slots = decoder.unseen_slots();

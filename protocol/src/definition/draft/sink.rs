@@ -105,12 +105,14 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
     };
 
     let every = section.span("every", EVALUATION_TIME_STEP..=EVERY_MAX, errors).and_then(|every| {
-        let why = match trigger {
-            SinkTrigger::Read => "reads have no intervals; remove it",
-            _ if every.value.0 % EVALUATION_TIME_STEP.0 != 0 => "intervals close at multiples of 5s; write one",
-            _ => return Some(every),
-        };
-        reject(errors, every.at, format!("{}: {why}", section.label("every")))
+        let mut refuse = |why: &str| reject(errors, every.at, format!("{}: {why}", section.label("every")));
+        if matches!(trigger, SinkTrigger::Read) {
+            return refuse("reads have no intervals; remove it");
+        }
+        if every.value.0 % EVALUATION_TIME_STEP.0 != 0 {
+            return refuse("intervals close at multiples of 5s; write one");
+        }
+        Some(every)
     });
     let wait = section.span("wait", Span(0)..=limits::DURATION_MAX, errors);
     if wait.is_some() {

@@ -5,7 +5,7 @@
 //!
 //! - The only number is the id of a view that accepted the event.
 //! - The texts are the `traceparent` header and then the sink's inputs: empty for null, or else `=` and the value.
-//! - `bad` is set if the texts are too large.
+//! - The mask `present` is always 1, and the mask `bad` is 1 if the texts are too large, and were left out.
 //!
 //! The *open chunk* is the batch of consecutive records that the decoder is currently filling.
 
@@ -54,6 +54,8 @@ pub fn parse_input(text: &str, of: ResultType) -> Value {
 #[derive(Debug)]
 pub(super) struct TriggerProjector {
     sinks: Vec<CompiledInputs>,
+    /// The list of *cells* that the sinks' expressions read. A cell is one field converted to one type, and
+    /// `RecordCells` has their values for one event.
     cells: ExpressionInputs,
     /// The source's `chunk_span`.
     span: Span,
@@ -173,6 +175,8 @@ impl TriggerProjector {
                     }
                 },
                 CompiledInput::Computed(needs, program) => {
+                    // The error can be ignored: a field of the wrong type becomes a bad cell, and a bad result is
+                    // encoded as null.
                     let _ = cells.load(needs, &self.cells, event);
                     program.run(&cells.row(event.ts), |cell| match cell {
                         ExpressionCell::Null | ExpressionCell::Bad | ExpressionCell::Collection(_) => {}

@@ -4,6 +4,9 @@
 //! individually, as *raw* rows. A *cell* holds the statistics of one column (aggregated input): `n` counts its valid
 //! rows and `bad` its invalid ones. In a row, `present` and `bad` are masks with one bit per column.
 //!
+//! *Newest tiled* is the newest event time apart from the raw rows. The *positions* tell the last applied event of
+//! each partition, and the *lifetime* cells serve windows without a start.
+//!
 //! ```text
 //! version          1
 //! newest tiled     0, or 1 and the event time (signed)
@@ -22,6 +25,13 @@
 //!
 //! The page must first be *folded*: its tiles coarsened as far as the maximum event time requires. The bytes are then
 //! the same for the same definitions and offsets, however the state was reached. The key is not encoded.
+//!
+//! In memory, a page is an array of 64-bit *words*, plus a *heap* for texts, collections and the rows of exact windows.
+//! The `LadderShape` describes the page's levels and columns. Cells are *narrow* (counts of 32 bits, sums of 64,
+//! squares of 128) until they could overflow, and then the whole page is *widened*.
+//!
+//! Functions named `put_*` encode, and `take_*` decode. Of the reader's methods, `word` reads a signed 64-bit integer,
+//! `small` an unsigned integer that must fit the target type, and `count` a number of items.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX};
@@ -59,6 +69,7 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
     let words = page.memory.words();
     put(out, page.positions_len() as u128);
     for entry in words[page.positions_at()..].chunks_exact(POSITION_WORDS).take(page.positions_len()) {
+        // The words of an entry are the partition, the last offset and the newest event time.
         put(out, entry[0].into());
         put(out, entry[1].into());
         put_signed(out, (entry[2] as i64).into());
@@ -123,9 +134,9 @@ fn put_rows<'a>(
         put(out, position.offset.into());
         put(out, row.present().into());
         put(out, row.bad().into());
-        for (value, bit) in values(shape) {
-            if row.present() & !row.bad() & bit != 0 {
-                put_signed(out, row.number(value).into());
+        for (number_index, column_bit) in encoded_numbers(shape) {
+            if row.present() & !row.bad() & column_bit != 0 {
+                put_signed(out, row.number(number_index).into());
             }
         }
         for text in texts.iter().flatten() {
@@ -134,9 +145,11 @@ fn put_rows<'a>(
     }
 }
 
-/// The number index and column bit of each column whose number is encoded. A text column's number is just the text's
-/// hash, unless the column is ranked (`min_by`, `max_by`).
-fn values(shape: &LadderShape) -> impl Iterator<Item = (usize, u64)> + '_ {
+/// For each column whose number is encoded: the index among a row's numbers, and the column's bit in the masks.
+///
+/// A text column is left out, because its number is the text's hash, which the decoder computes again. In a ranked
+/// column (`min_by`, `max_by`), however, the number is the rank, and is encoded.
+fn encoded_numbers(shape: &LadderShape) -> impl Iterator<Item = (usize, u64)> + '_ {
     let stored = shape.inputs.iter().enumerate().filter(|(_, input)| input.text.is_none() || input.is_ranked);
     stored.filter_map(|(column, input)| Some((input.value?, 1 << column)))
 }
@@ -175,13 +188,13 @@ pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<St
     };
     page.set_newest_tiled(newest);
 
-    let mut before = None;
+    let mut previous_partition = None;
     for _ in 0..input.count()? {
         let partition: u32 = input.small()?;
-        if before.is_some_and(|before| before >= partition) {
+        if previous_partition.is_some_and(|previous_partition| previous_partition >= partition) {
             return Err(CorruptState("positions are not sorted"));
         }
-        before = Some(partition);
+        previous_partition = Some(partition);
         page.record_position(partition, input.small()?, Timestamp(input.word()?));
     }
     if input.unsigned()? != 0 {
@@ -229,28 +242,29 @@ fn take_levels(
     total: &mut PageWeight,
 ) -> Result<(), CorruptState> {
     let shape = page.shape;
-    let mut newest: Option<i64> = None;
+    // Tiles ascend across all levels, but the distances between them restart in each level.
+    let mut previous_start: Option<i64> = None;
     for level in (0..shape.levels.len()).rev() {
         let hop = shape.levels[level].hop.0;
-        let mut last: Option<i64> = None;
+        let mut previous_hops: Option<i64> = None;
         let tile_count = input.count()?;
         if tile_count > usize::from(u16::MAX) {
             return Err(CorruptState("a level has too many tiles"));
         }
 
         for _ in 0..tile_count {
-            let start_in_hops = match last {
+            let start_in_hops = match previous_hops {
                 None => Some(input.word()?),
-                Some(last) => last.checked_add_unsigned(input.small()?),
+                Some(previous_hops) => previous_hops.checked_add_unsigned(input.small()?),
             };
-            last = start_in_hops;
+            previous_hops = start_in_hops;
             let start = start_in_hops
                 .and_then(|hops| hops.checked_mul(hop))
                 .ok_or(CorruptState("the time of a tile is out of range"))?;
-            if newest.is_some_and(|newest| newest >= start) {
+            if previous_start.is_some_and(|previous_start| previous_start >= start) {
                 return Err(CorruptState("tiles are not sorted"));
             }
-            newest = Some(start);
+            previous_start = Some(start);
 
             let index = page.tiles_len();
             page.insert_tile(level, index, Timestamp(start));
@@ -293,8 +307,9 @@ fn take_cells(
         total.magnitude |= cell::magnitude(spec.keeps, &cell);
         total.weight = total.weight.saturating_add(if column == 0 { rows } else { 0 });
         let counts_fit = u32::try_from(cell.n.max(cell.bad)).is_ok();
-        let fits = counts_fit && i64::try_from(cell.sum).is_ok() && cell.squares.high == 0;
-        if !fits && page.form() == CellForm::Narrow {
+        // `squares.high` has the bits beyond 128.
+        let fits_narrow = counts_fit && i64::try_from(cell.sum).is_ok() && cell.squares.high == 0;
+        if !fits_narrow && page.form() == CellForm::Narrow {
             page.widen();
         }
 
@@ -412,17 +427,17 @@ fn take_row(
     *last = Some(head.order);
     let valid_columns = head.present & !head.bad;
     head.write(shape, words);
-    for (value, bit) in values(shape) {
-        let number = if valid_columns & bit == 0 { 0 } else { input.word()? };
-        words[shape.row_head_words() + value] = number as u64;
+    for (number_index, column_bit) in encoded_numbers(shape) {
+        let number = if valid_columns & column_bit == 0 { 0 } else { input.word()? };
+        words[shape.row_head_words() + number_index] = number as u64;
     }
     let texts = take_row_texts(shape, input, valid_columns, words)?;
 
     // Include each number in the overflow bound, because a read sums rows individually when a window edge cuts their
     // tile.
     let summed = shape.inputs.iter().filter(|input| shape.summed_measures >> input.measure & 1 == 1);
-    for value in summed.filter_map(|input| input.value) {
-        total.magnitude |= (words[shape.row_head_words() + value] as i64).unsigned_abs();
+    for number_index in summed.filter_map(|input| input.value) {
+        total.magnitude |= (words[shape.row_head_words() + number_index] as i64).unsigned_abs();
     }
     Ok(texts)
 }
@@ -443,19 +458,20 @@ fn has_possible_masks(shape: &LadderShape, head: &RawHead) -> bool {
     are_columns_known && are_bad_bits_possible && has_first_column
 }
 
-/// Reads the texts of a raw row and fills in their hashes. `taken` has a bit for each column with a valid value.
+/// Reads the texts of a raw row and fills in their hashes. `valid_columns` has a bit for each column with a valid
+/// value.
 fn take_row_texts(
     shape: &LadderShape,
     input: &mut ByteReader<'_>,
-    taken: u64,
+    valid_columns: u64,
     words: &mut [u64],
 ) -> Result<RowTexts, CorruptState> {
     let mut texts = Vec::with_capacity(shape.text_columns);
     for (column, column_input) in shape.inputs.iter().enumerate() {
-        let (Some(_), Some(value)) = (column_input.text, column_input.value) else { continue };
-        let text = if taken >> column & 1 == 1 { Some(take_text(input)?) } else { None };
+        let (Some(_), Some(number_index)) = (column_input.text, column_input.value) else { continue };
+        let text = if valid_columns >> column & 1 == 1 { Some(take_text(input)?) } else { None };
         if !column_input.is_ranked {
-            words[shape.row_head_words() + value] = text.map_or(0, text_word) as u64;
+            words[shape.row_head_words() + number_index] = text.map_or(0, text_word) as u64;
         }
         texts.push(text.map(Into::into));
     }

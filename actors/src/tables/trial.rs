@@ -83,10 +83,11 @@ impl VersionDecoder {
 
     /// The effect of the record that was decoded last.
     fn take_effect(&mut self, record: &RawRecord<'_>, outcome: Option<RecordOutcome>) -> RowEffect {
-        let of_table = self.decoder.chunk.take_version(effect_of_row);
-        // `changed_row` is set only in a source with `row_key`.
+        let effect_of_version = self.decoder.chunk.take_version(effect_of_row);
+        // A plain table decodes a record into a version of its row, or into nothing if the record is rejected. Only a
+        // source with `row_key` sets `changed_row`, which then decides instead.
         match self.decoder.changed_row() {
-            None => of_table.unwrap_or(RowEffect::Nothing),
+            None => effect_of_version.unwrap_or(RowEffect::Nothing),
             Some(row) if row.is_deleted => RowEffect::Delete,
             Some(_) if matches!(outcome, Some(RecordOutcome::Dead(_))) => RowEffect::Void,
             // The hash of the values is needed only for ties between the rows of files.
@@ -151,8 +152,8 @@ impl VersionDecoder {
             row.key = self.last_key();
         }
 
-        // Prepare the record for linking to the row that it replaces: a deletion has no payload, and an empty row key
-        // means that no row changes.
+        // With `row_key`, the loader later pairs each record with the row that it replaces. For that, the record names
+        // its row in a header, which is empty if no row changes, and a deletion has no payload.
         if self.decoder.source_plan().has_row_key() {
             if row.effect == RowEffect::Delete {
                 row.record.payload = None;

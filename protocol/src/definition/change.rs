@@ -4,6 +4,9 @@
 //! feature reads one *column* of a *ladder* (a set of stored aggregates), and each column aggregates one *measure* (a
 //! filter and an input). The id of the first measure identifies the view's source, keys and filter. A *pending* source
 //! is in the plan but not served.
+//!
+//! Plans are numbered by their *control index*, and a column's `since` is the index of the plan that added it. A
+//! *derived source* adds looked-up values, its *inputs*, to the events of another source.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -109,14 +112,7 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     found.derived_sources(old, new);
 
     for view in new.views.iter().filter(|view| view.table.is_none()) {
-        let effect = match old.source(view.source) {
-            _ if view.is_backfilled_at(new.index) => {
-                ChangeEffect::Backfill(new.feature_coverage().newest_missing(view.source, new.index))
-            }
-            Some(_) => ChangeEffect::FromActivation,
-            None if new.sources.is_derived(view.source) => ChangeEffect::Fill,
-            None => ChangeEffect::FromEarliest,
-        };
+        let effect = effect_of_new_state(old, new, view);
         match old.view(&view.name) {
             None => found.add(ChangeKind::Added, format!("view {}", view.name), effect),
             Some(before) => found.view(before, view, new.index, effect),
@@ -133,6 +129,23 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
     found.sinks(old, new);
     found.metadata(old, new);
     found.0
+}
+
+/// Which past events the results of `view` get if they cannot reuse existing state.
+fn effect_of_new_state(old: &Plan, new: &Plan, view: &ViewPlan) -> ChangeEffect {
+    if view.is_backfilled_at(new.index) {
+        return ChangeEffect::Backfill(new.feature_coverage().newest_missing(view.source, new.index));
+    }
+    if old.source(view.source).is_some() {
+        return ChangeEffect::FromActivation;
+    }
+    // The source is new as well.
+    if new.sources.is_derived(view.source) { ChangeEffect::Fill } else { ChangeEffect::FromEarliest }
+}
+
+/// Identifies the events that a view aggregates, by its source, keys and filter.
+fn selected_events(view: &ViewPlan) -> Option<ColumnId> {
+    view.measures.first().map(|measure| measure.id)
 }
 
 /// A feature with full coverage that would get partial coverage, although its own definition does not change.
@@ -152,16 +165,20 @@ pub fn lost_coverage<'p>(
     new: &'p Plan,
     clock: impl Fn(&ViewPlan) -> Timestamp,
 ) -> Vec<LostCoverage<'p>> {
-    let selected_events = |view: &ViewPlan| (view.source, view.measures.first().map(|measure| measure.id));
     let mut lost = Vec::new();
     for view in &new.views {
-        let was_renamed =
-            |before: &&ViewPlan| new.view(&before.name).is_none() && selected_events(before) == selected_events(view);
+        // A removed view that selects the same events counts as the same view under its previous name.
+        let was_renamed = |before: &&ViewPlan| {
+            new.view(&before.name).is_none()
+                && before.source == view.source
+                && selected_events(before) == selected_events(view)
+        };
         let Some(before) = old.view(&view.name).or_else(|| old.views.iter().find(was_renamed)) else { continue };
         let renamed_from = Some(before.name.as_str()).filter(|name| *name != view.name);
 
         let known = signatures(before);
         for (feature, signature) in view.features.iter().zip(signatures(view)) {
+            // `whole_from` is the evaluation time from which a feature has full coverage.
             let same = known.iter().position(|other| *other == signature).and_then(|at| before.features.get(at));
             let was_whole = same.is_some_and(|same| old.feature_coverage().whole_from(before, same) <= clock(view));
             if was_whole && new.feature_coverage().whole_from(view, feature) > clock(view) {
@@ -232,6 +249,8 @@ impl ChangeCollector {
             let subject = |derived: &DerivedPlan, input: &LookupInput| {
                 format!("lookup {}:{}.{}", source.name, derived.lookups[input.lookup].name, input.result)
             };
+            // The id of an input changes with its definition. So a name that is both gone and added is one changed
+            // input.
             let gone = before.inputs.iter().filter(|input| !now.has_input(input.id));
             let mut gone: BTreeSet<String> = gone.map(|input| subject(before, input)).collect();
             for added in now.inputs.iter().filter(|input| !before.has_input(input.id)).map(|input| subject(now, input))
@@ -248,14 +267,14 @@ impl ChangeCollector {
 
     /// Compares two versions of a view. `new_state_effect` is the effect on results that cannot reuse existing state.
     fn view(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex, new_state_effect: ChangeEffect) {
-        let selected_events = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
         if before.id != now.id || selected_events(before) != selected_events(now) {
             // Different keys or a different filter change the meaning of all results.
             self.add(ChangeKind::Changed, format!("view {}", now.name), new_state_effect);
             return;
         }
 
-        // `ids` is where the view's event ids are stored, which changes only if all its state is rebuilt.
+        // A backfill may rebuild a view whose definition is unchanged. The sign of that is a new `ids()`, the place
+        // where the view stores event ids for deduplication, which changes only if all its state is rebuilt.
         if now.is_backfilled_at(index) && now.ids() != before.ids() {
             self.add(ChangeKind::Changed, format!("view {}", now.name), new_state_effect);
         }
@@ -266,7 +285,11 @@ impl ChangeCollector {
             self.add(ChangeKind::Changed, format!("missing of view {}", now.name), ChangeEffect::Immediate);
         }
         self.request(before, now);
+        self.results(before, now, index, new_state_effect);
+    }
 
+    /// Compares the results of a view by their names. `index` is the control index of the new plan.
+    fn results(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex, new_state_effect: ChangeEffect) {
         let old = signatures(before);
         let new = signatures(now);
         for (place, (name, signature)) in new.iter().enumerate() {
@@ -337,6 +360,7 @@ impl ChangeCollector {
             let [before, now] = [old, new].map(|plan| BTreeSet::from_iter(plan.declared_names(kind)));
             // A table is also a source, but is only reported as a view.
             for name in before.intersection(&now).filter(|name| kind != ObjectKind::Source || !new.has_table(name)) {
+                // Only a view has results, so both sets are empty for other objects.
                 let [old_results, new_results] = [old, new].map(|plan| {
                     let view = plan.reads().readable_index(name).filter(|_| kind == ObjectKind::View);
                     BTreeSet::from_iter(view.into_iter().flat_map(|view| plan.reads().readable(view).results()))
@@ -374,6 +398,8 @@ impl ChangeCollector {
                 before.measures == table.measures && old_source.loading_rules() != new_source.loading_rules();
             let has_other_settings = old_source.format != new_source.format
                 || (old_source.table() != new_source.table() && !table.is_row_view());
+            // New loading rules, such as another path, need the source to be loaded again. New stored columns
+            // (`ladders`) are computed from the records that were loaded before. Other changes need no work.
             let effect = if loads_same_rows_differently {
                 ChangeEffect::Load
             } else if before.ladders != table.ladders {

@@ -206,12 +206,16 @@ impl CompiledField {
                 numbers => Err(FaultKind::Vector(numbers.map(|numbers| numbers.len() as u32))),
             },
             Self::List(slot, of) => list::read(*slot, *of, event, &mut cells.faults.rounding),
-            Self::Scalar(needs, ..) if cells.load(needs, inputs, event).is_err() => Ok(Value::Null),
-            Self::Scalar(_, program, of) => program.run(&cells.row(event.ts), |cell| match cell {
-                ExpressionCell::Bad => Err(FaultKind::OutOfRange(*of)),
-                ExpressionCell::Text(text) if text.len() > TABLE_TEXT_BYTES_MAX => Err(FaultKind::LongText),
-                cell => Ok(cell.to_value(*of)),
-            }),
+            Self::Scalar(needs, program, of) => {
+                if cells.load(needs, inputs, event).is_err() {
+                    return Ok(Value::Null);
+                }
+                program.run(&cells.row(event.ts), |cell| match cell {
+                    ExpressionCell::Bad => Err(FaultKind::OutOfRange(*of)),
+                    ExpressionCell::Text(text) if text.len() > TABLE_TEXT_BYTES_MAX => Err(FaultKind::LongText),
+                    cell => Ok(cell.to_value(*of)),
+                })
+            }
         }
     }
 }

@@ -44,6 +44,7 @@ pub(crate) struct ChunkBuilder {
     pub(super) unseen: Vec<FieldSlot>,
 
     pub(super) last_record: LastRecord,
+    /// The event time that the most recent time check has judged.
     pub(super) last_event_time: Timestamp,
     pub(super) faults: FieldFaults,
     /// If the current record is a replayed dead letter, the offset at which the views rejected it.
@@ -118,11 +119,14 @@ impl ChunkBuilder {
 
     /// Records the fault of an event that has no usable time, and returns its outcome.
     pub(super) fn without_time(&mut self, fields: &[DecodedField<'_>]) -> RecordOutcome {
-        self.faults.add(source_of(&self.plan, self.partition).fields.len(), FaultKind::EventTime, fields);
+        let event_time_slot = source_of(&self.plan, self.partition).fields.len();
+        self.faults.add(event_time_slot, FaultKind::EventTime, fields);
         RecordOutcome::Dead(DeadReason::NoTimestamp)
     }
 
-    /// Checks the times of a record's rows, advances the partition's maximum event time and returns the previous one.
+    /// Checks the event times of a record, which span `oldest` to `newest` if `explode` splits the record into several
+    /// events. Rejects a record that is too far in the future, belongs to an imported time, or is late. Otherwise
+    /// advances the partition's maximum event time, and returns the previous one.
     #[inline]
     pub(super) fn accept_times(
         &mut self,
@@ -168,7 +172,8 @@ impl ChunkBuilder {
     /// Ends the open chunk before the record at `offset` if the new maximum event time `max` is too far past the
     /// chunk's earlier events, which sinks could then no longer evaluate (trace S7 in `docs/internals/protocols.md`).
     fn make_room(&mut self, offset: Offset, max: Timestamp) {
-        // After the cut, the second call of `admits` registers `max` as the first time of the new chunk.
+        // The body runs at most one time, because an empty chunk admits any record. The loop is there for the second
+        // call of `admits`, which registers `max` as the first time of the new chunk.
         while self.triggers.as_mut().is_some_and(|triggers| !triggers.admits(max)) {
             // The position is already past the record. Step back, so that the record falls into the next chunk.
             self.position.next = offset;
@@ -278,7 +283,8 @@ impl ChunkBuilder {
         }
     }
 
-    /// Passes the row of the last record to `take`, and forgets it. For a caller that needs no chunks.
+    /// Passes the row of the last record to `take`, and forgets it. A table loader calls this after each record, so the
+    /// open chunk has only that record's row, which is a *version* of a table row.
     pub(crate) fn take_version<T>(&mut self, take: impl FnOnce(Row<'_>) -> T) -> Option<T> {
         let taken = self.open.rows.iter().next().map(take);
         self.open.rows.clear();

@@ -4,6 +4,12 @@
 //! A *dated* table takes the time of each row from a column. The *table log* is the loader's copy of the source in the
 //! object store, from which all nodes build the table. Rows with the same key and time are *tied*: the winner *hides*
 //! the others, and its removal *uncovers* them. A file's *obstacle* is the reason why it cannot be loaded.
+//!
+//! A version that no file has any more may be *withdrawn*: the loader appends the key's previous row, or a deletion, at
+//! the time of that version.
+//!
+//! The ledger orders changes of files by offsets, not by a clock. The `since` of a file is the end of the table log
+//! when the file was loaded or disappeared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,16 +74,7 @@ impl LoadScope {
         scope.add_recounts(ledger);
 
         if is_whole {
-            for file in ledger.files.values_mut() {
-                file.versions = 0;
-                // This load recounts the versions. Only a file with *returned* rows, whose keys were erased before it
-                // was written, needs another recount when it is gone.
-                if file.facts.returned_rows == 0 {
-                    file.needs_recount = false;
-                }
-            }
-            ledger.versions =
-                LoggedVersions { are_all_listed: ledger.versions.are_all_listed, ..LoggedVersions::default() };
+            reset_version_counts(ledger);
         } else {
             note_start(&mut ledger.versions, loader.head.end);
         }
@@ -102,6 +99,7 @@ impl LoadScope {
         // Versions that are dated in the future are always read, because their number is limited.
         let oldest = self.times.oldest.min(now);
         let may_withdraw = self.uncovers && self.has_names;
+        // An earlier withdrawal repeats the row before it, and this load may change that row.
         let may_update_withdrawal = logged.newest_withdrawn >= Some(self.times.oldest);
         if !may_withdraw && !may_update_withdrawal {
             return oldest;
@@ -160,8 +158,8 @@ impl LoadScope {
         }
     }
 
-    /// Adds the removed files whose version counts an erasure has outdated. For other files, a recount is worth reading
-    /// the table log only if rows are missing.
+    /// Schedules a recount for the removed files whose version counts may include erased rows. Files that still exist
+    /// are left out: their counts are only corrected when a load finds rows missing, and then compares everything.
     fn add_recounts(&mut self, ledger: &mut TableLedger) {
         for (id, file) in ledger.files.iter_mut().filter(|(_, file)| file.is_gone && file.needs_recount) {
             self.has_news = true;
@@ -197,6 +195,19 @@ impl LoadScope {
         self.uncovers = true;
         self.times.extend(file.facts.times);
     }
+}
+
+/// Prepares the ledger for a comparison of all files, which counts all versions anew.
+fn reset_version_counts(ledger: &mut TableLedger) {
+    for file in ledger.files.values_mut() {
+        file.versions = 0;
+        // *Returned* rows have keys that were erased before the file was written. Only a file with such rows still
+        // needs its recount when it is gone.
+        if file.facts.returned_rows == 0 {
+            file.needs_recount = false;
+        }
+    }
+    ledger.versions = LoggedVersions { are_all_listed: ledger.versions.are_all_listed, ..LoggedVersions::default() };
 }
 
 /// The files that one folder has now.
@@ -249,6 +260,8 @@ fn names_day(file: &str, time_column: Option<&str>) -> bool {
 }
 
 /// Records the newest version time before the offset `end`, so that later loads can skip the log before it.
+///
+/// For example, if no version before offset 500 is newer than Monday, a load of Tuesday reads the log from offset 500.
 fn note_start(logged: &mut LoggedVersions, end: Offset) {
     if logged.newest_before.len() >= STARTS_MAX {
         logged.newest_before = std::mem::take(&mut logged.newest_before).into_iter().step_by(2).collect();

@@ -26,6 +26,7 @@ use crate::{ListedHistoryFile, PastError};
 #[derive(Clone, Debug)]
 pub struct PartitionHistory {
     pub store: Arc<dyn ObjectStore>,
+    /// Where the history must start and end, as recorded outside its files. Reveals a lost first or last file.
     pub extent: PartitionExtent,
     /// The files of the parent from before the start of a derived partition.
     inherited: Option<FileRun>,
@@ -98,16 +99,18 @@ impl PartitionHistory {
         let inherited_count = self.inherited.as_ref().map_or(0, |run| run.days().len());
         let (inherited_days, own_days) = days.split_at(inherited_count);
 
-        // Days ascend only within a run, so the inherited run is searched first, and then the source's own.
+        // Days ascend only within a run, so the runs are searched separately. The split is in the inherited run if that
+        // run really has a file from `day` on. A day alone does not prove this, because the parent's files after the
+        // start of the derived source are not inherited.
         let inherited_split = inherited_days.partition_point(|run_day| run_day.day < day);
         let later_inherited_file =
             FileCursor::new(inherited_days[inherited_split..].to_vec(), WalkOrder::OldestFirst).next().await?;
-        let first = match later_inherited_file {
+        let split_index = match later_inherited_file {
             Some(_) => inherited_split,
             None => inherited_count + own_days.partition_point(|run_day| run_day.day < day),
         };
 
-        let newer = days.split_off(first);
+        let newer = days.split_off(split_index);
         Ok((FileCursor::new(days, WalkOrder::NewestFirst), FileCursor::new(newer, WalkOrder::OldestFirst)))
     }
 
@@ -135,6 +138,8 @@ impl PartitionHistory {
                 None => None,
             };
 
+            // Check for a gap between this file and the collected ones. Where either side is `None`, the recorded start
+            // or end of the history takes its place.
             let previous_end = previous.as_ref().map(|footer| &footer.to);
             if let Some(missing) = self.extent.missing_between(&*self.store, previous_end, collected_from.as_ref()) {
                 newest.damaged = newest.damaged.or(missing.lost);

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, StringArray};
 use csv::{ByteRecord, Reader, ReaderBuilder, Terminator};
@@ -97,6 +97,11 @@ fn table_shape(rows: &[ByteRecord]) -> (usize, usize) {
 
 /// Whether the first row is a header, although notes beside the table give it many empty cells. The row must begin with
 /// several names, the next row must have a number below one of them, and no row may have more names.
+///
+/// ```text
+/// user,amount,,,
+/// u1,12.50,,,checked by Ann
+/// ```
 fn is_narrow_header(rows: &[ByteRecord]) -> bool {
     let is_value = |cell: &[u8]| cell.trim_ascii().first().is_some_and(u8::is_ascii_digit);
     let names = |row: &ByteRecord| match row.iter().any(is_value) {
@@ -108,7 +113,9 @@ fn is_narrow_header(rows: &[ByteRecord]) -> bool {
     name_count > 1 && next.iter().take(name_count).any(is_value) && rows.iter().all(|row| names(row) <= name_count)
 }
 
-/// The parser's input: the file with standard quotes, followed by the sentinel. `Take` limits the length of each row.
+/// The parser's input: the file with standard quotes, followed by the sentinel. `Take` limits the length of each row,
+/// and `advance` renews that limit, which starts at 0. `RecordedInput` retains the raw bytes of the current row, to
+/// check its quotes.
 type BoundedInput = RecordedInput<Take<Chain<StandardQuotes<Box<dyn BufRead>>, &'static [u8]>>>;
 
 /// Yields batches in which empty cells are null.
@@ -240,23 +247,29 @@ impl CsvTable {
             bail!("the row does not end; close its quote, and write a quote inside a value as \"\"");
         }
 
+        if spans_lines || bytes.contains(&b'\\') {
+            self.check_quotes(start, spans_lines)?;
+        }
+        Ok(true)
+    }
+
+    /// Fails if the row that was just read, from the byte `start` on, has a stray quote. The parser accepts such a
+    /// quote, and would silently merge rows or cells.
+    fn check_quotes(&mut self, start: u64, spans_lines: bool) -> anyhow::Result<()> {
         let written = self.parser.get_ref().between(start, self.parser.position().byte());
-        if (spans_lines || bytes.contains(&b'\\'))
-            && let Some(quote) = stray_quote(written, self.layout.separator)
-        {
-            // Point the error at the line of the quote. `written` may begin with empty lines, which `self.line` already
-            // includes.
-            self.line +=
-                written[..quote].iter().skip_while(|byte| **byte == b'\n').filter(|byte| **byte == b'\n').count();
-            ensure!(
-                spans_lines,
-                "a quote follows a backslash here, unlike in earlier rows; write a quote inside a value as \"\", which Spark does with the option escape=\""
-            );
+        let Some(quote) = stray_quote(written, self.layout.separator) else { return Ok(()) };
+
+        // Point the error at the line of the quote. `written` may begin with empty lines, which `self.line` already
+        // includes.
+        self.line += written[..quote].iter().skip_while(|byte| **byte == b'\n').filter(|byte| **byte == b'\n').count();
+        if spans_lines {
             bail!(
                 "a quote opens here, and the next one is lines later, inside a value; close it, and write a quote inside a value as \"\""
             );
         }
-        Ok(true)
+        bail!(
+            "a quote follows a backslash here, unlike in earlier rows; write a quote inside a value as \"\", which Spark does with the option escape=\""
+        )
     }
 
     /// The columns and the line of each row. There are no rows at the end of the file.

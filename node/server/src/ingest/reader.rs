@@ -76,7 +76,8 @@ impl ReaderChannels {
     pub fn send(&self, reader: usize, command: ReaderCommand) {
         let reader_channels = self.0.lock();
         if let Some(channel) = reader_channels.get(&reader) {
-            // A restarted thread picks up all discovered and halted partitions itself.
+            // The command is lost if the thread has ended. No harm follows, because a restarted thread picks up all
+            // discovered and halted partitions itself.
             channel.send_command(command);
         }
     }
@@ -162,10 +163,12 @@ impl Actor for PartitionReader {
             thread.get_or_init(std::thread::current);
             running_readers.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                // No record may be read until the log has answered and its topic ids are checked.
+                // No record may be read until the log has answered and its topic ids are checked. The node's initial
+                // replay (`rebuild`) counts as begun from then on.
                 if !context.progress.rebuild.has_begun() {
                     context.runtime.block_on(unless_stopped(&context, || context.progress.rebuild.begun()));
-                    // The queues may have overflowed meanwhile.
+                    // The queues may have overflowed during the wait, so start with empty ones. `begin` reads the
+                    // current state afterwards.
                     inbox = reader_channels.register(reader, Arc::clone(&thread));
                 }
                 let partitions = context.progress.of_reader(reader, readers);
@@ -209,10 +212,11 @@ async fn begin(
     router: &ReadRouter,
     partitions: &[PartitionId],
 ) -> Option<(Vec<ShardHandle>, RangePositions)> {
-    let view = unless_stopped(context, || router.replicas().wait_until(|view| view.has_started)).await?;
-    // Later changes of the view or the shards arrive as commands.
+    let replicas = unless_stopped(context, || router.replicas().wait_until(|replicas| replicas.has_started)).await?;
+    // Later changes of this node's replicas or shards arrive as commands.
     let shards = router.handles();
-    let positions = router.positions(&view.fed(), &OffsetVector::default()).await;
+    let fed_ranges = replicas.fed();
+    let positions = router.positions(&fed_ranges, &OffsetVector::default()).await;
 
     // Each partition must be read from the lowest offset that any range needs.
     let lowest = |partition: &PartitionId| {

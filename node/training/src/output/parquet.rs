@@ -1,5 +1,6 @@
 //! Writes a training set as Parquet: the columns of the spine (the input table), a value and a status column for each
-//! result, and one column of flags. A *mark* is the status and the flags of one value.
+//! result, and one column of flags. The spine's columns are also called *labels*. A *mark* is the status and the flags
+//! of one value.
 
 mod statuses;
 
@@ -40,12 +41,7 @@ const DIGITS: u8 = 38;
 /// Writes each row group column by column, so that a column's data and encoder state stay in the CPU cache.
 pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     let columns = columns(set);
-    let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
-    let names = super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()));
-    for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
-        // Build an empty array to find the column's type.
-        fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
-    }
+    let fields = fields(set, &columns)?;
 
     let pandas = set.spine.pandas_metadata().and_then(labels::pandas_metadata);
     let metadata: HashMap<String, String> = pandas.map(|notes| ("pandas".to_owned(), notes)).into_iter().collect();
@@ -57,14 +53,14 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     for (number, from) in (0..set.answers.rows()).step_by(GROUP_ROWS).enumerate() {
         let until = (from + GROUP_ROWS).min(set.answers.rows());
         let mut group = file_writer.next_row_group()?;
-        let mut unused = writer_factory.create_column_writers(number)?.into_iter();
+        let mut unused_writers = writer_factory.create_column_writers(number)?.into_iter();
         let mut jobs = Vec::new();
         for (field, column) in fields.iter().zip(&columns) {
             // A nested column has one writer for each of its leaves.
             let leaves = compute_leaves(field, &new_empty_array(field.data_type()))?.len();
             // Writers and descriptors have the same order, so this describes the next unused writer.
-            let descriptor = &descriptors[descriptors.len() - unused.len()];
-            let leaf_writers = unused.by_ref().take(leaves).collect();
+            let descriptor = &descriptors[descriptors.len() - unused_writers.len()];
+            let leaf_writers = unused_writers.by_ref().take(leaves).collect();
             jobs.push(ColumnJob { field, column: *column, descriptor, leaf_writers });
         }
 
@@ -72,6 +68,7 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
         while !jobs.is_empty() {
             let wave = jobs.drain(..jobs.len().min(2 * set.threads));
             let encode_job = |job: ColumnJob<'_>| job.run(set, from..until);
+            // `parallel::map` takes a factory of workers. All threads use the same one.
             for encoded in parallel::map(set.threads, wave, || encode_job) {
                 match encoded? {
                     EncodedColumn::Leaves(chunks) => {
@@ -87,6 +84,17 @@ pub(super) fn write(set: &TrainingSet, file: &File) -> anyhow::Result<()> {
     }
     file_writer.close()?;
     Ok(())
+}
+
+/// The name and the Arrow type of each of `columns`.
+fn fields(set: &TrainingSet, columns: &[Column<'_>]) -> anyhow::Result<Vec<Field>> {
+    let mut fields: Vec<Field> = set.spine.columns.iter().map(labels::field).collect();
+    let names = super::added_columns(&set.spine, set.answers.columns.iter().map(|column| column.name.clone()));
+    for (name, column) in names.into_iter().zip(&columns[fields.len()..]) {
+        // Build an empty array to find the column's type.
+        fields.push(Field::new(name, array(set, *column, &DataType::Null, 0..0)?.data_type().clone(), true));
+    }
+    Ok(fields)
 }
 
 fn writer_properties(set: &TrainingSet, fields: &[Field]) -> WriterProperties {

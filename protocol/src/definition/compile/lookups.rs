@@ -3,6 +3,10 @@
 //! A derived source extends the events of its parent with values from tables and views. Fields can use looked-up
 //! results, and the key of a lookup can use fields. So lookups are resolved in their written order, and each field as
 //! soon as all its names are known. Functions return `None` after an error has been reported.
+//!
+//! For example, a lookup `shop` reads a table, the field `city` is `shop.city`, and a lookup `weather` has the key
+//! `city`. The order is then `shop`, `city`, `weather`. The name `shop.city` is a *use*, and becomes an *input* of the
+//! derived source when its lookup is resolved.
 
 use std::collections::BTreeMap;
 
@@ -38,13 +42,15 @@ pub(super) struct LookupScope<'a> {
 }
 
 struct LookupResolver<'a, 'd> {
+    /// Resolves names in formulas. Contains every name that is known so far, including computed fields.
     fields: &'a mut FieldResolver<'d>,
     errors: &'a mut ErrorCollector,
     /// The fields that use a name which is not known yet.
     waiting: Vec<&'d ComputedFieldDraft>,
     /// Each distinct name `LOOKUP.RESULT` that the source's keys and fields use.
     uses: Vec<LocatedText>,
-    /// The fields of the new source: the parent's, then a value and a mark (for approximate values) for each use.
+    /// The stored fields of the new source: the parent's, then a value and a mark (for approximate values) for each
+    /// use. Computed fields are inlined where they are used, and so have no slot.
     slots: Vec<FieldPlan>,
     derived: DerivedPlan,
 }
@@ -141,12 +147,12 @@ impl LookupResolver<'_, '_> {
         while let Some(at) = self.waiting.iter().position(|field| self.is_ready(field)) {
             let ComputedFieldDraft { name, formula } = self.waiting.remove(at);
             let mut checked = expression::check(formula, None, self.fields, self.errors);
-            let mut parts = 0;
+            let mut operations = 0;
             if let Some(checked) = &checked {
                 // Count the operations, which are the nodes that have arguments.
-                checked.visit(&mut |part| parts += usize::from(!part.arguments().is_empty()));
+                checked.visit(&mut |part| operations += usize::from(!part.arguments().is_empty()));
             }
-            if parts > FIELD_PARTS_MAX {
+            if operations > FIELD_PARTS_MAX {
                 let problem = format!("has more than {FIELD_PARTS_MAX} operations with the fields that it uses");
                 checked = reject(self.errors, name.at, format!("{} {problem}; simplify it", quoted(&name.value)));
             }
@@ -205,7 +211,9 @@ impl LookupResolver<'_, '_> {
             self.require_field(&owner, &field, &problem)?;
             self.fields.key(&field, self.errors)
         });
-        Vec::from_iter(parts).into_iter().collect()
+        // Resolve all parts before failing, so that each reports its errors.
+        let resolved: Vec<Option<JoinKey>> = parts.collect();
+        resolved.into_iter().collect()
     }
 
     fn written_key(&mut self, owner: &str, formula: &SyntaxTree) -> Option<JoinKey> {
@@ -329,7 +337,8 @@ fn field_kind(of: ValueType, is_wide: bool) -> FieldKind {
     }
 }
 
-/// Whether a result is computed from a `decimal(38, s)`.
+/// Whether a result is computed from a `decimal(38, s)`. For a table, that depends on the fields in the result's
+/// expression. For a view, it depends on the aggregated inputs (measures) behind the result.
 fn is_wide(source: &SourcePlan, view: &ViewPlan, result: usize) -> bool {
     if let Some(TableValue::Scalar(value)) = view.table.as_ref().map(|row| &row.fields[result].value) {
         return wide::is_wide(value, &|slot| source.fields[slot].is_wide());

@@ -191,41 +191,51 @@ fn read_settings(
         field.rules.unit = None;
     }
 
-    // `from: schema` reads the name of an Avro or Protobuf type instead of a value.
-    if let (RecordPart::Schema, Some(from)) = (field.from, section.get("from")) {
-        errors.require_level(FormatLevel::THREE, from.at, "`from: schema`");
-        let kind = *field.kind.get_or_insert(FieldKind::Text);
-        if kind != FieldKind::Text || section.get("encoding").is_some() {
-            let what = section.label("from");
-            errors.add(
-                from.at,
-                format!("{what}: `schema` gives a name, which is plain text; remove `type` and `encoding`"),
-            );
-            return DeclaredType::Invalid;
-        }
+    if check_schema_name(section, field, errors).is_none() {
+        return DeclaredType::Invalid;
     }
-
     read_time_rules(section, field, errors);
-    if let Some(encoding) = one_of(section, "encoding", &FieldEncoding::ALL, FieldEncoding::name, errors) {
-        field.rules.encoding = Some(encoding.value);
-        if encoding.value == FieldEncoding::Uuid {
-            errors.require_level(FormatLevel::THREE, encoding.at, "`encoding: uuid`");
-            if field.kind != Some(FieldKind::Text) {
-                errors.add(encoding.at, format!("{}: a UUID is text; write `type: text`", section.label("encoding")));
-                return DeclaredType::Invalid;
-            }
-        }
-        if matches!(
-            field.kind,
-            None | Some(FieldKind::Bool | FieldKind::Float | FieldKind::Vector(_) | FieldKind::List(_))
-        ) {
-            let advice = "add the type of the encoded value, for example `type: decimal(2)` or `type: text`";
-            errors.add(encoding.at, format!("{}: {advice}", section.label("encoding")));
-            return DeclaredType::Invalid;
+    if read_encoding(section, field, errors).is_none() {
+        return DeclaredType::Invalid;
+    }
+    field.kind.map_or(DeclaredType::Undeclared, DeclaredType::Kind)
+}
+
+/// A field with `from: schema` reads the name of an Avro or Protobuf type instead of a value, so its type defaults to
+/// text. Reports an error and returns `None` if such a field has another type, or an encoding.
+fn check_schema_name(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) -> Option<()> {
+    let (RecordPart::Schema, Some(from)) = (field.from, section.get("from")) else { return Some(()) };
+    errors.require_level(FormatLevel::THREE, from.at, "`from: schema`");
+    let kind = *field.kind.get_or_insert(FieldKind::Text);
+    if kind != FieldKind::Text || section.get("encoding").is_some() {
+        let what = section.label("from");
+        errors
+            .add(from.at, format!("{what}: `schema` gives a name, which is plain text; remove `type` and `encoding`"));
+        return None;
+    }
+    Some(())
+}
+
+/// Reads `encoding`. Reports an error and returns `None` if the encoding does not suit the field's type.
+fn read_encoding(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mut ErrorCollector) -> Option<()> {
+    let Some(encoding) = one_of(section, "encoding", &FieldEncoding::ALL, FieldEncoding::name, errors) else {
+        return Some(());
+    };
+    field.rules.encoding = Some(encoding.value);
+    if encoding.value == FieldEncoding::Uuid {
+        errors.require_level(FormatLevel::THREE, encoding.at, "`encoding: uuid`");
+        if field.kind != Some(FieldKind::Text) {
+            errors.add(encoding.at, format!("{}: a UUID is text; write `type: text`", section.label("encoding")));
+            return None;
         }
     }
-
-    field.kind.map_or(DeclaredType::Undeclared, DeclaredType::Kind)
+    if matches!(field.kind, None | Some(FieldKind::Bool | FieldKind::Float | FieldKind::Vector(_) | FieldKind::List(_)))
+    {
+        let advice = "add the type of the encoded value, for example `type: decimal(2)` or `type: text`";
+        errors.add(encoding.at, format!("{}: {advice}", section.label("encoding")));
+        return None;
+    }
+    Some(())
 }
 
 /// Reads `from`, which selects a part of the record, and `path`, which leads to the value within that part.
@@ -314,16 +324,23 @@ fn read_time_rules(section: &YamlSection<'_>, field: &mut FieldPlan, errors: &mu
     }
 
     let Some(word) = section.text("pattern", errors) else { return };
-    let probe = civil::format(PATTERN_PROBE, &word.value, "UTC").unwrap_or_default();
-    let problem = if civil::parse_pattern(&probe, &word.value, Some("UTC")).is_none() {
-        "does not describe a date; write `strptime` directives, for example \"%d/%m/%Y %H:%M:%S\""
-    } else if section.get("zone").is_none() && civil::parse_pattern(&probe, &word.value, None).is_none() {
-        "has no offset (%z); add the zone of these times, for example `zone: UTC`"
-    } else if field.rules.unit.is_some() {
-        "cannot be combined with a unit; write `type: timestamp`"
+    match pattern_problem(&word.value, section, &field.rules) {
+        Some(problem) => {
+            errors.add(word.at, format!("{}: {} {problem}", section.label("pattern"), quoted(&word.value)))
+        }
+        None => field.rules.pattern = Some(word.value),
+    }
+}
+
+fn pattern_problem(pattern: &str, section: &YamlSection<'_>, rules: &FieldRules) -> Option<&'static str> {
+    let probe = civil::format(PATTERN_PROBE, pattern, "UTC").unwrap_or_default();
+    if civil::parse_pattern(&probe, pattern, Some("UTC")).is_none() {
+        Some("does not describe a date; write `strptime` directives, for example \"%d/%m/%Y %H:%M:%S\"")
+    } else if section.get("zone").is_none() && civil::parse_pattern(&probe, pattern, None).is_none() {
+        Some("has no offset (%z); add the zone of these times, for example `zone: UTC`")
+    } else if rules.unit.is_some() {
+        Some("cannot be combined with a unit; write `type: timestamp`")
     } else {
-        field.rules.pattern = Some(word.value);
-        return;
-    };
-    errors.add(word.at, format!("{}: {} {problem}", section.label("pattern"), quoted(&word.value)));
+        None
+    }
 }

@@ -177,6 +177,8 @@ impl SealedCalls {
             (PeerMessage::Heartbeat(heartbeat), _) => _ = self.membership.record_heartbeat(heartbeat),
             (PeerMessage::Ownership { to, message }, Some(ownership)) => ownership.deliver(from, to, message),
             (PeerMessage::VerifiedTime(time), _) => {
+                // The sender's clock agrees with that of the object store. Record when its time arrived, and how far
+                // the local clock is ahead.
                 *self.membership.verified_time.lock() = Some((clock::monotonic(), clock::wall() - time));
             }
             (PeerMessage::SetIntent(intent), _) => self.membership.set_intent(intent),

@@ -4,6 +4,15 @@
 //! Which of the three produce a row shows why an event was not aggregated. `lookups` adds the details for derived
 //! sources.
 //!
+//! ```text
+//! row in the entity's view   row in the view with only the filters   outcome
+//! none                       none                                    the view's filter excludes the event
+//! none                       any                                     the view rejects a field
+//! without the measure        without the measure                     the feature's filter excludes the event
+//! without the measure        with the measure                        the value is null
+//! with the measure           any                                     counted, unless invalid or a duplicate
+//! ```
+//!
 //! A *measure* is a filter and an input value that a feature aggregates. A row has one bit per measure in `present`
 //! (the event contributes) and in `bad` (its value is invalid). In a source with `row_key`, each record replaces the
 //! earlier one with its key.
@@ -116,6 +125,7 @@ impl EntityReplay {
     pub fn new(plan: &Plan, query: &ExplainQuery, listed: Range<Timestamp>, is_found: bool) -> Self {
         let view = &plan.views[query.view];
         let feature = query.result.and_then(|result| view.features.get(result));
+        // An entity that is known to exist must get the values of empty windows instead of NOT_FOUND.
         let missing = if is_found { MissingPolicy::Empty } else { view.missing };
         let plan = Arc::new(Plan {
             views: vec![ViewPlan { missing, backfilled: None, ..view.clone() }].into(),
@@ -148,8 +158,8 @@ impl EntityReplay {
     #[must_use]
     pub fn decoder_of_events(&self, in_force: &Plan, partition: PartitionId, start: LogCursor) -> RecordDecoder {
         let view = &self.plan.views[0];
-        // A record that was rejected and then replayed must count only once. The original is decoded here, so mark the
-        // views as backfilled, which skips the replay.
+        // A dead letter that an operator has appended again is in the log twice, but must count one time. This decoder
+        // reads the original. Backfilled views skip the second copy, so mark the views as backfilled at all offsets.
         let backfilled =
             Some(ViewBackfill { since: self.plan.index, ids: view.id, intervals: vec![(partition, 0..Offset::MAX)] });
         // A probe is a copy of the view that evaluates filters but no value.
@@ -176,6 +186,8 @@ impl EntityReplay {
         if self.has_loader() {
             return self.decoder_of_events(in_force, partition, start);
         }
+        // The outer decoder only accepts or refuses each record, as ingest did. The inner one makes the rows of the
+        // three views from the accepted records.
         let mut decoder = RecordDecoder::without_views(Arc::clone(in_force), partition, start.into()).of_log();
         decoder.project_with(self.decoder_of_events(in_force, partition, LogCursor::start(0)));
         decoder
@@ -198,6 +210,7 @@ impl EntityReplay {
         let partition = decoder.partition();
         if let Some(chunk) = decoder.cut() {
             let view = &self.plan.views[0];
+            // *Doubts* are the events that an approximate lookup may have assigned to the wrong entity.
             let counters = view.ladders.iter().filter_map(|ladder| view.doubt_counters(ladder));
             let doubts = counters.filter_map(|ids| ids.newest_event_in(&chunk.deltas));
             self.doubtful_until = doubts.fold(self.doubtful_until, Timestamp::max);
@@ -237,6 +250,7 @@ impl EntityReplay {
         let applied = if is_imported_again { None } else { own_row };
         self.advance(partition, LogCursor { next: head.place.offset() + 1, max: head.ts }, applied);
 
+        // A retraction only subtracts the previous version of a changing row, and is not an event to list.
         let is_retraction = !row_key.is_empty() && head.place.is_retraction();
         if !self.listed.contains(&head.ts) || is_retraction {
             return;
@@ -272,6 +286,7 @@ impl EntityReplay {
 
         let is_present = (row.head.present >> self.measure) & 1 == 1;
         let is_bad = (row.head.bad >> self.measure) & 1 == 1;
+        // The only measure of the view with the filters is that of the feature.
         let fails_feature_filter = filters_row.is_some_and(|filters| filters.head.present == 0);
         if is_duplicate {
             EventOutcome::Duplicate

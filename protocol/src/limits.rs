@@ -9,7 +9,9 @@
 //! - A range is a part of the key space, and a shard runs several ranges on one node. The manifest of a range names its
 //!   owner and the parts of its snapshot: one base, and deltas.
 //! - A control entry is one change of the definitions.
-//! - A lease is a node's time-limited right to own ranges. A transfer moves a range from its source to a target.
+//! - A lease is a node's time-limited right to own ranges. The holder renews it either by rewriting it in the object
+//!   store, or by reading it and finding it unchanged. A successor is a node that takes over the holder's ranges.
+//! - A transfer moves a range from its source to a target.
 //!
 //! A trace, such as T16, is a failure scenario in docs/internals/protocols.md.
 
@@ -233,8 +235,10 @@ pub const ORPHANED_AFTER: Span = Span::seconds(7);
 /// An owner that does not appear in the membership is considered dead after this long.
 pub const UNKNOWN_OWNER_TIMEOUT: Span = Span::seconds(2);
 /// A lease that is renewed by rewriting is ended by another node only after this long without a change: two missed
-/// renewals of [`LEASE_RENEW_EVERY`]. A node that is merely unreachable for some peers keeps its lease. If a lease is
-/// renewed by reading, this is the pause before its holder is asked again whether it is alive.
+/// renewals of [`LEASE_RENEW_EVERY`]. A node that is merely unreachable for some peers keeps its lease.
+///
+/// Renewals by reading leave no trace, so a successor asks the holder, through the lease, whether it is alive. For such
+/// a lease, this is the pause before the successor asks again.
 pub const LEASE_STALE_AFTER: Span = Span::millis(1200);
 
 /// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
@@ -357,8 +361,9 @@ pub const SERVICE_ENTRIES_MAX: usize = 4096;
 pub const SERIES_WINDOWS_MAX: i64 = 366;
 /// Ladders of one view: each keeps a page of its own per entity, and a read visits all.
 pub const LADDERS_PER_VIEW_MAX: usize = 8;
-/// Half-lives that a decayed feature covers, including the current one. Older rows weigh less than 2^-47, and sums of
-/// squares stay below 2^255 for 2^57 rows.
+/// Half-lives that a decayed feature covers, including the current one. Older rows weigh less than 2^-47. A square (up
+/// to 2^126) times a weight (below 2^25), doubled for 47 periods, is below 2^198, so sums of squares stay below 2^255
+/// for 2^57 rows.
 pub const DECAY_PERIODS_MAX: i64 = 48;
 /// Longest duration in definitions: 100 years, so that sums of timestamps and spans fit an i64.
 pub const DURATION_MAX: Span = Span::seconds(36_500 * 86_400);

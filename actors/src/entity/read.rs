@@ -39,9 +39,11 @@ impl<M: PageMemory> EntityPage<'_, M> {
     /// Whether a cache would pay off. The cells of plain windows merge so fast that a cache is not worth its memory.
     #[inline]
     fn gains_by_cache(&self, WindowGroup { anchor, .. }: &WindowGroup) -> bool {
-        match !self.shape.collection_specs.is_empty() || anchor.is_decaying() {
-            true => self.tiles_len() > CACHED_TILES_MIN,
-            false => anchor.session().is_some() && self.tiles_len() > CACHED_CELLS_MIN,
+        let is_costly_to_merge = !self.shape.collection_specs.is_empty() || anchor.is_decaying();
+        if is_costly_to_merge {
+            self.tiles_len() > CACHED_TILES_MIN
+        } else {
+            anchor.session().is_some() && self.tiles_len() > CACHED_CELLS_MIN
         }
     }
 
@@ -63,6 +65,15 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Feeds the tiles, newest first, in one batch per interval between two window edges.
+    ///
+    /// For example, a level has the tiles 0..10. A sum has a window that begins at tile 7, and a distinct count one
+    /// that begins at tile 2. Tile 9 is *open*, and the others are *closed*, which allows them to be cached.
+    ///
+    /// ```text
+    /// batch   cells merged   collections merged
+    /// 7..10   7..10          2..10, because the shorter window needs none
+    /// 2..7    2..7           none, because the first batch has covered them
+    /// ```
     #[inline]
     fn read_tiles(&self, group: usize, mut cache: Option<&mut MergeCache>, pass: &mut WindowPass<'_>) {
         let shape = self.shape;
@@ -70,69 +81,70 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let has_collections = !shape.collection_specs.is_empty();
         let heap = self.memory.heap();
         let tiles = self.tiles();
-        // The tiles before index `end` are still to be visited.
-        let mut end = self.tiles_len();
+        // The tiles before this index are still to be visited.
+        let mut batch_end = self.tiles_len();
         // The collections of the tiles from this index on are already merged. Collections can be ahead of the cells.
-        let mut gathered_from = end;
+        let mut collections_from = batch_end;
 
         // Visit two parts: the finest level, and then all coarser ones. The parts are cached separately, because late
         // rows mostly change the finest level.
-        let finest_start = end - self.level_len(0);
+        let finest_start = batch_end - self.level_len(0);
         for (is_finest, part_start) in [(true, finest_start), (false, 0)] {
             // The newest tile of this part can still change, so it is never cached.
-            let open_tile = end.saturating_sub(1);
+            let open_tile = batch_end.saturating_sub(1);
             // The lifetime aggregate needs all of level 0.
             let needs_whole_level = is_finest && shape.lifetime;
-            while part_start < end {
+            while part_start < batch_end {
                 // If a window edge cuts the tile, feed its rows individually. A tile without stored rows contains no
                 // edge, because edges in crowded intervals are rounded.
                 if shape.exact
-                    && pass.cuts(tiles.start(end - 1))
-                    && let Some(rows) = heap.rows(end - 1).stored(shape)
+                    && pass.cuts(tiles.start(batch_end - 1))
+                    && let Some(rows) = heap.rows(batch_end - 1).stored(shape)
                 {
                     for (row, texts) in rows.rev() {
                         feed(shape, form, row, texts, pass);
                     }
-                    end -= 1;
+                    batch_end -= 1;
                     continue;
                 }
 
                 // `down_to` is the next window edge. `is_within` is false if the tiles down to it are newer than the
                 // window's end.
-                let PassInterval { is_within, down_to } = pass.advance_to(tiles.start(end - 1));
+                let PassInterval { is_within, down_to } = pass.advance_to(tiles.start(batch_end - 1));
                 if pass.is_past_all() && !needs_whole_level {
                     return;
                 }
-                let from = tiles.first_from(down_to, part_start..end);
+                let batch_start = tiles.first_from(down_to, part_start..batch_end);
                 if is_within {
+                    // Identifies this batch in the cache.
                     let id = SegmentId { group, window: pass.closed_windows(), is_finest };
-                    let closed_end = end.min(open_tile);
+                    let closed_end = batch_end.min(open_tile);
                     if let Some(cache) = cache.as_deref_mut()
-                        && end - from > CACHED_CELLS_MIN
+                        && batch_end - batch_start > CACHED_CELLS_MIN
                     {
-                        cache.cells.merge_into(pass.running(), id, &shape.cells, form, tiles, from..closed_end);
-                        shape.cells.merge_tiles(pass.running(), form, tiles.words(closed_end..end));
+                        cache.cells.merge_into(pass.running(), id, &shape.cells, form, tiles, batch_start..closed_end);
+                        shape.cells.merge_tiles(pass.running(), form, tiles.words(closed_end..batch_end));
                     } else {
-                        shape.cells.merge_tiles(pass.running(), form, tiles.words(from..end));
+                        shape.cells.merge_tiles(pass.running(), form, tiles.words(batch_start..batch_end));
                     }
 
                     // Merge collections in one step down to the edge of the next window that needs them.
                     if has_collections
-                        && end <= gathered_from
+                        && batch_end <= collections_from
                         && let Some(edge) = pass.gathering_edge()
                     {
-                        gathered_from = tiles.first_from(edge, part_start..end);
-                        for index in closed_end..end {
+                        collections_from = tiles.first_from(edge, part_start..batch_end);
+                        for index in closed_end..batch_end {
                             merge(pass.collected(), heap.tile(index));
                         }
-                        self.merge_closed(id, gathered_from..closed_end, cache.as_deref_mut(), pass);
+                        self.merge_closed(id, collections_from..closed_end, cache.as_deref_mut(), pass);
                     }
                 }
-                end = from;
+                batch_end = batch_start;
             }
 
             if needs_whole_level {
-                // Tiles that left level 0 are in the lifetime cells. They precede every valid evaluation time.
+                // Tiles that left level 0 are in the lifetime cells, and precede every valid evaluation time.
                 pass.close_lifetime(shape, self.lifetime(), heap.lifetime());
             }
         }
@@ -221,7 +233,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     /// The extent of the group's session, found from the times of rows and tiles. `None` for other windows.
     fn session(&self, group: usize, at: Timestamp, cache: Option<&mut MergeCache>) -> Option<SessionExtent> {
-        let (session, is_last) = self.shape.groups[group].anchor.session()?;
+        let (session, wants_last_closed) = self.shape.groups[group].anchor.session()?;
         let tiles = self.tiles();
         let tiled = self.tiles_len();
         let times_of = self.shape.cells.times(self.form(), 0);
@@ -237,7 +249,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         };
         // `unbroken` is a range of pieces that is known to have no session gap.
         let find = |unbroken: &mut Range<usize>| {
-            SessionExtent::find(session, is_last, at, tiled + self.raw_len(), piece, unbroken)
+            SessionExtent::find(session, wants_last_closed, at, tiled + self.raw_len(), piece, unbroken)
         };
         let Some(cache) = cache.filter(|_| tiled > CACHED_CELLS_MIN) else { return Some(find(&mut (0..0))) };
 

@@ -140,14 +140,16 @@ impl ReplicaTable {
         }
     }
 
+    /// Ends a restore. After a success, its replicas are attached and catch up. Otherwise they are dropped, so that
+    /// `advance` can restore them again: after a delay if the restore failed, and immediately if it was only void.
     pub fn on_restored(&mut self, now: MonotonicTime, id: RestoreId, positions: RangePositions) {
         let Some(restore) = self.restores.remove(&id) else { return };
         self.is_at_rest = false;
 
-        let is_part = |entry: &ReplicaEntry| entry.stage == ReplicaStage::Restoring(id);
+        let is_in_restore = |entry: &ReplicaEntry| entry.stage == ReplicaStage::Restoring(id);
         // The restore has succeeded if it returned positions for exactly its ranges.
-        if !restore.is_void && self.ranges_where(is_part).iter().eq(positions.keys().copied()) {
-            self.change(is_part, |entry| entry.stage = ReplicaStage::CatchingUp(id));
+        if !restore.is_void && self.ranges_where(is_in_restore).iter().eq(positions.keys().copied()) {
+            self.change(is_in_restore, |entry| entry.stage = ReplicaStage::CatchingUp(id));
             self.has_started = true;
             self.commands.push_back(ReplicaCommand::Attach { id, positions });
             return;
@@ -156,7 +158,7 @@ impl ReplicaTable {
         if !restore.is_void {
             self.retry_at = now + RESTORE_RETRY_AFTER;
         }
-        self.drop_where(is_part);
+        self.drop_where(is_in_restore);
     }
 
     pub fn on_caught_up(&mut self, id: RestoreId, ranges: &RangeSet) {
@@ -226,7 +228,8 @@ impl ReplicaTable {
             self.restore(RestoreCause::Recovery, |entry| entry.is_recovering);
         }
         if may_restore && self.has_started {
-            // Ranges with a role come first. Ranges that are only placed here wait until placement is stable.
+            // Only one restore per cause runs at a time, so the second call does nothing if the first has started one.
+            // Ranges with a role thus come first. Ranges that are only placed here also wait until placement is stable.
             self.restore(RestoreCause::Assignment, |entry| !entry.is_recovering && entry.role != ReplicaRole::None);
             self.restore(RestoreCause::Assignment, |entry| {
                 !entry.is_recovering && is_settled && entry.demand == ReplicaDemand::Hold
@@ -240,6 +243,7 @@ impl ReplicaTable {
         }
     }
 
+    /// Starts one restore for all absent replicas that are wanted, unless a restore for this cause is running.
     fn restore(&mut self, cause: RestoreCause, is_wanted: impl Fn(&ReplicaEntry) -> bool) {
         if self.restores.values().any(|restore| restore.cause == cause) {
             return;

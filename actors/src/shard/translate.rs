@@ -89,22 +89,32 @@ impl RowTranslation {
 
 /// For each of all views of `old`: its index in `new` and a translation per ladder, or `None` if it was removed.
 pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Option<RowTranslation>>)>> {
-    let of_view = |(index, view): (usize, &ViewPlan)| {
-        // The views from `first_view` on are prepared views: hidden ones in which a backfill builds ladders for a
-        // served view.
-        let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);
-        let id = prepared_by.map_or(view.id, |backfill| backfill.served_id(view));
-        let (at, target) = new.served_views().enumerate().find(|(_, other)| other.id == id)?;
-        // A prepared view feeds only the ladders that its backfill built, and a served view feeds only the others.
-        let is_fed = |ladder: &LadderPlan| {
-            let is_backfilled =
-                old.backfill().is_some() && ladder.columns.first().is_some_and(|column| column.since == old.index);
-            is_backfilled == prepared_by.is_some()
-        };
-        let translation = |ladder| RowTranslation::new(view, old.index, target, ladder).filter(|_| is_fed(ladder));
-        Some((at, target.ladders.iter().map(translation).collect()))
+    old.all_views().enumerate().map(|(index, view)| view_translations(old, new, index, view)).collect()
+}
+
+/// The entry of `translations` for `view`, which has `index` among all views of `old`.
+fn view_translations(
+    old: &Plan,
+    new: &Plan,
+    index: usize,
+    view: &ViewPlan,
+) -> Option<(usize, Vec<Option<RowTranslation>>)> {
+    // The views from `first_view` on are prepared views: hidden ones in which a backfill builds ladders for a served
+    // view.
+    let prepared_by = old.backfill().filter(|backfill| index >= backfill.first_view);
+    let served_id = prepared_by.map_or(view.id, |backfill| backfill.served_id(view));
+    let (new_index, new_view) = new.served_views().enumerate().find(|(_, other)| other.id == served_id)?;
+
+    // During a backfill, an event can have a row in both the served and the prepared view, and both map to `new_view`.
+    // To count the event one time, the prepared view feeds only the ladders that its backfill built, and the served
+    // view feeds only the others.
+    let is_fed = |ladder: &LadderPlan| {
+        let is_backfilled =
+            old.backfill().is_some() && ladder.columns.first().is_some_and(|column| column.since == old.index);
+        if prepared_by.is_some() { is_backfilled } else { !is_backfilled }
     };
-    old.all_views().enumerate().map(of_view).collect()
+    let translation = |ladder| RowTranslation::new(view, old.index, new_view, ladder).filter(|_| is_fed(ladder));
+    Some((new_index, new_view.ladders.iter().map(translation).collect()))
 }
 
 #[cfg(test)]

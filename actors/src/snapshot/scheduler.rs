@@ -28,9 +28,9 @@ pub struct SnapshotScheduler {
     records: u64,
     schedules: BTreeMap<RangeId, RangeSchedule>,
     /// When the node record is due.
-    record_due: MonotonicTime,
+    node_record_due: MonotonicTime,
     /// When the pending write of the node record started.
-    recording: Option<MonotonicTime>,
+    node_record_begun: Option<MonotonicTime>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,8 @@ impl RangeSchedule {
     /// Completes an attempt and schedules the next one an interval later.
     fn done(&mut self, now: MonotonicTime, begun: MonotonicTime, interval: Span) {
         self.applied = self.applied_next;
-        // After an early snapshot the interval counts from its start, not from its due time.
+        // Counting from the due time keeps the ranges spread out, even if an attempt began late. But an attempt may
+        // also begin early, because of the number of log records. The interval then counts from its start.
         self.due = now.max(self.due.min(begun) + interval);
     }
 }
@@ -67,14 +68,20 @@ impl SnapshotScheduler {
     /// Each range is due once per `interval` and once per `records` log records.
     #[must_use]
     pub fn new(interval: Span, records: u64) -> Self {
-        Self { interval, records, schedules: BTreeMap::new(), record_due: MonotonicTime::MIN, recording: None }
+        Self {
+            interval,
+            records,
+            schedules: BTreeMap::new(),
+            node_record_due: MonotonicTime::MIN,
+            node_record_begun: None,
+        }
     }
 
     /// Adds newly owned ranges. `applied` is the number of log records applied so far.
     fn add_ranges(&mut self, now: MonotonicTime, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
         // Transferred ranges arrive one by one; they must not keep postponing the node record.
         if self.schedules.is_empty() {
-            self.record_due = now + self.interval;
+            self.node_record_due = now + self.interval;
         }
         for (due, range) in spread(now, self.interval, ranges.len()).zip(ranges) {
             let schedule =
@@ -93,18 +100,18 @@ impl SnapshotScheduler {
     /// Changes the interval and spreads the snapshots over it again.
     pub fn set_interval(&mut self, now: MonotonicTime, interval: Span) {
         self.interval = interval;
-        self.record_due = now + interval;
+        self.node_record_due = now + interval;
         for (due, schedule) in spread(now, interval, self.schedules.len()).zip(self.schedules.values_mut()) {
             schedule.due = due;
         }
     }
 
-    /// Forgets the running attempts, whose results will not come. Their ranges stay due.
+    /// Forgets the running attempts, whose results will not come. The ranges stay due.
     pub fn abandon_attempts(&mut self) {
         for schedule in self.schedules.values_mut() {
             schedule.begun = None;
         }
-        self.recording = None;
+        self.node_record_begun = None;
     }
 
     /// Makes all ranges and the node record due now.
@@ -112,7 +119,7 @@ impl SnapshotScheduler {
         for schedule in self.schedules.values_mut() {
             schedule.due = schedule.due.min(now);
         }
-        self.record_due = self.record_due.min(now);
+        self.node_record_due = self.node_record_due.min(now);
     }
 
     /// Returns the next due range and marks it as running. `applied` is the number of log records applied so far.
@@ -157,22 +164,22 @@ impl SnapshotScheduler {
 
     /// Returns whether the node record is due and, if so, marks its write as pending.
     pub fn begin_record(&mut self, now: MonotonicTime) -> bool {
-        let begins = self.recording.is_none() && self.record_due <= now;
+        let begins = self.node_record_begun.is_none() && self.node_record_due <= now;
         if begins {
-            self.recording = Some(now);
+            self.node_record_begun = Some(now);
         }
         begins
     }
 
     /// Ends the write of the node record: `ranges` are durable as of its start. `None` means that it failed.
     pub fn finish_record(&mut self, now: MonotonicTime, ranges: Option<&[RangeId]>) {
-        let Some(begun) = self.recording.take() else { return };
+        let Some(begun) = self.node_record_begun.take() else { return };
         let Some(ranges) = ranges else {
-            self.record_due = now + SNAPSHOT_RETRY_AFTER.min(self.interval);
+            self.node_record_due = now + SNAPSHOT_RETRY_AFTER.min(self.interval);
             return;
         };
 
-        self.record_due = now + self.interval;
+        self.node_record_due = now + self.interval;
         for range in ranges {
             if let Some(schedule) = self.schedules.get_mut(range) {
                 schedule.durable = schedule.durable.max(begun);

@@ -1,7 +1,7 @@
 //! Finds the history files of a source. The catalog stores nothing: it lists a day when a caller first needs it.
 //!
-//! A [`SourceHistory`] shows the files that existed when it was opened. It finds the end of each partition before it
-//! lists anything, so days that are listed at different times still fit together.
+//! A [`SourceHistory`] shows the files that existed when it was opened. The end of each partition is found before
+//! anything is listed, so days that are listed at different times still fit together.
 //!
 //! The files of a partition form a *chain*: the footer of each determines the name of the next. Three kinds of small
 //! records say which files must exist. The *bookmark* of a partition points to a recent end of its chain, the
@@ -87,15 +87,15 @@ impl SourceHistory {
         };
         let listings = Arc::new(DayListings::open(store, name).await?);
         // Without the coverage and the bookmarks, only the file names tell which partitions exist.
-        let has_records = coverage.is_some() && id.is_some();
-        let mut numbers = if has_records { BTreeSet::new() } else { listings.all_partitions().await? };
+        let are_partitions_recorded = coverage.is_some() && id.is_some();
+        let mut numbers = if are_partitions_recorded { BTreeSet::new() } else { listings.all_partitions().await? };
         let starts: HistoryStarts = history.or_default(record(&**store, ObjectKey::HistoryStarts).await?);
 
         numbers.extend(marked.keys());
         numbers.extend(coverage.into_iter().flat_map(|coverage| coverage.ends.keys()));
         numbers.extend(starts.sources.get(name).into_iter().flat_map(BTreeMap::keys));
         for number in numbers {
-            let MarkedEnd { bookmark, end } = marked.get(&number).copied().unwrap_or_default();
+            let MarkedEnd { bookmark, end: end_of_chain } = marked.get(&number).copied().unwrap_or_default();
             let start = starts.get(name, number);
             // An import (past events uploaded from files) can stand in for deleted history, but lacks the dead letters
             // that were replayed after the import. `replayed` bounds the offsets and times of such events, and is
@@ -116,15 +116,16 @@ impl SourceHistory {
                 replayed,
             };
 
-            // Searching for the files of a partition without events would list all days. A partition with neither a
-            // bookmark nor a start has no events, unless both records were lost. To rule that out, the coverage must
-            // show no events, or the starts of this source must exist.
+            // Searching for the files of a partition without events would list all days, so such a partition gets no
+            // `FileRun`. The sign is that it has neither a bookmark nor a start. But both records could also have been
+            // lost, so one more fact must agree: either the coverage ends at offset 0, or the starts of this source
+            // have survived, and would name the partition if it had begun.
             let has_begun = marked.contains_key(&number) || recorded.start.is_some();
             let is_confirmed_empty = recorded.end == 0 || starts.sources.contains_key(name);
-            let files = if has_records && !has_begun && is_confirmed_empty {
+            let files = if are_partitions_recorded && !has_begun && is_confirmed_empty {
                 None
             } else {
-                Some(FileRun::new(Arc::clone(&listings), number, &recorded, end))
+                Some(FileRun::new(Arc::clone(&listings), number, &recorded, end_of_chain))
             };
             let extent = PartitionExtent::new(name, number, recorded);
             history.partitions.insert(number, PartitionHistory::new(Arc::clone(store), extent, files));

@@ -78,10 +78,10 @@ pub(super) struct InitArguments {
 pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
     let InitArguments { input, output, report, .. } = arguments;
     let to_stdout = output.as_os_str() == "-";
-    let exists = || {
+    let already_exists_message = || {
         format!("{}: the file exists, and `init` replaces none; remove it, or name another with `-o`", output.display())
     };
-    ensure!(to_stdout || output.symlink_metadata().is_err(), exists());
+    ensure!(to_stdout || output.symlink_metadata().is_err(), already_exists_message());
 
     let options = InferenceOptions {
         name: arguments.name.clone(),
@@ -97,7 +97,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
     };
 
     // The result of searching a file for its newest event. The search runs only if a `get` command will be suggested.
-    let mut newest = None;
+    let mut newest_search = None;
     let inferred = if let Some(brokers) = &arguments.brokers {
         let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
         featuregrid_init::from_topic(&KafkaCluster::new(brokers, settings)?, input, &options)?
@@ -108,7 +108,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             let mut inferred = featuregrid_init::from_file(&path, &options)?;
             files.restore_urls(&mut inferred.warnings);
             if *report == ReportFormat::Text && !to_stdout && inferred.view.kind == InferredKind::Events {
-                newest = Some(featuregrid_init::newest_event(&path, &inferred, &options));
+                newest_search = Some(featuregrid_init::newest_event(&path, &inferred, &options));
             }
             Ok(inferred)
         })?
@@ -129,29 +129,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
             );
         }
         ReportFormat::Text if to_stdout => say!("{}", inferred.text.trim_end()),
-        ReportFormat::Text => {
-            let InferredView { name, kind, .. } = &inferred.view;
-            let kind = if *kind == InferredKind::Table { "table" } else { "feature view" };
-            say!("wrote {} with the {kind} {name}, from {} records; next:", output.display(), inferred.records);
-            let newest_event = newest.as_ref().and_then(|search| search.as_ref().ok());
-            for command in next_commands(arguments, &inferred, newest_event) {
-                say!("  featuregrid {}", escaped(&command));
-            }
-            match inferred.view.kind {
-                InferredKind::Table if !arguments.table => {
-                    remark!(
-                        "for counts and sums over the rows instead, name their entity with --key and their time with --time"
-                    );
-                }
-                InferredKind::ChangingRows => remark!("to read each row by its own key instead, use --table"),
-                InferredKind::Table | InferredKind::Events => {}
-            }
-            if let Some(Err(why)) = newest {
-                remark!(
-                    "if the events are old, give `get` the newest time that `import` prints, as --as-of; it is unknown here: {why:#}"
-                );
-            }
-        }
+        ReportFormat::Text => print_next_steps(arguments, &inferred, newest_search),
     }
 
     if !to_stdout {
@@ -160,6 +138,36 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Prints what was written, the suggested commands and further hints. `newest_search` is `None` if the input was not
+/// searched for its newest event.
+fn print_next_steps(
+    arguments: &InitArguments,
+    inferred: &InferredDefinitions,
+    newest_search: Option<anyhow::Result<NewestEvent>>,
+) {
+    let InferredView { name, kind, .. } = &inferred.view;
+    let kind = if *kind == InferredKind::Table { "table" } else { "feature view" };
+    say!("wrote {} with the {kind} {name}, from {} records; next:", arguments.output.display(), inferred.records);
+    let newest_event = newest_search.as_ref().and_then(|search| search.as_ref().ok());
+    for command in next_commands(arguments, inferred, newest_event) {
+        say!("  featuregrid {}", escaped(&command));
+    }
+
+    match inferred.view.kind {
+        InferredKind::Table if !arguments.table => {
+            remark!(
+                "for counts and sums over the rows instead, name their entity with --key and their time with --time"
+            );
+        }
+        InferredKind::ChangingRows => remark!("to read each row by its own key instead, use --table"),
+        InferredKind::Table | InferredKind::Events => {}
+    }
+    if let Some(Err(why)) = newest_search {
+        remark!(
+            "if the events are old, give `get` the newest time that `import` prints, as --as-of; it is unknown here: {why:#}"
+        );
+    }
+}
 fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
     let mut file = File::create_new(path).with_context(|| path.display().to_string())?;
     let written = file.write_all(text.as_bytes());

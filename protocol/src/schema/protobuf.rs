@@ -45,7 +45,8 @@ pub struct ProtobufMessage {
     pub oneofs: Vec<usize>,
     /// The nested messages in order of declaration, including map entries.
     nested: Vec<usize>,
-    /// Whether this is a map entry that the schema writes as `map<...>` rather than as an explicit message.
+    /// Whether this is the hidden entry message that a `map<...>` field implies, rather than one that the schema spells
+    /// out. A record names its message by position, and producers differ on whether implied messages have a position.
     is_implied: bool,
 }
 
@@ -150,11 +151,13 @@ impl ProtobufSchema {
 pub(super) fn parse(document: &SchemaDocument) -> Result<ProtobufSchema, String> {
     let imports::CompiledFile { file, is_text, has_new_import } = imports::compile(document)?;
 
-    // Find the names that the text declares with `message`, to tell explicit map entries from implied ones.
+    // After compilation, explicit and implied map entries look alike. So find the names that the text declares with
+    // `message`. A schema may also be an encoded descriptor (`is_text` is false), in which all entries are explicit.
     let text = String::from_utf8_lossy(&document.content);
     let words: Vec<&str> =
         text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect();
-    let written: BTreeSet<&str> = words.windows(2).filter(|pair| pair[0] == "message").map(|pair| pair[1]).collect();
+    let declared_names: BTreeSet<&str> =
+        words.windows(2).filter(|pair| pair[0] == "message").map(|pair| pair[1]).collect();
 
     let mut builder = TableBuilder::default();
     builder.schema.has_new_import = has_new_import;
@@ -167,7 +170,7 @@ pub(super) fn parse(document: &SchemaDocument) -> Result<ProtobufSchema, String>
             meaning: meaning(&next),
             full_name: next.full_name().to_owned(),
             oneofs: next.oneofs().map(|oneof| builder.name_index(oneof.name())).collect(),
-            is_implied: is_text && next.is_map_entry() && !written.contains(next.name()),
+            is_implied: is_text && next.is_map_entry() && !declared_names.contains(next.name()),
         };
         builder.schema.messages.push(message);
     }

@@ -52,9 +52,11 @@ impl TableClassifier<'_> {
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
         let mut event = ParsedRecord { offset, log_timestamp, admit, event_time: row_time, fields: &fields };
         let outcome = match change {
-            // Other definitions may be able to read the record, so it must reach the history and the backfill's view.
+            // A record that was loaded for a backfill may be unreadable under the served definitions. Even then it must
+            // not become a dead letter, because the history and the backfill's view need it. So accept it without a
+            // row.
             _ if is_unserved(self.reader.source_plan(), record) => {
-                self.chunk.position.max = self.chunk.position.max.max(undated_time(log_timestamp));
+                self.advance_to_load_time(log_timestamp);
                 event.event_time.get_or_insert(undated_time(log_timestamp));
                 RecordOutcome::Unmatched
             }
@@ -82,7 +84,7 @@ impl TableClassifier<'_> {
     /// Applies the load time of an erased record, which has neither a key nor a row.
     pub(super) fn classify_remains(&mut self, log_timestamp: Timestamp) -> RecordOutcome {
         self.clear_last_key();
-        self.chunk.position.max = self.chunk.position.max.max(undated_time(log_timestamp));
+        self.advance_to_load_time(log_timestamp);
         RecordOutcome::Unmatched
     }
 
@@ -116,6 +118,10 @@ impl TableClassifier<'_> {
     /// If the record withdraws a version that its file no longer contains, moves `event` to that version's time. The
     /// record then restores the previous row, or else deletes the key (`docs/internals/protocols.md`, section T, rule
     /// R10).
+    ///
+    /// For example, a key has versions of 1 May and 1 June, and the latter is removed from its file. The loader appends
+    /// the row of 1 May again, with 1 June in the header `WITHDRAWS`. This function places that row at 1 June, where it
+    /// overrides the withdrawn version, and notes that it has been valid since 1 May.
     fn redirect_withdrawal<'r>(
         &self,
         record: &RawRecord<'_>,
@@ -147,7 +153,7 @@ impl TableClassifier<'_> {
             return RecordOutcome::Dead(DeadReason::Future);
         }
 
-        self.chunk.position.max = self.chunk.position.max.max(undated_time(event.log_timestamp));
+        self.advance_to_load_time(event.log_timestamp);
         // Track the declared fields that no record has had so far.
         self.chunk.unseen.retain(|slot| matches!(event.fields.get(*slot), Some(DecodedField::Missing)));
         // A table has one view, or none if this decoder only classifies records.
@@ -169,6 +175,10 @@ impl TableClassifier<'_> {
         RecordOutcome::Dead(DeadReason::Rejected)
     }
 
+    /// Raises the partition's maximum time to the load time of a record.
+    fn advance_to_load_time(&mut self, log_timestamp: Timestamp) {
+        self.chunk.position.max = self.chunk.position.max.max(undated_time(log_timestamp));
+    }
     fn dated_rows(&self) -> Option<DatedRows> {
         self.reader.source_plan().table()?.dated
     }
@@ -188,7 +198,8 @@ pub(super) fn is_unserved(source: &SourcePlan, record: &RawRecord<'_>) -> bool {
     stage.is_some_and(|stage| source.past.unserved_stages.contains(&stage))
 }
 
-/// The time of an undated row: its log timestamp, or the Unix epoch for a record from a file that has none.
+/// The load time of a record, which is also the time of an undated row: the log timestamp, or the Unix epoch for a
+/// record from a file that has none.
 pub(super) fn undated_time(log_timestamp: Timestamp) -> Timestamp {
     if log_timestamp == Timestamp::MAX { Timestamp(0) } else { log_timestamp }
 }

@@ -137,8 +137,9 @@ impl KeyStore {
         for issuer in trusted {
             let keys = self.of(&issuer.source);
             let is_old = keys.age().is_none_or(|age| age >= REFRESH_AFTER);
-            let was_never_fetched = keys.last_fetch.try_lock().is_ok_and(|last| last.is_none());
-            if is_old || was_never_fetched || matches!(issuer.source, KeySource::File { .. }) {
+            // Keys from the copy on disk may be recent, but each process still fetches them at its start.
+            let is_first_fetch = keys.last_fetch.try_lock().is_ok_and(|last| last.is_none());
+            if is_old || is_first_fetch || matches!(issuer.source, KeySource::File { .. }) {
                 keys.start_fetch();
             }
         }

@@ -117,6 +117,7 @@ pub(crate) fn initial_words(shape: &LadderShape, key: &[u8]) -> usize {
 fn key_len(counts: u64) -> usize {
     usize::from((counts >> 16) as u16)
 }
+
 /// Whether the page in `words` has this key.
 #[inline]
 pub(crate) fn has_key(shape: &LadderShape, words: &[u64], key: &[u8]) -> bool {

@@ -219,6 +219,7 @@ fn declaring_plan<'p>(plan: &'p Plan, kind: ObjectKind, name: &str) -> Option<&'
         _ => plan.has_table(name).then_some(plan),
     }
 }
+
 /// Whether the running backfill of `served`, whose definitions are `text`, concerns only objects in `scope`.
 #[must_use]
 pub fn is_backfill_within(served: &Plan, text: &str, scope: &ObjectScope) -> bool {

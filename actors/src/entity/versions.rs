@@ -73,8 +73,9 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.versions().take_while(|version| version.time <= time).last().map(RowVersion::original)
     }
 
-    /// The number of versions that count towards [`ROW_VERSIONS_MAX`]. With `keeps_rows_ahead`, versions dated after
-    /// the newest load, `loaded`, are exempt.
+    /// The number of versions that count towards [`ROW_VERSIONS_MAX`]. `loaded` is the time of the newest load.
+    /// Versions dated after it are exempt if `keeps_rows_ahead` is set, as it is for dated tables at newer format
+    /// levels. Otherwise many future versions would displace the present one.
     pub(crate) fn limited_versions(&self, table: &TableShape, loaded: Timestamp) -> usize {
         self.versions().take_while(|version| !table.keeps_rows_ahead || version.time <= loaded).count()
     }
@@ -95,9 +96,9 @@ impl<M: PageMemory> EntityPage<'_, M> {
     fn insert_version(&mut self, time: Timestamp, offset: Offset, words: impl ExactSizeIterator<Item = u64>) {
         let is_replaced =
             |other: &RowVersion<'_>| other.time == time || (other.time > time && enabled(Mutation::T6LastLoadedWins));
-        let before = self.versions().take_while(|other| other.time < time).map(|other| other.len()).sum();
-        let replaced = self.versions().filter(is_replaced).map(|other| other.len()).sum();
-        self.write_version(before, replaced, [time.0 as u64, offset], words);
+        let words_before = self.versions().take_while(|other| other.time < time).map(|other| other.len()).sum();
+        let replaced_words = self.versions().filter(is_replaced).map(|other| other.len()).sum();
+        self.write_version(words_before, replaced_words, [time.0 as u64, offset], words);
         self.note_newest();
     }
 

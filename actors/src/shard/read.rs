@@ -12,6 +12,10 @@
 //! `slack` before T. A parameter `at` is the index of the entity's range, and `sent` has the values sent with the
 //! request.
 //!
+//! Besides its `own` window, a feature may read a `baseline` window, with which an anomaly feature compares it, and the
+//! windows of its `marks`, which reveal rows with approximate lookups. Before the time `whole_from`, a feature lacks
+//! events, and is flagged with *partial coverage*.
+//!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
 use std::borrow::Cow;
@@ -251,18 +255,19 @@ impl ShardReader<'_> {
             return Some(self.read_null_key(at, results, as_of, readings));
         }
 
-        let seen = self.fold_entity(at, &layout, view_layout, t_max, hash, key);
+        let newest_events = self.fold_entity(at, &layout, view_layout, t_max, hash, key);
+        // A table stores versions of a row instead of aggregates.
         if let Some(table) = &layout.shapes[view_layout.ladders.start].table {
             let read = VersionRead { range: at, ladder: view_layout.ladders.start, table, as_of, t_max };
             return Some(self.read_version(read, results, readings));
         }
 
         let source = layout.plan.source_of(&layout.plan.views[view]);
-        let requested = requested_time(as_of, seen, source.max_skew);
+        let requested = requested_time(as_of, newest_events, source.max_skew);
         // Both times are `None` if they are out of range.
-        let evaluation_time = resolve(requested, seen, t_max, source.slack);
+        let evaluation_time = resolve(requested, newest_events, t_max, source.slack);
         // A feature that excludes the current event is evaluated one tick earlier.
-        let before = resolve(requested - Span::TICK, seen, t_max, source.slack);
+        let before = resolve(requested - Span::TICK, newest_events, t_max, source.slack);
 
         if !is_repeat {
             self.scratch.mark_needed_groups(&layout, view_layout, results);
@@ -271,14 +276,17 @@ impl ShardReader<'_> {
                 None => false,
             };
         }
-        // A repeated read reuses the aggregates, but not the formulas, which may depend on request values.
-        self.scratch.derivation.keep_first(if is_repeat { view_layout.features.len() } else { 0 });
+        // `derivation` caches the results that formulas have used, with the aggregates first. A repeated read reuses
+        // the aggregates, but not the formulas, which may depend on request values.
+        let reusable_results = if is_repeat { view_layout.features.len() } else { 0 };
+        self.scratch.derivation.keep_first(reusable_results);
 
         let tally = EvaluationTally::default();
         // With `missing: empty`, an entity without rows has the values of empty windows.
         let is_found = self.scratch.has_rows || view_layout.missing == MissingPolicy::Empty;
         let has_values = is_found && evaluation_time.is_some();
-        let (time, null_status) = match evaluation_time {
+        // `null_status` explains the null of each aggregate if there are no values.
+        let (reported_time, null_status) = match evaluation_time {
             Some(resolved) => (resolved.at, ValueStatus::NotFound),
             None => (nominal_time(as_of), ValueStatus::OutOfRange),
         };
@@ -290,39 +298,41 @@ impl ShardReader<'_> {
         let positions = self.frontiers.positions(self.ranges[at].frontier);
         // Doubts are events that an approximate lookup may have assigned to the wrong entity.
         let doubts = RangeDoubts::new(&layout.plan, view_layout.source, positions);
-        let of_feature = |reader: &Self, feature: &FeatureLayout| {
+        let aggregate_reading = |reader: &Self, feature: &FeatureLayout| {
             let mut reading = if has_values {
-                reader.scratch.reading(&layout, view_layout, feature, time, before)
+                reader.scratch.reading(&layout, view_layout, feature, reported_time, before)
             } else {
-                feature.null_with_status(null_status, time)
+                feature.null_with_status(null_status, reported_time)
             };
-            reading.inexact_input |= doubts.affect(feature, time);
+            reading.inexact_input |= doubts.affect(feature, reported_time);
             reading
         };
 
         for result in results {
-            let is_too_old = outdated_newest.is_some_and(|newest| view_layout.ages_with(*result, newest, time));
+            let is_too_old =
+                outdated_newest.is_some_and(|newest| view_layout.ages_with(*result, newest, reported_time));
             let reading = match view_layout.features.get(*result) {
                 // The fast path for simple aggregates.
                 Some(feature)
                     if has_values
                         && !is_too_old
-                        && let Some(reading) = self.scratch.basic_reading(feature, time) =>
+                        && let Some(reading) = self.scratch.basic_reading(feature, reported_time) =>
                 {
                     readings.append_small(reading);
                     continue;
                 }
-                Some(feature) => of_feature(self, feature),
-                None => self.derive(view_layout, *result, sent, &tally, of_feature)?,
+                Some(feature) => aggregate_reading(self, feature),
+                // A result beyond the aggregates is a formula, which reads the aggregates that it needs.
+                None => self.derive(view_layout, *result, sent, &tally, aggregate_reading)?,
             };
             readings.append_reading(with_age(reading, is_too_old));
         }
 
         Some(ReadingContext {
-            evaluation_time: time,
+            evaluation_time: reported_time,
             edge: evaluation_time.map_or(EdgePrecision::Exact, |resolved| view_layout.edge(resolved, before)),
             index: layout.plan.index,
-            newest_event: seen.newest,
+            newest_event: newest_events.newest,
             range: self.ranges[at].range,
         })
     }
@@ -363,7 +373,7 @@ impl ShardReader<'_> {
         hash: KeyHash,
         key: &[u8],
     ) -> NewestEvents {
-        let mut seen = NewestEvents::default();
+        let mut newest_events = NewestEvents::default();
         self.scratch.buckets.clear();
         for (ladder, bounds) in view.ladders.clone().zip(self.scratch.view_bounds.get(layout, view, t_max)) {
             let shape = &layout.shapes[ladder];
@@ -383,10 +393,10 @@ impl ShardReader<'_> {
             page.fold(bounds, &mut self.scratch.leaving);
             // A page without such an event reports `Timestamp::MIN`.
             let event = |ts: Timestamp| Some(ts).filter(|ts| *ts > Timestamp::MIN);
-            seen.newest = seen.newest.max(event(page.newest()));
-            seen.newest_tiled = seen.newest_tiled.max(event(page.newest_tiled()));
+            newest_events.newest = newest_events.newest.max(event(page.newest()));
+            newest_events.newest_tiled = newest_events.newest_tiled.max(event(page.newest_tiled()));
         }
-        seen
+        newest_events
     }
 
     /// Evaluates the marked groups of the entity folded last. Groups that exclude the current event use `before`.
@@ -400,18 +410,20 @@ impl ShardReader<'_> {
         before: Option<EvaluationTime>,
     ) -> bool {
         let shapes = &layout.shapes[view.ladders.clone()];
-        let mut groups = self.scratch.window_results.iter_mut().zip(&self.scratch.wanted);
+        // The buffers list the groups of all ladders in a row, so each ladder continues where the previous one stopped.
+        let mut group_buffers = self.scratch.window_results.iter_mut().zip(&self.scratch.wanted);
         let mut found = false;
         for ((ladder, shape), bucket) in view.ladders.clone().zip(shapes).zip(&self.scratch.buckets) {
             let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
             let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
-            for (nth, (group, (out, is_wanted))) in shape.groups.iter().zip(groups.by_ref()).enumerate() {
+            for (nth, (group, (out, is_wanted))) in shape.groups.iter().zip(group_buffers.by_ref()).enumerate() {
                 // The first group has the longest window, and so determines whether the entity is found. If no result
                 // needs that group, first try the cheaper test for a recent tile.
                 let has_recent_tile = |memory| EntityPage::open(shape, memory).has_recent_tile(evaluation_time);
                 if !found && nth == 0 && !is_wanted {
                     found = memory.as_mut().is_some_and(has_recent_tile);
                 }
+                // While no row is found, the first group is evaluated even if no result needs it.
                 let determines_found = nth == 0 && !found;
                 if !is_wanted && !determines_found {
                     continue;
@@ -421,6 +433,7 @@ impl ShardReader<'_> {
                     (false, _) => evaluation_time,
                     _ if mutations::enabled(Mutation::CurrentIncluded) => evaluation_time,
                     (true, Some(before)) => before.at,
+                    // The earlier time is out of range, which `reading` reports without looking at this group.
                     (true, None) => continue,
                 };
                 match &mut memory {

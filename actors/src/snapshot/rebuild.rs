@@ -94,7 +94,8 @@ impl PartCursor {
     }
 }
 
-/// Yields the slices of a range for [`Shard::load`]. After an error, the shard must remove the range.
+/// Yields a range in *slices*, batches of entities for [`Shard::load`]. After an error, the shard must remove the
+/// range.
 #[derive(Debug)]
 pub struct RangeLoader {
     range: RangeId,
@@ -104,12 +105,13 @@ pub struct RangeLoader {
 }
 
 impl RangeLoader {
-    /// The range will be at `positions`, under the plan of the `empty` shard. `parts` must be in the manifest's order.
+    /// The range will be at `positions`, under the plan of `scratch`: an empty shard that serves only as a workspace,
+    /// and is not the shard that receives the slices. `parts` must be in the manifest's order.
     ///
     /// # Errors
     /// A head is damaged, or the parts do not fit together or to the plans.
     pub fn new(
-        mut empty: Shard,
+        mut scratch: Shard,
         manifest: &Manifest,
         parts: &[Arc<[u8]>],
         plan_at: impl Fn(ControlIndex) -> Option<Arc<Plan>>,
@@ -128,35 +130,36 @@ impl RangeLoader {
             cursors.push(cursor);
         }
         if heads.is_empty() {
-            return Ok(Self::without_parts(empty, range, positions.clone()));
+            return Ok(Self::without_parts(scratch, range, positions.clone()));
         }
 
         // Install only the heads. The pages follow in slices.
-        empty.install(&heads, &plan_at)?;
+        scratch.install(&heads, &plan_at)?;
         let mut plans: Vec<Arc<Plan>> = heads.iter().filter_map(|part| plan_at(part.head.index)).collect();
         // The manifest of an idle range may be ahead of its parts. So advance first to the manifest's plan and
         // positions, and then to the requested ones.
-        let requested_plan = Arc::clone(empty.plan());
+        let requested_plan = Arc::clone(scratch.plan());
         if let Some(manifest_plan) = plan_at(manifest.index) {
-            empty.switch_range(range, Arc::clone(&manifest_plan));
+            scratch.switch_range(range, Arc::clone(&manifest_plan));
             plans.push(manifest_plan);
         }
-        empty.advance_to(range, &manifest.positions);
+        scratch.advance_to(range, &manifest.positions);
 
-        empty.switch_range(range, Arc::clone(&requested_plan));
+        scratch.switch_range(range, Arc::clone(&requested_plan));
         plans.push(requested_plan);
-        empty.advance_to(range, positions);
-        Ok(Self { range, parts: cursors, assembler: RangeAssembler::new(empty, plans) })
+        scratch.advance_to(range, positions);
+        Ok(Self { range, parts: cursors, assembler: RangeAssembler::new(scratch, plans) })
     }
 
     /// A loader for a range that has no snapshot parts.
     #[must_use]
-    pub fn without_parts(mut empty: Shard, range: RangeId, positions: PartitionPositions) -> Self {
-        empty.add_range(range, positions);
-        Self { range, parts: Vec::new(), assembler: RangeAssembler::new(empty, Vec::new()) }
+    pub fn without_parts(mut scratch: Shard, range: RangeId, positions: PartitionPositions) -> Self {
+        scratch.add_range(range, positions);
+        Self { range, parts: Vec::new(), assembler: RangeAssembler::new(scratch, Vec::new()) }
     }
 
-    /// Lets the shard refuse the range if a backfill has ended that these offsets of its snapshot do not include.
+    /// Records the offsets that the snapshot has reached. If a backfill has ended that is not complete at these
+    /// offsets, the snapshot is outdated, and the shard refuses the range.
     #[must_use]
     pub fn having_reached(mut self, offsets: OffsetVector) -> Self {
         if let Some(assembler) = &mut self.assembler {
@@ -187,9 +190,10 @@ impl RangeLoader {
         let mut versions = Vec::new();
         loop {
             // The next entity is the one with the least hash in any part.
-            let mut least = None;
+            let mut least: Option<KeyHash> = None;
             for part in &mut self.parts {
-                least = least.into_iter().chain(part.peek()?).min();
+                let Some(next) = part.peek()? else { continue };
+                least = Some(least.map_or(next, |so_far| so_far.min(next)));
             }
             let Some(hash) = least else { return Ok(false) };
             if assembler.is_full() {

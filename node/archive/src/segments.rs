@@ -44,7 +44,8 @@ pub struct SegmentLog {
     is_derived: bool,
     /// The end offset of the parent partition. Only used for derived logs.
     pub expected_end: AtomicU64,
-    /// Set by a reader that has reached the known end.
+    /// Set by a reader that has reached the known end. While the log is behind, the polling task then looks for new
+    /// segments without a pause.
     pub is_awaited: AtomicBool,
     store: Arc<dyn ObjectStore>,
     first_loads: Arc<FirstLoads>,
@@ -162,6 +163,7 @@ impl SegmentLog {
             names.extend(page.objects.iter().filter_map(|listed| Some(segment_start(&listed.key)?.1)));
             let Some(next) = page.next else { break };
             token = Some(next);
+            // Each page restarts the stall timeout of the callers that wait in `bounds`.
             self.listed.notify_all();
         }
 
@@ -180,7 +182,7 @@ impl SegmentLog {
         Ok(())
     }
 
-    /// Notes a segment that exists. It must be the last one of a listing, or follow a known one.
+    /// Notes a segment that exists, which must be the last one of a listing, or follow a known one.
     pub fn add(&self, head: SegmentHead) {
         let mut known = self.known.lock();
         known.names.insert(head.first);

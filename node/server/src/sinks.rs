@@ -134,8 +134,8 @@ impl NodeSinks {
         statuses
     }
 
-    /// Answers a status query, after starting the resend that it may request. Also wakes the task that polls the stored
-    /// resend requests.
+    /// Answers a status query. The query may also request a *resend*, in which a sink sends all its entities again.
+    /// Such requests are stored too, and each query wakes the task that polls for them.
     pub(crate) fn answer(&self, query: &SinkQuery) -> Vec<SinkStatus> {
         self.resends.queried.notify_one();
         if let Some(sink) = &query.resend {

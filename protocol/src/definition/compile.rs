@@ -56,6 +56,7 @@ pub(super) fn plan(
     backfill: Option<&BackfillRequest>,
     errors: &mut ErrorCollector,
 ) -> Option<Plan> {
+    // `sources`, `fields` and later `source_plans` are all indexed by source id, which is called `at` as an index.
     let sources = sources_by_id(draft, previous, errors);
     let mut fields: Vec<FieldResolver<'_>> = sources
         .iter()
@@ -90,9 +91,47 @@ pub(super) fn plan(
     }
     service::check_views(draft, errors);
 
-    // Plan the sources, and then their views. Derived sources remain `None` for now.
-    let plans = (0..).map(SourceId).zip(&sources).map(|(id, source_draft)| {
-        let before = previous.and_then(|plan| plan.source(id));
+    let mut source_plans = plan_sources(&sources, &mut fields, origin, errors);
+    if source_plans.iter().enumerate().any(|(at, plan)| plan.is_none() && !is_derived(at)) {
+        return None;
+    }
+
+    // Resolving has checked the names and types of a view. Planning lays out its state, which depends on the source's
+    // `slack`: how far into the past it can be read.
+    let mut views = tables;
+    for view in resolved {
+        let slack = source_plans[view.source].as_ref()?.slack;
+        views.push(plan_view(view, slack, origin, errors));
+    }
+
+    // Derived sources come last, because their fields have the types of the results that they look up.
+    for DerivedEntry { at, parent, name, draft: derived_draft } in derived_source::in_order(&sources, &placed, errors) {
+        let id = SourceId(at as u16);
+        fields[at] = fields[usize::from(parent.0)].clone();
+        let scope = lookups::LookupScope { file: draft, sources: &source_plans, views: &views };
+        let Some(source) = scope.resolve(derived_draft, parent, &mut fields[at], errors) else { continue };
+        for (_, view) in placed.iter().filter(|(source_index, _)| *source_index == at) {
+            if let Some(resolved) = view::resolve(draft, view, id, &mut fields[at], errors) {
+                views.push(plan_view(resolved, source.slack, origin, errors));
+            }
+        }
+        source_plans[at] = Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), ..source });
+    }
+
+    let source_plans: Vec<SourcePlan> = source_plans.into_iter().collect::<Option<_>>()?;
+    Some(assemble(draft, source_plans, views, &fields, origin, errors))
+}
+
+/// The plan of each source, by id. An entry is `None` if the source is invalid or wrongly omitted, or if it is a
+/// derived source, which is planned later.
+fn plan_sources(
+    sources: &[Option<&SourceDraft>],
+    fields: &mut [FieldResolver<'_>],
+    origin: table::PlanOrigin<'_>,
+    errors: &mut ErrorCollector,
+) -> Vec<Option<SourcePlan>> {
+    let plans = (0..).map(SourceId).zip(sources).map(|(id, source_draft)| {
+        let before = origin.previous.and_then(|plan| plan.source(id));
         let Some(source_draft) = source_draft else {
             return before.filter(|source| may_be_absent(source)).map(absent);
         };
@@ -103,37 +142,25 @@ pub(super) fn plan(
         }
         Some(plan)
     });
-    let mut plans: Vec<Option<SourcePlan>> = plans.collect();
-    if plans.iter().enumerate().any(|(at, plan)| plan.is_none() && !is_derived(at)) {
-        return None;
-    }
+    plans.collect()
+}
 
-    let mut views = tables;
-    for view in resolved {
-        let slack = plans[view.source].as_ref()?.slack;
-        views.push(plan_view(view, slack, origin, errors));
-    }
-
-    // Derived sources come last, because their fields have the types of the results that they look up.
-    for DerivedEntry { at, parent, name, draft: derived_draft } in derived_source::in_order(&sources, &placed, errors) {
-        let id = SourceId(at as u16);
-        fields[at] = fields[usize::from(parent.0)].clone();
-        let scope = lookups::LookupScope { file: draft, sources: &plans, views: &views };
-        let Some(source) = scope.resolve(derived_draft, parent, &mut fields[at], errors) else { continue };
-        for (_, view) in placed.iter().filter(|(source_index, _)| *source_index == at) {
-            if let Some(resolved) = view::resolve(draft, view, id, &mut fields[at], errors) {
-                views.push(plan_view(resolved, source.slack, origin, errors));
-            }
-        }
-        plans[at] = Some(SourcePlan { name: name.to_owned(), past: origin.past_of(id), ..source });
-    }
-
-    let source_plans: Vec<SourcePlan> = plans.into_iter().collect::<Option<_>>()?;
+/// Builds the plan from its sources and views, and resolves what refers to them: joined views, the keys for erasures,
+/// services and sinks.
+fn assemble(
+    draft: &DefinitionsDraft,
+    source_plans: Vec<SourcePlan>,
+    mut views: Vec<ViewPlan>,
+    fields: &[FieldResolver<'_>],
+    origin: table::PlanOrigin<'_>,
+    errors: &mut ErrorCollector,
+) -> Plan {
+    let table::PlanOrigin { previous, index, .. } = origin;
     views.sort_by(|left, right| left.name.cmp(&right.name));
     let joined_views = joined::resolve_all(draft, &views, errors);
     let coverage = previous.map(|previous| previous.coverage.clone()).unwrap_or_default();
     let project = draft.project.as_ref().map(|project| project.value.clone()).unwrap_or_default();
-    // New definitions cancel any running backfill.
+    // New definitions cancel any running backfill, so it ends without having switched (`false`).
     let backfills = previous.map(|previous| previous.backfills.after_end(false)).unwrap_or_default();
     let row_views =
         (0..).map(SourceId).zip(&source_plans).filter_map(|(id, source)| table::row_view(&project, id, source, origin));
@@ -152,13 +179,13 @@ pub(super) fn plan(
         metadata: Arc::default(),
     };
 
-    record_keys::resolve(draft, &fields, previous, &mut plan);
+    record_keys::resolve(draft, fields, previous, &mut plan);
     plan.services = draft.services.iter().map(|service| service::resolve(service, &plan, errors)).collect();
     // After an error, a view or sink may be missing, and each use of it would be reported as another error.
     if errors.is_empty() {
-        plan.sinks = sink::resolve_all(&draft.sinks, &plan, previous, &fields, errors);
+        plan.sinks = sink::resolve_all(&draft.sinks, &plan, previous, fields, errors);
     }
-    Some(plan)
+    plan
 }
 
 fn plan_view(

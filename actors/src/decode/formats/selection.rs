@@ -127,6 +127,14 @@ impl PathTree {
 
     /// Sets the tree's slots in `fields`. With `explode`, appends the values instead, and returns the index of the
     /// value of each row and slot.
+    ///
+    /// For example, with the slots `user` and `items.price`, and `items` exploded:
+    ///
+    /// ```text
+    /// payload   { user: u1, items: [{ price: 3 }, { price: 5 }] }
+    /// fields    [Missing, Missing, 3, 5, u1]
+    /// result    [4, 2,  4, 3]      two rows of two slots, which share `u1`
+    /// ```
     pub(super) fn extract<'a>(&self, root: &impl EncodedValue<'a>, fields: &mut Vec<DecodedField<'a>>) -> Vec<usize> {
         let mut extraction = Extraction { width: fields.len(), fields, cells: Vec::new() };
         extraction.child(self, root);
@@ -190,6 +198,7 @@ impl<'a> Extraction<'_, 'a> {
         }
     }
 
+    /// Fills the slots of the paths that end at `node`, and follows the longer paths into `value`.
     fn value(&mut self, node: &PathTree, value: &impl EncodedValue<'a>) {
         for slot in &node.leaves {
             self.fields[*slot] = value.field();

@@ -8,6 +8,13 @@
 //! tries to add this node's proposal to it. A range is *reconciling* while it is being claimed, or its manifest is
 //! being updated to the active control index.
 //!
+//! A *sweep* advances the state machines of all ranges. If a sweep finds them all idle, it sets `ranges_at_rest`, and
+//! further sweeps are skipped until a range is accessed mutably or the control index changes. Each range gets a context
+//! with the node-wide facts, in which `v0` is the cluster's start offsets.
+//!
+//! Each store request carries the *machine id* of the state machine that sent it. Ranges have the ids in
+//! `RANGE_MACHINE_IDS..OTHER_MACHINE_IDS`, in range order from `first_range_machine_id` on.
+//!
 //! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
 
 use std::collections::BTreeSet;
@@ -128,6 +135,7 @@ impl OwnershipEngine {
         range: RangeId,
         act: impl FnOnce(&mut RangeOwnership, OwnershipContext) -> T,
     ) -> Option<T> {
+        // Return `None` for a range that is not in the current layout.
         self.ownership(range)?;
         self.with_range_at(now, range.index(), act)
     }
@@ -293,11 +301,14 @@ impl OwnershipEngine {
             lease.advance(now, out);
         }
 
+        // The lease also stores the positions of idle ranges. Report if such a write has just completed.
         self.confirm_record(out);
+        // A pending split waits until this node has no manifest write in flight.
         self.check_writes_in_flight();
         if let Some(participant) = &mut self.participant {
             participant.advance(now, out);
         }
+        // The control log may now specify another number of ranges, which need new state machines.
         self.follow_layout(out);
 
         for restore in self.restores.values_mut() {
@@ -329,8 +340,9 @@ impl OwnershipEngine {
         }
     }
 
-    /// Advances the boot sequence.
-    fn advance_boot(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+    /// Reads this node's earlier leases. When they have arrived, chooses the incarnation number and starts to acquire
+    /// its lease.
+    fn choose_incarnation(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let Some((fetch, requests)) = &mut self.previous_leases {
             out.extend(fetch.poll(now, requests).into_iter().map(OwnershipEffect::Store));
         }
@@ -349,7 +361,12 @@ impl OwnershipEngine {
                 None => LeaseHolder::new(plan.me, requests, nonces, out),
             });
         }
+    }
 
+    /// Takes each step of the boot sequence whose condition is met: choose the incarnation, acquire its lease, read the
+    /// control log, restore the ranges, and run.
+    fn advance_boot(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        self.choose_incarnation(now, out);
         self.check_later_leases(now, out);
         self.boot_progress.chosen = self.lease.is_some();
         self.boot_progress.leased = self.lease.as_ref().is_some_and(LeaseHolder::is_held);
@@ -401,6 +418,8 @@ impl OwnershipEngine {
     }
 
     fn advance_takeovers(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        // The predecessors are this node's earlier incarnations. `replaced` makes the takeover fence one even if it is
+        // still alive.
         while self.takeovers.len() < TAKEOVERS_MAX
             && let Some(incarnation) = self.predecessors.pop()
         {
@@ -448,6 +467,8 @@ impl OwnershipEngine {
         let Some(coordinator) = self.coordinator.take() else { return };
         let index = coordinator.index();
         self.unreported = coordinator.unreported();
+        // A range is ready if its manifest has the control index in force. Even a failed attempt counts as progress if
+        // it found more ready ranges than any earlier one.
         if let Some(proposal) = &mut self.proposal
             && proposal.ready_ranges < coordinator.ready_ranges()
         {
@@ -479,13 +500,13 @@ impl OwnershipEngine {
     /// Creates the coordinator for one attempt to activate a proposal.
     fn prepare(&mut self, proposed: PendingProposal) {
         let Some(participant) = &self.participant else { return };
-        let (Some(index), Some(active), Some(coordinator)) =
+        let (Some(index), Some(active), Some(me)) =
             (participant.free_index(), participant.active().cloned(), self.incarnation())
         else {
             return;
         };
 
-        let entry = ControlEntry { index, change: proposed.change, coordinator, nonce: self.nonces.next_nonce() };
+        let entry = ControlEntry { index, change: proposed.change, coordinator: me, nonce: self.nonces.next_nonce() };
         let ranges = self.ranges();
         let overridden = proposed.overridden;
         // Do not wait for fenced incarnations, even if a delayed write has recreated the deleted lease of one.

@@ -134,7 +134,8 @@ impl EventChecker {
         if let Some(RecordOutcome::Dead(reason)) = outcome {
             return Err(format!("it would become a dead letter ({}): {}", reason.name(), warning.unwrap_or_default()));
         }
-        // The check looks at the last event time that the decoder saw, which must not be that of an earlier record.
+        // `explain_implausible_time` judges the last event time that the decoder saw. A record without an event time
+        // leaves that of an earlier record in place, so the check is skipped then, unless there was no earlier record.
         let is_first_record = record.offset == 0;
         if (times.is_some() || is_first_record)
             && let Some(why) = decoder.explainer().explain_implausible_time()
@@ -146,6 +147,7 @@ impl EventChecker {
         // with join keys. No default is set if a field reads the record key, because it would become that field's
         // value.
         if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
+            // `false` sorts first, so this is the first row with join keys, or else the first row.
             let entity = || chunk.rows.iter().min_by_key(|row| row.key == key::KEYLESS).map(|row| row.key);
             new.key = decoder.changed_row().map(|row| &row.key[..]).or_else(entity).map(producer_key);
         }

@@ -5,6 +5,9 @@
 //! A *dated* table takes the time of each row from a column, while an *undated* one mirrors the current content of its
 //! source. Each segment stores the loader's position in the source and its *ledger*, which records the loaded files.
 //!
+//! A loader normally continues from its position. Without one, it makes a *comparison*: it reads the whole source, and
+//! appends what differs from the table. A load is *staged* if a backfill makes it under definitions not yet served.
+//!
 //! - Topics: `topic` follows a topic, and `version_clock` assigns times to its records.
 //! - Files: `files` loads them, `survey` reads them, `verdict` refuses bad ones, and `ties` chooses among duplicate
 //!   rows. [`SourceCheck`] applies the same rules to the files of a training set.
@@ -111,22 +114,21 @@ impl TableLoader {
         staging: Option<TableStaging>,
     ) -> Self {
         let source = plan.source_of(table);
-        // `rules` is a hash of the definitions under which the stored position is valid. Lower format levels hash only
-        // the topic or path. The seed is the id of the table's stored rows.
-        let rules_text =
-            if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
-        let rules = xxh3_64_with_seed(rules_text.as_bytes(), table.measures[0].id.0);
+        let rules = rules_hash(source, table);
 
         let cursor = &mut head.cursor;
         let mut followed = SourcePosition::Unknown;
         let previous_rules = std::mem::replace(&mut cursor.rules, rules);
+        // The stored position is also void if a new staged load begins, or if the last one was cancelled or has
+        // rejected rows.
         let can_continue = staging::continues(&cursor.ledger, &plan, staging);
         if previous_rules != rules || !can_continue {
             // Resetting the position makes the next load compare the whole source with the table.
             followed = std::mem::take(&mut cursor.position);
         }
-        // `expired_until` records that expired rows were skipped. A dated table retains it under any rules: the files
-        // of those rows may be gone, so no comparison would find them again.
+        // `expired_until` records that a dated table has skipped rows that were already expired. The record is cleared
+        // only if the table is now undated. Other changes of the rules preserve it, because the files of those rows may
+        // be gone, so no comparison would find them again.
         if table_of(source).dated.is_none() {
             cursor.expired_until = None;
         }
@@ -135,6 +137,7 @@ impl TableLoader {
             // from the time in which the source was not declared, so this counts as a first load.
             cursor.first_load = None;
         }
+        // Close the ledger's previous staged load, if any, and record the new one.
         staging::enter(&mut cursor.ledger, &plan, staging);
 
         let mut loader =
@@ -223,6 +226,13 @@ impl TableLoader {
         self.refusal = if let Err(LoadError::Refused(why)) = &loaded { Some((state, why.clone())) } else { None };
         loaded
     }
+}
+
+/// A hash of the definitions under which a stored position is valid. Lower format levels hash only the topic or path.
+fn rules_hash(source: &SourcePlan, table: &ViewPlan) -> u64 {
+    let text = if source.level >= FormatLevel::TABLE_LEDGERS { source.loading_rules() } else { source.origin() };
+    let stored_rows_id = table.measures[0].id;
+    xxh3_64_with_seed(text.as_bytes(), stored_rows_id.0)
 }
 
 fn table_of(source: &SourcePlan) -> &TablePlan {

@@ -2,7 +2,8 @@
 //! depend on the Unicode version.
 //!
 //! An expression compiles to a closure that returns its value, or else null or *bad* (invalid, as after an overflow).
-//! `of` is the type of an expression. `unchecked` panics, and marks the cases that the type checker rules out.
+//! `both` pairs two results, and is null if either is null, or else bad if either is bad. `of` is the type of an
+//! expression. `unchecked` panics, and marks the cases that the type checker rules out.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -53,6 +54,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) ->
         (ExpressionFunction::Coalesce, values) => {
             let codes = all(values, inputs, compile);
             Arc::new(move |row| {
+                // Bad arguments are skipped like nulls, but make the result bad if no argument has a value.
                 let mut reason = AbsenceReason::Null;
                 for code in &codes {
                     match code(row) {

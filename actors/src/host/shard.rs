@@ -4,6 +4,10 @@
 //!
 //! A `BoundedShard` wraps the shard, and evicts entities to disk to stay within a memory limit. The wrapper's `with_*`
 //! methods reload the entities that an operation needs, and return the inner shard.
+//!
+//! Many messages carry a semaphore *permit*, which limits how many are queued, and is dropped when the work is done. A
+//! *frame* is a batch of rows from one partition, and a *page* is a piece of one entity's state. An `index` identifies
+//! a version of the definitions.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -142,6 +146,7 @@ impl Actor for ShardActor {
             ShardMessage::Evaluate(sink, tasks, reply) => {
                 let mut evaluations = Vec::new();
                 for task in tasks {
+                    // Each task computes the sink's records for one range.
                     let hashes = sink.entities(state.shard.shard(), &task);
                     let shard = state.shard.with_entities(hashes.iter().copied())?;
                     evaluations.extend(sink.evaluate(shard, &task, &hashes));
@@ -184,6 +189,7 @@ impl Actor for ShardActor {
             }
             ShardMessage::PagesWith(hashes, _permit, reply) => _ = reply.send(state.shard.pages_with(&hashes)?),
             ShardMessage::Clean(erasure, _permit, reply) => {
+                // One slice of removing erased entities from the disk.
                 let _ = reply.send(state.shard.clean(erasure)?);
                 state.enforce_memory_limit()?;
             }
@@ -224,6 +230,7 @@ impl Actor for ShardActor {
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Split(bits) => {
+                // Splits one range whose hash prefix is shorter than `bits`.
                 let should_continue = state.shard.shard_mut().split_next(bits);
                 if should_continue {
                     myself.cast(ShardMessage::Split(bits))?;
@@ -315,6 +322,9 @@ impl ShardState {
         self.enforce_memory_limit()
     }
 
+    /// Answers a batch of *items*, each of which pairs an entity with a *selection*: a view and some of its features.
+    /// The values (*readings*) of all items go into one table, and each item's outcome has its row or why there is
+    /// none.
     fn read(&mut self, read: ShardRead) -> io::Result<ShardReadReply> {
         self.reads += 1;
         if read.index != self.shard.shard().plan().index {
@@ -327,6 +337,7 @@ impl ShardState {
         let readings = read.items.iter().map(|item| read.selections[item.selection].results.len()).sum();
         let mut answers = AnswerTable::with_capacity(read.items.len(), readings);
         let mut outcomes = Vec::with_capacity(read.items.len());
+        // The memory that is reserved for the answers. `follow` and `raise_to` reserve more, or return `false`.
         let mut charge = AnswerCharge::new(read.meter);
         // Set when the batch exceeds a limit, and then replaces the outcomes of all items.
         let mut refusal = None;
@@ -357,7 +368,7 @@ impl ShardState {
             let ResultSelection { view, results } = &read.selections[selection];
             let EntityLookup { key, as_of } = &read.entities[entity];
             let sent = read.sent.get(selection).map(|sent| sent.row(entity)).unwrap_or_default();
-            let first = answers.next_reading();
+            let first_reading = answers.next_reading();
             // Consecutive items often read the same entity, as when one user is scored against many candidates. The
             // shard can then reuse the windows that it has just evaluated.
             let current = Some((hash, selection, *as_of, key));
@@ -374,9 +385,10 @@ impl ShardState {
             } else if !charge.follow(answers.bytes()) {
                 refusal = Some(ShardReadOutcome::NoMemory);
             }
-            Some(ShardReadOutcome::Answered(answers.end_row(first, context, &frontier.offsets)))
+            Some(ShardReadOutcome::Answered(answers.end_row(first_reading, context, &frontier.offsets)))
         };
 
+        // `key_of` lets the shard prefetch the pages of the next items.
         let key_of = |item: &ShardReadItem| (read.selections[item.selection].view, item.hash);
         shard.for_each_read(&read.items, key_of, |shard, item| {
             outcomes.push(answer(shard, *item).unwrap_or(ShardReadOutcome::NotLocal));

@@ -92,6 +92,7 @@ impl RestoreStage {
                 continue;
             };
             let since = before.plan.index;
+            // `erased_view` returns the ladder's view only if an erasure between the two plans may affect its keys.
             if let Some(view) = self.layout.erased_view(*to, since)
                 && self.layout.plan.erasure_rules().erases_entity(view, &decoded.key, since)
             {
@@ -136,6 +137,7 @@ impl RangeAssembler {
     /// the range was switched.
     #[must_use]
     pub fn new(mut shard: Shard, plans: Vec<Arc<Plan>>) -> Option<Self> {
+        // The newest event times that the range has applied, from which each ladder's time limits (bounds) follow.
         let clocks = shard.frontiers.clocks(shard.ranges.first()?.frontier);
         let mut stages: Vec<RestoreStage> = Vec::new();
         for plan in plans {
@@ -219,6 +221,7 @@ impl Shard {
             self.remove_range(range);
             self.plans.merge(plans);
             let layout = self.layout_of(Arc::clone(&state.layout.plan));
+            // Ranges at the same log positions share one record of them, a frontier.
             let state = RangeState { layout, frontier: self.frontiers.join(positions), is_loading: true, ..state };
             self.ranges.insert(state);
         }
@@ -238,6 +241,7 @@ impl Shard {
             // The raw rows at the end of a page must stay at the end of its slot, which may be larger.
             let tail = tail_words(&state.layout.shapes[ladder], &page.words);
             let entry = PageEntry { hash, slot: self.slab.store(page, tail), mark };
+            // All keys of a range share the leading bits of their hashes, so `spread` mixes lower bits into these.
             state.tables[ladder].insert_unique(spread(hash), entry, |entry| spread(entry.hash));
         }
 

@@ -62,6 +62,8 @@ impl FeatureMarks {
 }
 
 /// Sets the position of each ended backfill to its end, and drops its doubts about ladders that are not served.
+/// Backfills deliver past events in virtual partitions, one for each real one, where each uses its own interval of
+/// offsets.
 ///
 /// An appending import shares the counter ids of the served ladders. If that import is cancelled, each replica retains
 /// the doubts that it had read, so some replicas may flag values that are exact.
@@ -121,6 +123,7 @@ impl<'r> RangeDoubts<'r> {
             return newest;
         }
 
+        // `live` maps a backfill's virtual partition to the real one, so the doubts of past events count too.
         let of_source = self.positions.iter().filter(|(partition, _)| partition.live().source() == self.source);
         let from_positions = of_source.filter_map(|(_, position)| counters.newest_event_in(&position.counters));
         // A replay for a training set records its doubts in the plan instead.

@@ -47,6 +47,9 @@ impl EventTimeline {
 
     /// The maximum event time before an event, if all are sorted by time and then by offset. `Timestamp::MIN` for the
     /// first event. Inside a bucket, the event's own time serves as an upper bound.
+    ///
+    /// For example, with the buckets {1, 3} and {8, 10, 11}, the result is 3 for the event at 8. For the event at 10 it
+    /// is 10 instead of 8, because a bucket stores only its first and last time.
     pub(super) fn max_before(&self, time: Timestamp, offset: Offset) -> Timestamp {
         let mut newest_first = self.buckets.range(..=time.0 >> self.shift).rev().map(|(_, bucket)| bucket);
         match newest_first.find(|bucket| bucket.first < (time, offset)) {

@@ -5,7 +5,8 @@
 //!
 //! A *page* is one entity's state in a ladder, stored in 64-bit *words*. For each column, a tile has a *cell* of
 //! fixed-size aggregates and may have variable-size *collections*, such as sketches. A window's *anchor* determines
-//! where it ends. Windows with the same anchor form a group, which one *pass* over the page evaluates.
+//! where it ends, and its *tail* where it begins. Windows with the same anchor form a group, which one *pass* over the
+//! page evaluates. The tiles of a level have the length `hop`, and reach back by `span`.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
@@ -131,24 +132,11 @@ impl LadderShape {
         };
         let cell_specs: Vec<CellSpec> = plan.columns.iter().map(spec).collect();
 
-        let mut value_columns = 0;
-        let mut text_columns = 0;
         let has_text = |measure: usize| view.measures[measure].has_text();
-        let mut inputs = Vec::with_capacity(plan.columns.len());
-        for column in &plan.columns {
-            let value = has_value(column.measure).then_some(value_columns);
-            value_columns += usize::from(value.is_some());
-            let text = has_text(column.measure).then_some(text_columns);
-            text_columns += usize::from(text.is_some());
-            let is_ranked = view.measures[column.measure].rank.is_some();
-            inputs.push(ColumnInput { measure: column.measure as u32, value, text, is_ranked });
-        }
-
-        let mut collection_specs = Vec::new();
-        for (column, cell) in cell_specs.iter().enumerate() {
-            let kinds = CollectionKind::of(cell.keeps, exact_limits(view, plan.columns[column].measure));
-            collection_specs.extend(kinds.map(|collects| CollectionSpec { column, collects }));
-        }
+        let inputs = column_inputs(view, plan);
+        let value_columns = inputs.iter().filter(|input| input.value.is_some()).count();
+        let text_columns = inputs.iter().filter(|input| input.text.is_some()).count();
+        let collection_specs = collections_of_cells(view, plan, &cell_specs);
 
         let quarters = plan.quarters.map(CalendarUnits::new);
         let longest_tail = plan.longest().map(|level| match quarters.clone() {
@@ -163,15 +151,9 @@ impl LadderShape {
             column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
         };
 
-        let dated = source.table().and_then(|table| table.dated);
-        let table = view.table.clone().map(|row| TableShape {
-            row,
-            is_dated: dated.is_some(),
-            is_row_view: view.is_row_view(),
-            keeps_rows_ahead: dated.is_some() && source.level >= FormatLevel::FUTURE_TABLE_ROWS,
-            ttl: dated.and_then(|dated| dated.ttl),
-        });
+        let table = table_shape(source, view);
         let mut shape = Self {
+            // Set below, because it depends on the other fields.
             row_words: 0,
             has_retractions: source.has_row_key() && table.is_none(),
             levels: plan.levels.clone(),
@@ -243,6 +225,8 @@ impl LadderShape {
         match self.levels.last() {
             Some(last) if !self.lifetime => {
                 let tile = self.quarters.as_ref().map_or(last.hop, CalendarUnits::longest);
+                // The event's tile ends at most `tile` after it, and the longest window reaches back by `span`. A read
+                // may be evaluated `slack` before T, and its time may be rounded down by one more step.
                 newest + last.span + self.slack + tile + EVALUATION_TIME_STEP + Span::TICK
             }
             _ => Timestamp::MAX,
@@ -272,6 +256,44 @@ impl LadderShape {
     }
 }
 
+/// The input of each column. A raw row stores its numbers and its texts without gaps: if only the columns 1 and 3 have
+/// a value, these are its numbers 0 and 1.
+fn column_inputs(view: &ViewPlan, plan: &LadderPlan) -> Vec<ColumnInput> {
+    let mut next_value = 0;
+    let mut next_text = 0;
+    let mut inputs = Vec::with_capacity(plan.columns.len());
+    for column in &plan.columns {
+        let measure = &view.measures[column.measure];
+        let value = measure.value.is_some().then_some(next_value);
+        next_value += usize::from(value.is_some());
+        let text = measure.has_text().then_some(next_text);
+        next_text += usize::from(text.is_some());
+        inputs.push(ColumnInput { measure: column.measure as u32, value, text, is_ranked: measure.rank.is_some() });
+    }
+    inputs
+}
+
+/// The collections that the accumulators (`keeps`) of each column need.
+fn collections_of_cells(view: &ViewPlan, plan: &LadderPlan, cells: &[CellSpec]) -> Vec<CollectionSpec> {
+    let mut specs = Vec::new();
+    for (column, cell) in cells.iter().enumerate() {
+        let kinds = CollectionKind::of(cell.keeps, exact_limits(view, plan.columns[column].measure));
+        specs.extend(kinds.map(|collects| CollectionSpec { column, collects }));
+    }
+    specs
+}
+
+fn table_shape(source: &SourcePlan, view: &ViewPlan) -> Option<TableShape> {
+    let dated = source.table().and_then(|table| table.dated);
+    view.table.clone().map(|row| TableShape {
+        row,
+        is_dated: dated.is_some(),
+        is_row_view: view.is_row_view(),
+        keeps_rows_ahead: dated.is_some() && source.level >= FormatLevel::FUTURE_TABLE_ROWS,
+        ttl: dated.and_then(|dated| dated.ttl),
+    })
+}
+
 /// Groups the windows of a ladder's features, and the ladder's longest window, by their anchors.
 fn group_windows(view: &ViewPlan, ladder: usize, longest: Option<WindowTail>) -> Vec<WindowGroup> {
     let mut groups = vec![WindowGroup::new(WindowAnchor::EVALUATION_TIME)];
@@ -281,8 +303,9 @@ fn group_windows(view: &ViewPlan, ladder: usize, longest: Option<WindowTail>) ->
             groups.push(WindowGroup::new(anchor));
         }
         if let Some(tail) = tail {
-            // A pass merges collections across the edge of a window that needs none. That is not possible if the
-            // edge cuts a tile (exact windows) or resets the running state (disjoint windows, called panes).
+            // While a pass merges collections, it normally stops only at the edges of windows that need them. The pass
+            // must stop at every edge, though, if edges cut tiles (exact windows) or reset the running state (disjoint
+            // windows, called panes).
             let must_stop_at_edge = view.ladders[ladder].exact || anchor.panes().is_some();
             groups[at].add(tail, needs_collections || must_stop_at_edge);
         }

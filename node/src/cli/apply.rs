@@ -100,11 +100,12 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     } else if cancel || !confirm.would_ask() {
         false
     } else {
-        // Old nodes support dry runs only with a backfill. Either of these shows that the node is new enough.
+        // Old nodes support dry runs only with a backfill. From this level on, all nodes support the others too. Below
+        // it, a running import is taken as evidence that the node is new enough.
         level >= FormatLevel::FROM_NOW_DRY_RUNS || is_importing(&mut client).await
     };
     // `request.backfill` only permits a backfill. The dry run tells whether the change needs one.
-    let mut backfills = false;
+    let mut needs_backfill = false;
     let mut shown_warnings = Vec::new();
     if needs_dry_run {
         let planned = client
@@ -120,12 +121,12 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         if planned.needs_confirmation {
             confirm.ask()?;
         }
-        backfills = planned.backfills;
+        needs_backfill = planned.backfills;
         shown_warnings = planned.warnings;
     }
 
     let request = ApplyRequest { stall_timeout_millis: waiting.stall_timeout_millis(), ..request };
-    let begun = begin(&mut client, request, backfills, waiting.wait).await?;
+    let begun = begin(&mut client, request, needs_backfill, waiting.wait).await?;
     if output == OutputFormat::Table || begun.needs_confirmation {
         let new_warnings: Vec<_> =
             begun.warnings.iter().filter(|warning| !shown_warnings.contains(warning)).cloned().collect();
@@ -141,7 +142,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
 async fn begin(
     client: &mut AdminClient<NodeChannel>,
     request: ApplyRequest,
-    backfills: bool,
+    needs_backfill: bool,
     wait: Option<Duration>,
 ) -> Result<ApplyResponse, ClassifiedError> {
     let began = Instant::now();
@@ -149,7 +150,7 @@ async fn begin(
         let mut call = tonic::Request::new(request.clone());
         // If the change needs a backfill, --wait applies only after the backfill has begun, so this call gets no
         // deadline.
-        if !backfills {
+        if !needs_backfill {
             call.set_timeout(wait.unwrap_or(NO_DEADLINE));
         }
         let may_retry = || request.only && wait.is_none_or(|limit| began.elapsed() < limit);

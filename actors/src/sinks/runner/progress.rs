@@ -5,6 +5,7 @@
 //!
 //! Ingest is delayed by *holding* frames, which are batches of rows. A *position* is how far the sink is in one range:
 //! for each partition, the `next` offset and the `max` event time before it, which is `Timestamp::MIN` without events.
+//! The sink's *limit* is the newest event time that ingest may apply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use super::start::position_of;
 use super::{SinkRunner, cursor_in};
 use crate::replicas::ReplicaState;
 use crate::sinks::engine::TickContext;
-use crate::sinks::pacing::{EvaluatedUpTo, PacingCredit, UnreachedPosition};
+use crate::sinks::pacing::{EvaluatedUpTo, PacingCredit, SourcePace, UnreachedPosition};
 use crate::sinks::position_store::PositionStore;
 use crate::sinks::predictor::ModelPredictor;
 use crate::sinks::{SinkFeed, SinkStatus};
@@ -45,39 +46,60 @@ impl SinkRunner {
         let pace = context.feed.sources.get(&self.sink().source)?;
         // No credit is spent while the node starts.
         let elapsed = if context.is_starting { Span(0) } else { context.elapsed };
+        if (context.is_recovering || self.sink().pauses_ingest)
+            && let Some(evaluated) = self.pace_all_replicas(context, pace, elapsed)
+        {
+            return Some(evaluated);
+        }
+        self.pace_own_ranges(context, pace, elapsed)
+    }
+
+    /// Paces every range of which this node has a replica, on a separate credit. Returns `None` if that credit is used
+    /// up, unless the sink has `behind: pause`.
+    fn pace_all_replicas(
+        &mut self,
+        context: &mut TickContext<'_>,
+        pace: &SourcePace,
+        elapsed: Span,
+    ) -> Option<EvaluatedUpTo> {
         // When the stored positions were last read, if ever.
         let loaded_from = context.positions.loaded_from;
-
-        if context.is_recovering || self.sink().pauses_ingest {
-            let replicas = context.view.ranges_where(|state| state > ReplicaState::Absent);
-            let positions = self.positions(replicas.iter(), context.positions);
-            if loaded_from.is_some()
-                && replicas
-                    .iter()
-                    .zip(&positions)
-                    .any(|(range, position)| self.is_overtaken(range, position, context.feed))
-            {
-                self.replica_credit = PacingCredit::NONE;
-            }
-
-            let evaluated = self.evaluated(positions, context.feed);
-            let limit = context.feed.time_limit(&evaluated, context.wall);
-            let has_credit = self.replica_credit.update(elapsed, limit, pace, evaluated.slack);
-            if has_credit || self.sink().pauses_ingest {
-                self.holds_ingest = pace.waits_for(limit);
-                // Reload the stored positions early enough that no frame waits for the store, but rarely while nothing
-                // moves.
-                let is_stale = loaded_from.is_none_or(|last| context.now - last >= RELOAD_EVERY);
-                let is_blocking = self.holds_ingest && self.replica_credit.is_left();
-                if is_blocking || (is_stale && pace.is_near(limit, evaluated.slack)) {
-                    context.positions.needs_load = true;
-                }
-                return Some(evaluated);
-            }
+        let replicas = context.view.ranges_where(|state| state > ReplicaState::Absent);
+        let positions = self.positions(replicas.iter(), context.positions);
+        // Waiting is futile if the pending events of a range are already out of reach.
+        if loaded_from.is_some()
+            && replicas.iter().zip(&positions).any(|(range, position)| self.is_overtaken(range, position, context.feed))
+        {
+            self.replica_credit = PacingCredit::NONE;
         }
 
-        // Otherwise pace only the ranges that this node sends for. Leave out new ones, whose known positions are
-        // outdated until the store is read again.
+        let evaluated = self.evaluated(positions, context.feed);
+        let limit = context.feed.time_limit(&evaluated, context.wall);
+        let has_credit = self.replica_credit.update(elapsed, limit, pace, evaluated.slack);
+        if !has_credit && !self.sink().pauses_ingest {
+            return None;
+        }
+
+        self.holds_ingest = pace.waits_for(limit);
+        // The progress of other nodes shows only in the stored positions. Reload these early enough that no frame waits
+        // for the store, but rarely while nothing moves.
+        let is_stale = loaded_from.is_none_or(|last| context.now - last >= RELOAD_EVERY);
+        let is_blocking = self.holds_ingest && self.replica_credit.is_left();
+        if is_blocking || (is_stale && pace.is_near(limit, evaluated.slack)) {
+            context.positions.needs_load = true;
+        }
+        Some(evaluated)
+    }
+
+    /// Paces the ranges for which this node has a *grant*, the right to send. Returns `None` without credit.
+    fn pace_own_ranges(
+        &mut self,
+        context: &mut TickContext<'_>,
+        pace: &SourcePace,
+        elapsed: Span,
+    ) -> Option<EvaluatedUpTo> {
+        // A range's position is known only if the store was read after its grant began.
+        let loaded_from = context.positions.loaded_from;
         let known = self.grants.values().filter(|grant| loaded_from > Some(grant.since)).map(|grant| grant.range);
         let evaluated = self.evaluated(self.positions(known, context.positions), context.feed);
         let limit = context.feed.time_limit(&evaluated, context.wall);
@@ -153,7 +175,7 @@ impl SinkRunner {
         feed.of_source(self.sink().source).filter_map(lowest).collect()
     }
 
-    /// The ranges with a resend whose records are not all delivered.
+    /// The ranges with a resend (a record for every entity) that is requested, running or not yet fully delivered.
     pub(super) fn resending_ranges(&self, store: &mut PositionStore) -> RangeSet {
         let table = store.table(self.sink());
         let waiting = self.outbox.resending_ranges();
@@ -186,6 +208,7 @@ impl SinkRunner {
             counts: self.outbox.counts(),
             retries: retries.map(|retry| retry.failures).sum(),
             buffer_bytes: self.outbox.bytes() as u64,
+            // The node fills this in, because it has the history of the log's end offsets.
             lag: Span(0),
             offsets: OffsetVector(self.lowest(&delivered, feed).into_iter().map(|(id, at)| (id, at.next)).collect()),
             holds_ingest: self.holds_ingest,

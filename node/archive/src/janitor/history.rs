@@ -58,6 +58,7 @@ async fn trim(sweep: &JanitorSweep<'_>, id: SourceId, source: &str, first_day: U
             let raise = |starts: &mut HistoryStarts| {
                 for file in &files {
                     let HistoryFileStart { from, day } = new_starts[&file.name.partition];
+                    // Advance the partition's start to the name of its oldest remaining file.
                     starts.raise_to(&HistoryFileName { from, day, ..file.name.clone() });
                     // If the record of the starts was lost, `SourceHistory::open` has assumed the widest bounds for the
                     // replayed events in previously deleted files. The new record must retain these bounds.
@@ -114,6 +115,7 @@ async fn replayed_events(
             let replayed = match footer {
                 Ok(footer) => footer.replayed,
                 Err(PastError::Damaged(_)) => {
+                    // The true bounds are unreadable, so assume the widest possible ones.
                     starts::possible_replays(new_starts[&file.name.partition].from, imported_until)
                 }
                 Err(error) => return Err(error),

@@ -77,8 +77,9 @@ impl<'p> TableLayout<'p> {
         };
         layout.find_fields(feed)?;
 
-        let has_offset = layout.find(LogColumn::Offset).is_some();
-        layout.order = feed.begin_file(!has_offset)?;
+        // Without offsets, the rows need not be in order of arrival, so the feed may order them by event time.
+        let is_unordered = layout.find(LogColumn::Offset).is_none();
+        layout.order = feed.begin_file(is_unordered)?;
         layout.find_log_columns(feed)?;
         Ok(layout)
     }
@@ -182,7 +183,8 @@ impl<'p> TableLayout<'p> {
         let mut kinds = BTreeMap::new();
         for (slot, field) in self.fields.iter().enumerate() {
             let notation = field.notation(slot == event_time_slot);
-            // A column that is also a key or a text stays as it is written.
+            // Several fields may read one column. If any of them needs the text as written (`None`), such as a key, the
+            // column is not converted.
             let kind = kinds.entry(field.column).or_insert(notation);
             if kind.is_some() {
                 *kind = notation;

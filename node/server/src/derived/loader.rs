@@ -58,7 +58,7 @@ struct LoaderThread<'a> {
     written: Option<Instant>,
 }
 
-pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancellation) {
+pub(super) fn run(node: &DerivedSources, source: SourceId, cancellation: &ThreadCancellation) {
     let services = &*node.services;
     let loader = DerivedLoader::new(services.plans.history(), source);
     let mut thread = LoaderThread {
@@ -77,7 +77,8 @@ pub(super) fn run(node: &DerivedSources, source: SourceId, until: &ThreadCancell
     let obstacle = ObstacleReporter::new(ObstacleCause::Lookup);
     let mut last_success = Instant::now();
     let mut pause = Duration::ZERO;
-    while until.pause(pause) {
+    // Sleep before each step, and end when the thread is cancelled.
+    while cancellation.pause(pause) {
         tasks::panic_if_requested(TaskKind::DerivedLoader);
         let outcome = thread.step();
         if let Err(error) = &outcome {
@@ -131,11 +132,13 @@ impl LoaderThread<'_> {
             return Ok(IDLE_INTERVAL);
         }
 
-        // A read error is returned only at the end, so that the records before it are still written.
+        // New records are read only if no failed round is to be resumed. A read error is returned only at the end, so
+        // that the records before it are still written.
         let read_result =
             if self.round.is_none() { self.parent.read(&mut self.loader, &self.partitions) } else { Ok(()) };
         let round = self.round.get_or_insert_with(|| LookupRound::new(self.must_reload_files));
         self.services.runtime.block_on(round.complete(self.node, &mut self.loader))?;
+        // A round in which no lookup was due has not reloaded the files either.
         if round.has_read() {
             self.must_reload_files = false;
         }

@@ -1,5 +1,9 @@
 //! Selects the import files, history files and log intervals that are read to explain a feature value. If they exceed
 //! the scan's record limit, the newest records are preferred.
+//!
+//! The value needs the events from `bounds.from` to `bounds.to`. Events arrive out of order, so a partition is read
+//! over a wider interval of its maximum event time: from `skip_before`, which includes events that can make a needed
+//! one a duplicate, to `stop_after`, from which any needed event would be late.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,7 +81,8 @@ pub(super) async fn select(
 }
 
 /// Trims each partition to its newest records. From the smallest partition to the largest, each gets an equal
-/// share of the remaining record budget.
+/// share of the remaining record budget. For example, with a budget of 90, log partitions of 10, 100 and 200 records
+/// get 10, 40 and 40.
 fn within_limit(
     mut partitions: Vec<Vec<ScanStretch>>,
     bounds: &ScanBounds,
@@ -89,7 +94,7 @@ fn within_limit(
     for (done, stretches) in partitions.iter_mut().enumerate() {
         let mut share = budget / (partition_count - done) as u64;
         // Select stretches from the newest backwards. A file must fit whole, whereas a log stretch can be shortened.
-        let mut skipped = stretches.len();
+        let mut first_selected = stretches.len();
         for stretch in stretches.iter_mut().rev() {
             let records = stretch.records();
             if records > share {
@@ -101,16 +106,16 @@ fn within_limit(
             let selected = records.min(share);
             budget -= selected;
             share -= selected;
-            skipped -= 1;
+            first_selected -= 1;
         }
 
         // Report a gap if a skipped stretch may affect the value. Import files were selected only if they do.
         let is_needed =
             |stretch: &ScanStretch| stretch.partition.is_import() || stretch.cursors.end.max >= bounds.skip_before();
-        if stretches[..skipped].iter().any(is_needed) {
+        if stretches[..first_selected].iter().any(is_needed) {
             report.gap = Some(limit_reason(bounds));
         }
-        stretches.drain(..skipped);
+        stretches.drain(..first_selected);
     }
     partitions.into_iter().flatten().collect()
 }
@@ -183,6 +188,7 @@ impl<'b> BackwardWalk<'b> {
         Self { bounds, partition, end: end.next, later, records: 0, stretches: Vec::new() }
     }
 
+    /// Whether needed events may lie before the position reached, or nothing has been selected yet.
     fn needs_more(&self) -> bool {
         self.later.max >= self.bounds.skip_before() || self.stretches.is_empty()
     }

@@ -43,6 +43,7 @@ impl NodeTables {
             let request = request.clone();
             async move {
                 let reply = match peer {
+                    // The member is this node.
                     None => self.answer(request).await,
                     Some(peer) => peer.table(request, deadline).await,
                 };
@@ -72,8 +73,9 @@ impl NodeTables {
         }
 
         let statuses = self.all_statuses().await;
-        let summaries = plan.loaded_tables().map(|(plan, table)| {
-            let source = plan.source_of(table);
+        // A table that is being added is defined only in the backfill's target plan.
+        let summaries = plan.loaded_tables().map(|(defining_plan, table)| {
+            let source = defining_plan.source_of(table);
             let log = self.services.segment_logs.of(table.source);
             let last = log.last();
             let loader = statuses.iter().find(|(_, status)| status.table == source.name);

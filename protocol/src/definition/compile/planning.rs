@@ -2,7 +2,8 @@
 //!
 //! A *ladder* holds an entity's tiles (aggregates of time slices) at several resolutions. A *column* of a ladder has
 //! the accumulators of one *measure*, which is a filter and an input, and contains the events since a certain control
-//! index. Measure 0 always counts the view's rows.
+//! index (the number of a change of the definitions). Measure 0 always counts the view's rows. A *result* is one
+//! feature with one window.
 //!
 //! Ladders still in use keep their levels and the start indexes of their columns. A window is assigned to a ladder that
 //! covers it, preferably the one with the longest history of the accumulators it needs. The remaining windows share a
@@ -11,6 +12,10 @@
 //!
 //! A backfill adds no column to an existing ladder: a new result gets a new ladder unless an existing column already
 //! has all events of its window.
+//!
+//! For example, a view has had a sum over 24h since index 0, and entry 3 adds a maximum over 24h. Without a backfill,
+//! the existing ladder gets a column for the maximum, with the events since index 3. With one, the maximum gets a new
+//! ladder, which is filled from past events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,60 +50,29 @@ pub(super) fn plan(
     errors: &mut ErrorCollector,
 ) -> ViewPlan {
     let previous_view = previous.and_then(|plan| plan.views.iter().find(|before| before.id == view.id));
-    let before = previous_view.filter(|before| can_reuse_state(before, &view, previous, backfill));
+    let reusable_view = previous_view.filter(|before| can_reuse_state(before, &view, previous, backfill));
 
     // Assign each result to an existing ladder, if one covers it.
-    let mut candidates: Vec<CandidateLadder> = before.map_or(Vec::new(), CandidateLadder::all);
+    let mut candidates: Vec<CandidateLadder> = reusable_view.map_or(Vec::new(), CandidateLadder::all);
     let clock = backfill.map(|request| request.sources.get(&view.source).map_or(Timestamp::MIN, |source| source.clock));
-    let earlier = previous.zip(before).map(|(plan, view)| EarlierView { plan, view, clock });
+    let earlier = previous.zip(reusable_view).map(|(plan, view)| EarlierView { plan, view, clock });
     let mut assignments: Vec<Option<usize>> =
         view.results.iter().map(|result| earlier.as_ref()?.choose(&candidates, &view, result)).collect();
     // If existing and new ladders together would exceed the limit, a backfill rebuilds all of them.
-    // An existing ladder is identified by `Ok(index)`, and a new one by `Err(kind)`.
-    let needed_ladders = view.results.iter().zip(&assignments).map(|(result, at)| at.ok_or(result.ladder_kind()));
-    if backfill.is_some() && count_distinct(needed_ladders) > limits::LADDERS_PER_VIEW_MAX {
+    if backfill.is_some() && count_ladders(&view, &assignments) > limits::LADDERS_PER_VIEW_MAX {
         assignments.fill(None);
     }
 
     add_new_ladders(&view, &mut assignments, &mut candidates, errors);
 
-    // Add the columns, and drop the ladders that no result uses.
-    for (result, assignment) in view.results.iter().zip(&assignments) {
-        if let Some(assignment) = assignment {
-            candidates[*assignment].assign(&view, result, index);
-        }
-    }
-    let mut ladders = Vec::new();
-    let mut final_indexes = BTreeMap::new();
-    for (at, mut candidate) in candidates.into_iter().enumerate().filter(|(_, candidate)| !candidate.wanted.is_empty())
-    {
-        candidate.add_row_column(&view, index);
-        candidate.add_mark_columns(&view, index);
-        final_indexes.insert(at, ladders.len());
-        ladders.push(candidate.ladder());
-    }
+    let (ladders, final_indexes) = finish_ladders(&view, candidates, &assignments, index);
     check_bounds(&view, &ladders, slack, errors);
     check_ttl(&view, slack, errors);
 
     let backfilled = backfilled(&view, &ladders, previous_view, backfill.map(|_| index));
     let features = view.results.iter().zip(assignments).filter_map(|(result, assignment)| {
         let ladder = *final_indexes.get(&assignment?)?;
-        let answers =
-            |column: &ColumnPlan| column.measure == result.measure && column.accumulators.has(view.needs(result));
-        let column = ladders[ladder].columns.iter().position(answers)?;
-        let name = result.named.name.value.clone();
-        let window = result.named.window;
-        let shift = result.named.shift;
-        Some(FeaturePlan {
-            name,
-            operator: result.operator,
-            ladder,
-            column,
-            window,
-            shift,
-            default: result.default.clone(),
-            field: result.field.clone(),
-        })
+        plan_feature(&view, result, &ladders, ladder)
     });
     ViewPlan {
         id: view.id,
@@ -117,6 +91,59 @@ pub(super) fn plan(
         backfilled,
         table: None,
     }
+}
+
+/// The number of existing ladders in `assignments`, plus one new ladder for each kind among the unassigned results.
+fn count_ladders(view: &ResolvedView, assignments: &[Option<usize>]) -> usize {
+    // An existing ladder is identified by `Ok(index)`, and a new one by `Err(kind)`.
+    count_distinct(view.results.iter().zip(assignments).map(|(result, at)| at.ok_or(result.ladder_kind())))
+}
+
+/// Adds the columns that the results need, and drops the candidates that no result uses. Returns the remaining ladders,
+/// and a map from their indexes in `candidates` to their final ones.
+fn finish_ladders(
+    view: &ResolvedView,
+    mut candidates: Vec<CandidateLadder>,
+    assignments: &[Option<usize>],
+    index: ControlIndex,
+) -> (Vec<LadderPlan>, BTreeMap<usize, usize>) {
+    for (result, assignment) in view.results.iter().zip(assignments) {
+        if let Some(assignment) = assignment {
+            candidates[*assignment].assign(view, result, index);
+        }
+    }
+
+    let mut ladders = Vec::new();
+    let mut final_indexes = BTreeMap::new();
+    for (at, mut candidate) in candidates.into_iter().enumerate().filter(|(_, candidate)| !candidate.wanted.is_empty())
+    {
+        candidate.add_row_column(view, index);
+        candidate.add_mark_columns(view, index);
+        final_indexes.insert(at, ladders.len());
+        ladders.push(candidate.ladder());
+    }
+    (ladders, final_indexes)
+}
+
+/// Binds a result to the first column of its ladder that has its measure and the needed accumulators.
+fn plan_feature(
+    view: &ResolvedView,
+    result: &ResolvedResult,
+    ladders: &[LadderPlan],
+    ladder: usize,
+) -> Option<FeaturePlan> {
+    let answers = |column: &ColumnPlan| column.measure == result.measure && column.accumulators.has(view.needs(result));
+    let column = ladders[ladder].columns.iter().position(answers)?;
+    Some(FeaturePlan {
+        name: result.named.name.value.clone(),
+        operator: result.operator,
+        ladder,
+        column,
+        window: result.named.window,
+        shift: result.named.shift,
+        default: result.default.clone(),
+        field: result.field.clone(),
+    })
 }
 
 /// Whether `view` may keep the state of `before`, its version in the `previous` plan.
@@ -174,7 +201,8 @@ fn count_distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> usize {
     items.iter().enumerate().filter(|(at, item)| !items[..*at].contains(item)).count()
 }
 
-/// The view's record of its backfills. `backfill` is the index of this entry, if it begins one.
+/// The view's record of its backfills, with the offset `intervals` that they have read. `backfill` is the index of this
+/// entry, if it begins one.
 fn backfilled(
     view: &ResolvedView,
     ladders: &[LadderPlan],
@@ -190,15 +218,18 @@ fn backfilled(
         Some(since) if ladders.iter().all(is_new) => {
             Some(ViewBackfill { since, ids: prepared_id(view.id, since), intervals: Vec::new() })
         }
+        // Only some ladders are new, so the view retains its event ids and intervals.
         Some(since) => {
             let first = ViewBackfill { since, ids: view.id, intervals: Vec::new() };
             Some(ViewBackfill { since, ..earlier.unwrap_or(first) })
         }
         None => {
-            // If a measure was removed, the view may now accept records that it rejected in the backfilled intervals.
+            // This entry backfills nothing in the view. If a measure was removed, the view may now accept records that
+            // it rejected in the backfilled intervals, so these no longer count as read.
             let stays = |old: &Measure| view.measures.iter().any(|measure| measure.id == old.id);
-            let is_stricter = before.is_some_and(|before| before.measures.iter().all(stays));
-            earlier.map(|record| if is_stricter { record } else { ViewBackfill { intervals: Vec::new(), ..record } })
+            let has_all_measures = before.is_some_and(|before| before.measures.iter().all(stays));
+            earlier
+                .map(|record| if has_all_measures { record } else { ViewBackfill { intervals: Vec::new(), ..record } })
         }
     }
 }
@@ -232,6 +263,7 @@ impl ResolvedResult {
     fn reach(&self, ttl: Span) -> Option<Span> {
         // A window's `tail` describes its old end, and is `None` if the window is unbounded.
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
+        // A baseline has no `is_lifetime`, so a limited one is recognized by its length.
         let baseline = baseline.filter(|window| window.tail().is_none_or(|tail| tail.span != ttl));
         let main = Some(self.named.window).filter(|_| !self.named.is_lifetime);
         let windows = main.into_iter().chain(baseline);
@@ -341,27 +373,33 @@ struct EarlierView<'p> {
 impl EarlierView<'_> {
     /// Among the ladders that cover a result, selects the one with the longest history for it, else the first.
     fn choose(&self, candidates: &[CandidateLadder], view: &ResolvedView, result: &ResolvedResult) -> Option<usize> {
+        // Both closures return `None` if the candidate has no suitable column for the result.
         let since = |at: usize| candidates[at].since(view, result.measure, view.needs(result));
-        let missing =
+        let newest_missing_event =
             |at: usize| since(at).map(|since| self.plan.feature_coverage().newest_missing(view.source, since));
-        let unchanged =
+        let current_ladder =
             self.view.features.iter().find(|feature| self.is_same(feature, view, result)).map(|feature| feature.ladder);
 
         // After a backfill, a later ladder may have the longer history, but an unchanged feature must stay in its
         // ladder.
         let is_backfilled = self.view.backfilled.is_some();
-        // Smallest first: ladders that have a suitable column; after a backfill, the feature's own ladder and then the
-        // one that lacks the fewest events; and finally the oldest column.
+        // The preferences, most important first (`false` sorts before `true`):
+        // 1. The ladder has a suitable column.
+        // 2. After a backfill: the unchanged feature is already in this ladder.
+        // 3. After a backfill: the column's missing events lie furthest back.
+        // 4. The column is the oldest.
         let order = |at: &usize| {
-            let rank = is_backfilled.then(|| (unchanged != Some(*at), missing(*at)));
+            let rank = is_backfilled.then(|| (current_ladder != Some(*at), newest_missing_event(*at)));
             (since(*at).is_none(), rank, since(*at))
         };
         let chosen = (0..candidates.len()).filter(|at| candidates[*at].covers(view, result)).min_by_key(order)?;
 
-        // In a backfill, a new result reuses a column only if no event of its window is missing.
+        // In a backfill, a new result reuses a column only if no event of its window is missing. From `whole_from` on,
+        // the window has moved past the newest missing event.
         let Some(clock) = self.clock else { return Some(chosen) };
-        let whole_from = first_whole_time(missing(chosen)?, result.operator, result.named.window, result.named.shift);
-        (unchanged.is_some() || whole_from <= clock).then_some(chosen)
+        let whole_from =
+            first_whole_time(newest_missing_event(chosen)?, result.operator, result.named.window, result.named.shift);
+        (current_ladder.is_some() || whole_from <= clock).then_some(chosen)
     }
 
     fn is_same(&self, feature: &FeaturePlan, view: &ResolvedView, result: &ResolvedResult) -> bool {
@@ -388,6 +426,7 @@ fn new_ladder(
     let wanted = windows.iter().filter_map(|(result, window)| {
         let tail = window.tail()?;
         let span = result.named.shift.reach(tail.span);
+        // What error messages call the window's hop.
         let noun = match *window {
             Window::Complete { span, every, .. } if span != every => "step",
             Window::Tumbling { .. } | Window::Complete { .. } => "tumbling window",

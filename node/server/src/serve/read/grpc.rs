@@ -36,6 +36,8 @@ pub(in crate::serve) fn handler(node: Arc<Node>) -> ReadHandler {
     Arc::new(move |request, unsent| call(Arc::clone(&service), request, unsent).boxed())
 }
 
+/// `unsent` tracks the replies that the connection has yet to send. The call's ticket is its place in admission
+/// control, which limits the number and the memory of running reads.
 fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>) -> impl Future<Output = Response> {
     let begin = clock::monotonic();
     let (head, body) = request.into_parts();
@@ -48,8 +50,8 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
 
     service.node.metrics.record_request(client(&headers));
     let trace_parent = caller(&headers);
-    let span = traceparent::read_span("grpc", trace_parent);
-    let traced = traces::span("read", trace_parent);
+    let log_span = traceparent::read_span("grpc", trace_parent);
+    let trace_span = traces::span("read", trace_parent);
 
     // The reply reuses the header map of the request.
     headers.clear();
@@ -68,12 +70,12 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
                 ticket.run(|| shared.answer(CallerIdentity::of(&extensions), message, &ticket, deadline)).await?;
             Ok(ReplyBody::new(reply, ReplyProtocol::Grpc, &ticket, unsent))
         };
-        let work = work.instrument(span).boxed();
+        let work = work.instrument(log_span).boxed();
         let failed = || Err(Status::internal("the read has failed; see the log of the node"));
         let answer = if has_many_keys { in_own_task(work).await.unwrap_or_else(failed) } else { work.await };
 
         service.node.metrics.record_read(ReadApi::Grpc, outcome(&answer), clock::monotonic() - begin);
-        drop(traced);
+        drop(trace_span);
         answer.map_or_else(Status::into_http, |body| {
             let mut response = Response::new(Body::new(body));
             *response.headers_mut() = headers;

@@ -69,6 +69,8 @@ impl RewriteWindow {
         // Segments always count. If the source is itself a restored copy, they were written before its control log, and
         // so look older than any erasure.
         let is_segment = matches!(object.key, ObjectKey::Segment(..) | ObjectKey::DerivedSegment(..));
+        // Only an object that is younger than the erasure can have been rewritten by it. The object may come from a
+        // later listing, so the erasure's age is brought up to date first.
         let elapsed = Span::from(self.listing_began.elapsed());
         self.erasure_age.is_some_and(|age| is_segment || object.age <= age + elapsed + AGE_MARGIN)
     }

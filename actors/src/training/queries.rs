@@ -3,6 +3,10 @@
 //!
 //! A record is *applied* when it becomes visible to reads. An *import* supplies past events from files, through a
 //! partition of its own. A *derived source* adds lookups to the events of its parent, which is also called its *root*.
+//!
+//! A training set uses `TrainingQueries` in three steps. `push` adds the queries. Then the records are decoded, guided
+//! by `scope`, `filter` and `clocks`. Finally, `resolve` stores what the decoding has found, and the queries are ready
+//! for the replay.
 
 use std::collections::BTreeMap;
 
@@ -194,13 +198,14 @@ impl QueryScope {
         }
 
         // Derived sources have the offsets of their parent, and may be computed from its records.
-        let tokens =
+        let token_ends =
             self.token_ends.0.iter().filter(|(of, _)| plan.sources.root_partition(**of) == root).map(|(_, end)| *end);
-        // The records from before the first start are visible from their own time on, whenever they were applied.
+        // A *backlog* is what a topic already had when the cluster first started. Such records count as visible from
+        // their event time on, whenever they were applied, so the whole backlog must be read.
         let related = plan.sources.with_ids().filter(|(id, _)| plan.sources.root_source(*id) == root.source());
         let backlogs = related.filter_map(|(_, source)| source.past.backlog_ends.get(&root.number()).copied());
         Some(VisibleEnd {
-            offset: tokens.chain(backlogs).max().unwrap_or(0),
+            offset: token_ends.chain(backlogs).max().unwrap_or(0),
             applied: self.has_times.then_some(self.known_until),
             expected: self.last_as_of.max(self.known_until),
         })
@@ -358,7 +363,8 @@ impl TrainingQueries {
         filter
     }
 
-    /// The cutoffs of all queries, which have yet to observe the records.
+    /// Prepares the computation of each query's `clock`. The result has the cutoffs of all queries. The caller shows it
+    /// the records, and passes the clocks that it finds to `resolve`.
     #[must_use]
     pub fn clocks(&self) -> QueryClocks {
         let mut clocks = QueryClocks::default();
@@ -384,30 +390,44 @@ impl TrainingQueries {
     /// times of events, and which events are missing.
     pub fn resolve(&mut self, clocks: impl Iterator<Item = (u32, Timestamp)>, facts: &HistoryFacts) {
         for (query, clock) in clocks {
-            let known = &mut self.list[query as usize].clock;
-            *known = clock.max(*known);
+            // A query with a token gets one time for each partition, of which the latest counts.
+            let latest = &mut self.list[query as usize].clock;
+            *latest = clock.max(*latest);
         }
 
         self.loaded_at =
             facts.partitions.iter().filter_map(|(id, span)| Some((id.source(), span.loaded_at?))).collect();
         self.timelines.clone_from(&facts.timelines);
 
+        self.add_doubts(facts);
+        self.lift_version_limits_for_tokens();
+        self.add_missing_events(facts);
+    }
+
+    /// Records the *doubts* of derived sources in the plan. A doubt is an event that an approximate lookup may have
+    /// assigned to the wrong entity.
+    fn add_doubts(&mut self, facts: &HistoryFacts) {
         for source in self.plan.derivations().derived_sources() {
-            // A *doubt* is an event that an approximate lookup may have assigned to the wrong entity. Doubts are
-            // counted in `counters.views` under special ids. The ids of real views are copied too, which is harmless.
+            // Doubts are counted in `counters.views` under special ids. The ids of real views are copied too, which is
+            // harmless.
             let counted = facts.counters.get(&source).into_iter().flat_map(|counters| counters.views.keys().copied());
             Arc::make_mut(&mut self.plan).sources[source].past.derived.doubts.extend(counted);
         }
+    }
 
-        // For a source with `row_key`, row versions before `versions_from` count as unknown. Lift that limit: a reply
-        // with a token was served after the first load, so it had all rows, whatever its `as_of` was.
+    /// For a source with `row_key`, the row versions before its first load (`versions_from`) count as unknown. Lifts
+    /// that limit if all queries have tokens: a reply with a token was served after the first load, so it had all rows,
+    /// whatever its `as_of` was.
+    fn lift_version_limits_for_tokens(&mut self) {
         if self.scope.has_tokens && !self.scope.has_times && !self.plan.row_views.is_empty() {
             for source in Arc::make_mut(&mut self.plan).sources.iter_mut() {
                 source.past.versions_from = Timestamp::MIN;
             }
         }
+    }
 
-        // Treat missing events as deleted, so that the windows that reach them report partial coverage.
+    /// Treats the events that the input lacks as deleted, so that the windows that reach them report partial coverage.
+    fn add_missing_events(&mut self, facts: &HistoryFacts) {
         if !facts.newest_missing.is_empty() {
             let plan = Arc::make_mut(&mut self.plan);
             for (source, missing) in &facts.newest_missing {
@@ -417,6 +437,7 @@ impl TrainingQueries {
                     import.missing_before = import.missing_before.max(*missing);
                 }
             }
+            // Recompute the coverage of the features from the times that were just raised.
             plan.cover_from_start();
         }
     }
@@ -448,6 +469,7 @@ impl TrainingQueries {
         match query.cutoff {
             InternedCutoff::Nothing => false,
             InternedCutoff::At(time) => {
+                // An empty load has no record that could tell its time, and counts as complete at any time.
                 records_end == 0 || self.loaded_at.get(&source).is_some_and(|loaded| *loaded <= time)
             }
             InternedCutoff::Token(index) => {

@@ -87,6 +87,7 @@ impl<'a> RowConverter<'a> {
             }
         };
 
+        // NUL characters are reported before any error in `shape`, because they are its likely cause.
         if signs.has_nul.get() {
             bail!("{}: the text has NUL characters, as after a crash of its writer; export it again", path());
         }
@@ -103,7 +104,9 @@ impl<'a> RowConverter<'a> {
         rows: impl Iterator<Item = anyhow::Result<(usize, String)>>,
         take: &mut TakeRow<'_>,
     ) -> anyhow::Result<FileShape> {
-        // Collects all column names of the first row, and the declared columns of all rows.
+        // JSON has no header, so the column names are collected from the rows. The declared columns of all rows show
+        // which ones the file lacks. Other names only appear in error messages, for which those of the first row
+        // suffice.
         let mut seen = BTreeSet::new();
         let mut incomplete_rows = 0;
         for row in rows {

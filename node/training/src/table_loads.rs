@@ -81,28 +81,34 @@ impl TableLoads {
         self.0.get(&table)?.expired_until
     }
 
+    /// Counts the spine rows for each of the three ways in which a table's history can begin too late for them.
     pub(crate) fn find(&self, plan: &Plan, spine: &Spine, mode: TrainingMode) -> TableFindings {
         let mut findings = TableFindings::default();
         for (id, cursor) in &self.0 {
             let source = &plan.sources[*id];
             let rows_until = |time: Timestamp| count_rows(plan, spine, *id, |at, _| at <= time);
+
+            // The loader has skipped table rows as expired, which were still valid for these spine rows.
             if let Some(until) = cursor.expired_until
                 && let Some(rows) = rows_until(until)
             {
                 findings.expired.insert((source.name.clone(), until), rows);
             }
 
+            // A source with `row_key` has no row versions from before its first load. For other sources, `from` is
+            // `Timestamp::MIN`, and no row is counted.
             let from = self.versions_from(plan, *id);
-            let is_early = |at: Timestamp, cutoff: &VisibilityCutoff| match (mode, cutoff) {
+            let lacks_versions = |at: Timestamp, cutoff: &VisibilityCutoff| match (mode, cutoff) {
                 // A row with offsets reproduces a served read, which saw no earlier versions either.
                 (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => false,
                 (TrainingMode::AsKnown, VisibilityCutoff::At(known)) => at.min(*known) < from,
                 (TrainingMode::AsHappened, _) => at < from,
             };
-            if let Some(rows) = count_rows(plan, spine, *id, is_early) {
+            if let Some(rows) = count_rows(plan, spine, *id, lacks_versions) {
                 findings.unversioned.0.insert((source.name.clone(), from), rows);
             }
 
+            // An undated table cannot tell which values it had before its first load.
             let is_undated = !source.has_own_times();
             if is_undated
                 && let Some(load) = cursor.first_load

@@ -1,8 +1,15 @@
 //! Starts a sink's ranges at their stored positions: after a claim, a transfer, a restart of the shard, or a
 //! transaction with an unknown outcome. A *grant* is an uninterrupted period in which the node may send for a range.
 //!
-//! With transactions, the previous writer of a range is fenced first (S5 in docs/internals/protocols.md). A node
-//! records itself as the writer before it sends, so its successor finds it.
+//! A newly granted range waits for `HANDOVER_WAIT`, and then for a fresh read of the stored positions. The range has
+//! started when it has an entry in `cursors`.
+//!
+//! A sink with transactions also needs a producer session (trace S5 in docs/internals/protocols.md):
+//!
+//! 1. `Opening` *fences* the previous writers of the ranges, so that they can commit nothing more, and returns the
+//!    positions that were committed.
+//! 2. `Registering` stores this node as the writer, so that a successor knows whom to fence.
+//! 3. `Open` starts the ranges.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -54,6 +61,7 @@ impl SinkRunner {
         if self.grants.len() < before {
             self.cursors.retain(|range, _| self.grants.contains_key(range));
             self.outbox.retain(|grant| self.grants.contains_key(&grant.range));
+            // Store the positions early, because the next owners are about to read them.
             context.positions.hurry();
         }
 
@@ -73,6 +81,7 @@ impl SinkRunner {
         let is_loaded = |grant: &RangeGrant| loaded_from.is_some_and(|began| began >= grant.since + HANDOVER_WAIT);
         let waiting = self.grants.values().filter(|grant| !self.cursors.contains_key(&grant.range));
         let (loaded, not_loaded): (Vec<RangeGrant>, Vec<_>) = waiting.copied().partition(is_loaded);
+        // A range whose handover wait is over lacks only a new read of the positions.
         context.positions.needs_load |= not_loaded.iter().any(|grant| grant.since + HANDOVER_WAIT <= context.now);
 
         if !self.sink().is_transactional() {
@@ -80,9 +89,18 @@ impl SinkRunner {
             return true;
         }
 
+        self.advance_session(loaded, &not_loaded, context);
+        matches!(self.session, ProducerSession::Open(_))
+    }
+
+    /// Takes the next step of the producer session. Of the ranges that have not started, `loaded` have their positions,
+    /// and `not_loaded` still wait for them.
+    fn advance_session(&mut self, loaded: Vec<RangeGrant>, not_loaded: &[RangeGrant], context: &mut TickContext<'_>) {
+        // While all new ranges still wait for their positions, a new session would soon have to be replaced.
         let awaits_positions = loaded.is_empty() && !not_loaded.is_empty();
         match &mut self.session {
-            // New ranges need a new session, which fences their previous writers.
+            // New ranges need a new session, which fences their previous writers. A session lasts for at least
+            // `HANDOVER_WAIT`, which limits the restarts while ranges arrive one by one.
             ProducerSession::Open(since) if !loaded.is_empty() && context.now - *since >= HANDOVER_WAIT => {
                 self.restart()
             }
@@ -103,9 +121,9 @@ impl SinkRunner {
             }
             _ => {}
         }
-        matches!(self.session, ProducerSession::Open(_))
     }
 
+    /// Handles the reply to `SinkCommand::Open`. The ticket identifies the request, so an outdated reply is ignored.
     pub(in crate::sinks) fn on_opened(
         &mut self,
         now: MonotonicTime,
@@ -138,13 +156,16 @@ impl SinkRunner {
         };
     }
 
+    /// Starts these ranges at their stored positions.
     fn begin(&mut self, grants: &[RangeGrant], context: &mut TickContext<'_>) {
         for &grant in grants {
             let position = self.start_position(grant, context);
-            // If the range's state is already too far ahead of the position, delaying ingest would not help the sink.
+            // A sink spends pacing credit to delay ingest, so that the state does not run too far ahead of it. If that
+            // has already happened, a delay would not help.
             if self.is_overtaken(grant.range, &position, context.feed) {
                 self.own_credit = PacingCredit::NONE;
             }
+            // The intervals of a sink with `every` were closed up to this time before the grant began.
             let inherited = position.interval.map_or(Timestamp::MIN, |interval| interval.closed);
             let cursor = RangeCursor {
                 grant,

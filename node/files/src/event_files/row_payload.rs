@@ -88,6 +88,7 @@ pub(super) fn write(
                 let steps_to_cell = field.path.len() - place.rest.len();
                 (&field.path[..steps_to_cell], TableCell::Nested(json.clone()))
             }
+            // The cell that would enclose the field is null, so the payload omits the field.
             TableCell::Null if !place.rest.is_empty() => continue,
             _ => (&field.path[..], cell_of(place, value).with_context(unwritable)?),
         };
@@ -127,10 +128,12 @@ fn cell_of<'a>(place: &FieldColumn<'_>, value: &'a DecodedField<'_>) -> Option<T
         DecodedField::Float(_) | DecodedField::Number(_) | DecodedField::Decimal { .. } => {
             TableCell::Number(value.text()?)
         }
-        // Numeric text becomes a JSON number if the field is used as one. Without a `notation`, the text must stay as
-        // written.
+        // Numeric text becomes a JSON number if the field is used as one. `notation` is `None` for a field that is
+        // nested in its cell, or has an encoding or a pattern. The text of such a field must stay as written.
         DecodedField::Text(text)
-            if place.usage == FieldUse::Number && place.notation(false).is_some() && is_number(text) =>
+            if place.usage == FieldUse::Number
+                && place.notation(/* is_event_time */ false).is_some()
+                && is_number(text) =>
         {
             TableCell::Number(Cow::Borrowed(text))
         }

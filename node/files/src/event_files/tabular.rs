@@ -117,12 +117,18 @@ impl TableBlock<'_> {
         arrays.into_iter().map(TableColumn::new).collect()
     }
 
+    /// Passes rows to `visitor`, in a form that depends on the file:
+    ///
+    /// - A file with a payload column yields records, which the visitor must decode.
+    /// - A file with a list column to explode yields records too, whose JSON payloads are built from the columns.
+    /// - Any other file yields events, whose fields are read directly from their columns.
     pub(super) fn read(&self, rows: Range<usize>, visitor: &mut impl RecordVisitor) -> anyhow::Result<()> {
         // `places` has the column of each field, and is empty if the rows have payloads. `log` has the columns with
         // parts of a log record, such as the offset. Columns from `types.len()` on are untyped text.
         let TableLayout { file, types, fields: places, log, list, row_number, .. } = &self.reader.layout;
         let columns = self.columns.get_or_init(|| self.all_columns());
         let mut fields = Vec::with_capacity(places.len());
+        // For an import, a built payload also includes the columns that no field needs.
         let extra_names = if self.reader.layout.reads_all_columns { &self.reader.layout.names[..] } else { &[] };
 
         for index in rows {
@@ -146,7 +152,8 @@ impl TableBlock<'_> {
                     Some(list.payload(places, extra_names, columns, types.len(), index).into_bytes().into());
                 record.is_json = true;
             }
-            if places.is_empty() || list.is_some() {
+            let yields_record = places.is_empty() || list.is_some();
+            if yields_record {
                 visitor.record(file.id, &record, row).with_context(|| at.to_string())?;
                 continue;
             }

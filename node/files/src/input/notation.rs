@@ -146,6 +146,8 @@ impl ColumnRewriter {
         }
     }
 
+    /// Converts the numbers and dates of a batch to standard notation, and adds the zone to local times. `locate`
+    /// describes the location of a row, for messages.
     pub(super) fn rewrite<'p>(
         &mut self,
         batch: &mut [StringArray],
@@ -157,22 +159,21 @@ impl ColumnRewriter {
         let of_numbers = &advised(NUMBERS, "give the table `decimal_mark: point` or `decimal_mark: comma`");
         let of_dates = &advised(DATES, "give the table `date_order: month-first` or `date_order: day-first`");
 
-        // Examine the numbers of all columns first, because one column's decimal mark is a hint for the others.
+        // Examine the numbers of all columns first, because one column's decimal mark is a hint for the others. Time
+        // columns take part, because a time may be written as a number.
         let mut ambiguous_rows = Vec::new();
         for RewrittenColumn { index, name, numbers, .. } in &mut self.columns {
             ambiguous_rows.push(numbers.learn(of_numbers, &batch[*index], |row| place_in(name, row))?);
         }
-        let any_column_uses = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
-        let has_decimal_points = any_column_uses(POINT_WAY);
-        let has_decimal_commas = any_column_uses(COMMA_WAY);
-        let may_have_commas = has_decimal_commas || (self.has_semicolons && !has_decimal_points);
+        let may_have_commas = self.suggests_decimal_commas();
 
         for (RewrittenColumn { index, name, kind, numbers, dates }, ambiguous_number) in
             self.columns.iter_mut().zip(ambiguous_rows)
         {
             let cells = &mut batch[*index];
             let place = |row| place_in(name, row);
-            // If nothing suggests decimal commas, `1.250` is read with a decimal point, as programs write it.
+            // If nothing suggests decimal commas, and no cell of this column contains a comma, then `1.250` is read
+            // with a decimal point, as programs write it.
             if let Some(row) = ambiguous_number
                 && !may_have_commas
                 && !cells.values().contains(&b',')
@@ -199,6 +200,12 @@ impl ColumnRewriter {
             }
         }
         Ok(())
+    }
+
+    /// Whether a column is known to have decimal commas, or the separator suggests them and no column disagrees.
+    fn suggests_decimal_commas(&self) -> bool {
+        let any_column_uses = |wanted| self.columns.iter().any(|column| column.numbers.way() == Some(wanted));
+        any_column_uses(COMMA_WAY) || (self.has_semicolons && !any_column_uses(POINT_WAY))
     }
 }
 
@@ -263,7 +270,8 @@ impl Decision {
         // If the decision is still open, both ways give the same result for every cell.
         let way = self.way().unwrap_or_default();
         // If the user has chosen decimal commas, `1.5` is not converted, and the decoder would then silently read it
-        // with a decimal point.
+        // with a decimal point. So refuse such a cell. The check also runs for day-first dates, which are way 1 too,
+        // but concerns only cells that are numbers.
         let is_misread =
             |cell: &str| read(cell, way).is_none() && is_number(cell.trim()) && read(cell, 1 - way).is_some();
         if matches!(self, Self::ByUser(COMMA_WAY))

@@ -40,6 +40,8 @@ const PROBLEMS_MAX: usize = 20;
 pub(super) async fn follow_snapshots(services: &NodeServices, mut states: watch::Receiver<ErasureState>) {
     while let Some(ErasureState { store, .. }) = next_as_coordinator(services, &mut states).await {
         let mut rebased = store.rebased;
+        // Snapshots at the erasure's offsets are necessary but not sufficient: their parts may still be older, which
+        // only the manifests show.
         if let Some(erasure) = last_durable(services).filter(|erasure| erasure.index > rebased) {
             rebased = rebased.max(passed_by_manifests(services, erasure.index).await.unwrap_or_default());
         }
@@ -71,18 +73,23 @@ pub(super) async fn rewrite_objects(services: &Arc<NodeServices>, mut states: wa
     while let Some(state) = next_as_coordinator(services, &mut states).await {
         steps.archived = steps.archived.max(state.store.archived);
         steps.rewritten = steps.rewritten.max(state.store.rewritten);
-        match state.due_rewrite().filter(|due| *due > steps.rewritten) {
-            Some(due) if steps.passes.allows(due, clock::monotonic()) => tokio::select! {
-                () = steps.rewrite(services, due) => {}
-                // Abandon the pass if this node stops being the coordinator, whose range has the hash 0.
-                _ = services.router.replicas().wait_until(|view| !view.owned.contains_hash(KeyHash(0))) => continue,
-            },
-            // No rewrite is outstanding, so earlier failures are obsolete.
-            None if steps.rewritten >= steps.archived => steps.failures.clear(),
-            _ => {}
+        let outstanding = state.due_rewrite().filter(|due| *due > steps.rewritten);
+        if let Some(due) = outstanding {
+            let is_backoff_over = steps.passes.allows(due, clock::monotonic());
+            if is_backoff_over {
+                tokio::select! {
+                    () = steps.rewrite(services, due) => {}
+                    // Abandon the pass if this node stops being the coordinator, whose range has the hash 0.
+                    _ = services.router.replicas().wait_until(|view| !view.owned.contains_hash(KeyHash(0))) => continue,
+                }
+            }
+        } else if steps.rewritten >= steps.archived {
+            // Every archived erasure is rewritten, so earlier failures are obsolete.
+            steps.failures.clear();
         }
 
         steps.follow_archives(services).await;
+        // Try the update on the polled copy first, to avoid a store request that would change nothing.
         let mut changed = state.store.clone();
         steps.write_to(&mut changed);
         if changed != state.store {
@@ -131,10 +138,12 @@ impl ObjectSteps {
             self.archived = erasure.index;
         } else if self.flushes.allows(erasure.index, now) {
             services.history_flush.store(true, Ordering::Relaxed);
-            self.flushes.note(erasure.index, now, now);
+            self.flushes.note(erasure.index, /* began */ now, now);
         }
     }
 
+    /// Runs one pass for the erasure `index`. If the pass is incomplete, `note` schedules the next: within limits,
+    /// the pause doubles each time, and is at least as long as the failed attempt took.
     async fn rewrite(&mut self, services: &Arc<NodeServices>, index: ControlIndex) {
         let began = clock::monotonic();
         let outcome = objects::rewrite(services, index).await;
@@ -161,7 +170,7 @@ impl ObjectSteps {
                 tracing::warn!(%index, error, "the erasure of records from objects was interrupted; it resumes later");
                 // Resuming repeats little, so the pause does not grow.
                 self.passes = ErasureRetries::default();
-                self.passes.note(index, now, now);
+                self.passes.note(index, /* began */ now, now);
                 self.failures = vec![error];
             }
             RewriteOutcome::AwaitsFill => {
@@ -203,8 +212,8 @@ fn last_durable(services: &NodeServices) -> Option<Arc<Erasure>> {
     services.plans.latest().erasures.all().iter().rfind(|erasure| durable.covers(&erasure.at)).cloned()
 }
 
-/// The latest erasure, up to `limit`, that the snapshot parts of all ranges have passed. Returns `None` unless every
-/// range has a readable manifest.
+/// The latest erasure, up to `limit`, that has been applied to the snapshot parts of all ranges. Returns `None` unless
+/// every range has a readable manifest.
 async fn passed_by_manifests(services: &NodeServices, limit: ControlIndex) -> Option<ControlIndex> {
     let keys = Vec::from_iter(RangeId::split_evenly(services.router.ranges()).into_iter().map(ObjectKey::Manifest));
     let stored = get_all(&*services.objects, keys.clone()).await.ok()?;

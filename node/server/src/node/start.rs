@@ -2,6 +2,9 @@
 //!
 //! An *incarnation* is one run of the node's process, and its *lease* is its time-limited right to write. The *log*
 //! holds the events, whereas the *control log* holds the numbered changes of the definitions.
+//!
+//! The *event history* is a copy of the events in the object store. Tables and derived sources have no topic that nodes
+//! read directly. Instead, their records are in *segment logs*, which are in the object store too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +83,7 @@ use crate::usage::UsageTracker;
 /// another.
 const SHARDS_PER_CORE: usize = 4;
 /// The history settings for the sources that need a history although the event history is disabled.
-const TABLE_HISTORY: HistorySettings = HistorySettings { interval: Span::seconds(300), retention: None };
+const MINIMAL_HISTORY: HistorySettings = HistorySettings { interval: Span::seconds(300), retention: None };
 
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
@@ -90,6 +93,9 @@ impl Node {
         let objects = object_store(&settings)?;
         let stored_control_log = require_restorable(&objects).await?.map(|cluster| cluster.log);
         let is_existing_cluster = stored_control_log.is_some();
+
+        // `settings.log` is a function that opens the log of a plan. The table loaders get the original, which opens
+        // only topics. From then on, the function opens the segment logs too.
         let table_sources = table_sources(&settings);
         let segment_logs = SegmentLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&segment_logs));
@@ -101,6 +107,8 @@ impl Node {
         if let Some(members) = &settings.cluster_members {
             tasks.push(joining::prepare(members, &objects).await?);
         }
+        // The ownership task uses the barrier to pause the log readers during a change of definitions. The task's
+        // commands for the replicas wait in the channel until `start_replicas` runs below.
         let barrier = Arc::new(ReaderBarrier::default());
         let (command_sender, replica_commands) = mpsc::channel(ownership::INPUTS_MAX);
         let progress = Arc::new(IngestProgress::of_node(Arc::clone(&segment_logs.first_loads), settings.outage.take()));
@@ -119,11 +127,13 @@ impl Node {
             progress,
             plans: Arc::clone(&started.plans),
             objects: Arc::clone(&objects),
+            // The offsets at which the cluster began to read.
             v0: started.v0.clone(),
             started_at,
         };
         opened.begin(settings.outage_policy).await?;
         if !is_existing_cluster {
+            // Training sets need to know which records the topics had before the cluster existed.
             history::record_backlog(&*objects, &plan, &opened.progress).await;
         }
 
@@ -131,6 +141,7 @@ impl Node {
         let dead_letter_file =
             Arc::new(DeadLetterFile::open(&settings.data.dead_letters(), move || plans.format_level())?);
         let plain_store = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
+        // The wrapper drops erased dead letters before they are written.
         let dead_letters = Arc::new(ErasingLetters::new(plain_store, Arc::clone(&started.plans), Arc::clone(&objects)));
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
@@ -253,10 +264,10 @@ impl Node {
         ]);
 
         // With the event history disabled, a minimal writer still runs for the sources that need a history.
-        let table_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &services));
+        let minimal_history = (settings.history.is_none() && has_effects).then(|| start_history(None, &services));
         let last_start_path = settings.data.definitions_hash();
         let mut node = Self {
-            table_history: table_history.transpose()?,
+            table_history: minimal_history.transpose()?,
             history_writer: settings.history.map(|history| start_history(Some(history), &services)).transpose()?,
             snapshots: start_snapshots(settings.snapshot_interval, &services),
             services,
@@ -330,8 +341,10 @@ async fn acquire_lease(
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let is_existing_cluster = stored_log.is_some();
     let cluster_members = settings.cluster_members.as_ref();
-    let open_log = Arc::clone(&settings.log);
-    let open_new_log = Arc::clone(&settings.log);
+    // Which topics to open depends on a plan, which only the ownership task will know. So the task gets two callbacks
+    // that ask the log: for its earliest offsets, and for the newest events that it has deleted.
+    let open_for_earliest = Arc::clone(&settings.log);
+    let open_for_deleted = Arc::clone(&settings.log);
     let outage_policy = settings.outage_policy;
     let arguments = OwnershipSettings {
         node: cluster_members.map_or(NodeId(0), |cluster_members| cluster_members.node()),
@@ -342,7 +355,7 @@ async fn acquire_lease(
         replicas: cluster_members.map_or(1, |cluster_members| cluster_members.replicas()),
         garbage: GarbageSettings::with_age(settings.garbage_age),
         earliest: Arc::new(move |plan: &Plan| {
-            let log = open_log(plan)?;
+            let log = open_for_earliest(plan)?;
             outage_policy.request(|| bounds(&*log, &partitions_of(&*log, plan)?)).map(|(earliest, _)| earliest)
         }),
         newest_deleted: Arc::new(move |plan, earliest| {
@@ -351,7 +364,7 @@ async fn acquire_lease(
             if is_existing_cluster || earliest.0.values().all(|first| *first == 0) {
                 return Ok(BTreeMap::new());
             }
-            let log = open_new_log(plan)?;
+            let log = open_for_deleted(plan)?;
             outage_policy.request(|| newest_deleted(&*log, plan, earliest))
         }),
         barrier: Arc::clone(barrier),
@@ -469,7 +482,7 @@ fn start_history(settings: Option<HistorySettings>, services: &NodeServices) -> 
         is_flush_due: Arc::clone(&services.history_flush),
         cluster_members: services.cluster_members.clone(),
     };
-    HistoryWriter::start(context, settings.unwrap_or(TABLE_HISTORY))
+    HistoryWriter::start(context, settings.unwrap_or(MINIMAL_HISTORY))
         .map_err(|error| NodeStartError::System("event history", error))
 }
 

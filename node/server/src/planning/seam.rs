@@ -1,5 +1,9 @@
 //! Scans a topic's events to check the *seam* of an import: the time at which the imported events end and the topic's
 //! events take over. No event may fall between the two. The decision logic is in [`ImportSeam`].
+//!
+//! An import supplies past events from files, and takes effect through a backfill. `served` is the plan in force. A
+//! scan reads the topic's older events from the event history. If a history file is missing or damaged, the scan fails,
+//! or with `allow_gap` begins after that file.
 
 use std::ops::{ControlFlow, Range};
 
@@ -18,7 +22,8 @@ use super::event_times::{TopicEvent, TopicEventVisitor};
 use super::past::PastEvents;
 
 impl ChangePlanner {
-    /// Compares the proposed import with the topic's events, in one pass for its beginning and one for its end.
+    /// Compares the proposed import with the topic's events. The pass `Beginning` looks for an event before the files
+    /// of a first import, and the pass `End` reads the events that lead up to the seam.
     pub(super) async fn examine_seam(
         &self,
         served: &Plan,
@@ -28,6 +33,8 @@ impl ChangePlanner {
         allow_gap: bool,
     ) -> Result<ImportSeam, ClassifiedError> {
         let source = &served.sources[id];
+        // Find the newest event that can no longer be read. This step only measures what is missing, so it tolerates a
+        // gap whatever the caller allows.
         let found = past.find(id, source, proposal.from, /* allow_gap */ true).await?;
         let newest_missing =
             found.values().map(|partition| partition.newest_missing).fold(source.past.newest_deleted, Timestamp::max);
@@ -83,13 +90,16 @@ impl ChangePlanner {
 
         // The added interval begins where the earlier import ends.
         let from = served.sources[import.source].past.import.as_ref().map_or(Timestamp::MIN, ImportedPast::until);
-        // `backfill.at` is the position in the log at which the backfill began.
+        // `backfill.at` is the position in the log at which the backfill began. If all events before that position are
+        // older than the interval, no scan is needed.
         if backfill.at.max_event_time(import.source).is_some_and(|newest| newest < from) {
             return Ok(());
         }
 
-        // The scan ends at the replicas' positions, so wait until they have reached the entry's offsets.
-        self.services.router.positions(&self.services.router.replicas().view().fed(), &backfill.at.offsets).await;
+        // The scan ends at the positions of this node's replicas, so these must first reach the entry's offsets.
+        // `positions` waits for that, and its result is not needed. `fed` lists the ranges that follow the log.
+        let router = &self.services.router;
+        router.positions(&router.replicas().view().fed(), &backfill.at.offsets).await;
 
         let search = IntervalSearch { times: from..import.until, before: backfill.at.offsets.clone(), found: None };
         match self.scan_event_times(served, import.source, from, /* allow_gap */ false, search).await?.found {

@@ -32,8 +32,9 @@ pub(super) struct PlanOrigin<'a> {
 }
 
 impl PlanOrigin<'_> {
-    /// The facts, such as imports, that a source inherits from the previous plan. A declared source is served, and so
-    /// is not pending.
+    /// The facts, such as imports, that a source inherits from the previous plan. A source is *pending* while the
+    /// definitions in force lack it, because it was removed or only a backfill has added it. The new definitions
+    /// declare this source, so the flag is cleared.
     pub(super) fn past_of(self, source: SourceId) -> SourcePast {
         let before = self.previous.and_then(|plan| plan.source(source));
         SourcePast { is_pending: false, ..before.map(|before| before.past.clone()).unwrap_or_default() }
@@ -99,6 +100,8 @@ fn plan_view(
     // The previous view, if its state can be reused.
     let before =
         previous.and_then(|plan| plan.view(&name)).filter(|before| before.measures[0].id == rows_id && !is_rebuilt);
+    // Record which backfill has built the state. Reused state keeps its record. New state is built by this entry's
+    // backfill, if there is one, in a hidden *prepared* view.
     let backfilled = match before {
         Some(before) => before.backfilled.clone(),
         None if backfill.is_some() => {
@@ -153,15 +156,23 @@ fn results(
 
     // Only vectors count with their size. Each value also needs one byte for its null flag.
     let bytes: usize = results.iter().map(|field| field.value.result_type().vector_bytes() + 1).sum();
-    let problem = match results.len() {
-        0 => "has no results; add a `type` to the fields that reads return".to_owned(),
-        count if count > FEATURES_PER_VIEW_MAX => format!("has {count} results; the limit is {FEATURES_PER_VIEW_MAX}"),
-        _ if bytes > TABLE_ROW_BYTES_MAX => {
-            format!("has rows of {bytes} bytes; the limit is {TABLE_ROW_BYTES_MAX}: move vectors to another table")
-        }
-        _ => return Some(results),
-    };
-    reject(errors, source.name.at, format!("table {} {problem}", quoted(&source.name.value)))
+    match size_problem(results.len(), bytes) {
+        Some(problem) => reject(errors, source.name.at, format!("table {} {problem}", quoted(&source.name.value))),
+        None => Some(results),
+    }
+}
+
+/// Describes why a table cannot have `count` results in rows of `bytes`, or returns `None` if it can.
+fn size_problem(count: usize, bytes: usize) -> Option<String> {
+    if count == 0 {
+        Some("has no results; add a `type` to the fields that reads return".to_owned())
+    } else if count > FEATURES_PER_VIEW_MAX {
+        Some(format!("has {count} results; the limit is {FEATURES_PER_VIEW_MAX}"))
+    } else if bytes > TABLE_ROW_BYTES_MAX {
+        Some(format!("has rows of {bytes} bytes; the limit is {TABLE_ROW_BYTES_MAX}: move vectors to another table"))
+    } else {
+        None
+    }
 }
 
 fn measure(id: ColumnId) -> Measure {

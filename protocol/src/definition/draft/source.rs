@@ -83,37 +83,13 @@ pub(super) fn read(
     section.require("event_timestamp", "event_timestamp: metadata.timestamp", errors);
     let event_timestamp = field::of_event(&section, "event_timestamp", reading.value, errors);
     let mut event_id = field::of_event(&section, "event_id", reading.value, errors);
+    // The source's `nulls`, the values that are read as null, apply to the event id as they do to the fields.
     if let Some(id) = &mut event_id {
         id.value.rules.nulls = rules.nulls;
     }
     let explode = explode(&section, reading.value, errors);
 
-    let mut span = |key: &str| {
-        let word = section.text(key, errors)?;
-        Some(LocatedValue { at: word.at, value: duration(&word, &section.label(key), errors)? })
-    };
-    let default = |value| LocatedValue { at: name.at, value };
-    let allowed_lateness = span("allowed_lateness").unwrap_or(default(ALLOWED_LATENESS));
-    let max_skew = span("max_skew").unwrap_or(default(MAX_SKEW));
-    let covered_lateness = if allowed_lateness.value < VERY_LATE { allowed_lateness.value } else { Span(0) };
-    let slack = span("slack").unwrap_or(default(covered_lateness.max(max_skew.value)));
-    let dedup_window = span("dedup_window");
-
-    if slack.value < max_skew.value {
-        let label = section.label("slack");
-        errors.add(
-            slack.at,
-            format!("{label}: {} is less than `max_skew`; write at least {}", slack.value, max_skew.value),
-        );
-    } else if slack.value < allowed_lateness.value {
-        errors.require_level(FormatLevel::THREE, allowed_lateness.at, "an `allowed_lateness` above `slack`");
-    }
-    if let Some(window) = dedup_window {
-        errors.require_level(FormatLevel::THREE, window.at, "`dedup_window`");
-        if section.get("event_id").is_none() {
-            errors.add(window.at, format!("{}: the source has no `event_id`; add one", section.label("dedup_window")));
-        }
-    }
+    let SourceDurations { allowed_lateness, max_skew, slack, dedup_window } = durations(&section, &name, errors);
 
     let lateness_clock = one_of(&section, "lateness_clock", &LatenessClock::ALL, LatenessClock::name, errors);
     let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
@@ -148,6 +124,47 @@ pub(super) fn read(
     super::row_key::read(&section, &mut source, text, errors);
     format::check_paths(&source, errors);
     Some(source)
+}
+
+struct SourceDurations {
+    allowed_lateness: LocatedValue<Span>,
+    max_skew: LocatedValue<Span>,
+    slack: LocatedValue<Span>,
+    dedup_window: Option<LocatedValue<Span>>,
+}
+
+/// Parses the durations of a source, and checks them against each other. A default gets the location of the source's
+/// `name`.
+fn durations(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorCollector) -> SourceDurations {
+    let mut span = |key: &str| {
+        let word = section.text(key, errors)?;
+        Some(LocatedValue { at: word.at, value: duration(&word, &section.label(key), errors)? })
+    };
+    let default = |value| LocatedValue { at: name.at, value };
+    let allowed_lateness = span("allowed_lateness").unwrap_or(default(ALLOWED_LATENESS));
+    let max_skew = span("max_skew").unwrap_or(default(MAX_SKEW));
+    let covered_lateness = if allowed_lateness.value < VERY_LATE { allowed_lateness.value } else { Span(0) };
+    let slack = span("slack").unwrap_or(default(covered_lateness.max(max_skew.value)));
+    let dedup_window = span("dedup_window");
+
+    // The newest event may be `max_skew` in the future, and a read at the current time must still be within `slack` of
+    // it.
+    if slack.value < max_skew.value {
+        let label = section.label("slack");
+        errors.add(
+            slack.at,
+            format!("{label}: {} is less than `max_skew`; write at least {}", slack.value, max_skew.value),
+        );
+    } else if slack.value < allowed_lateness.value {
+        errors.require_level(FormatLevel::THREE, allowed_lateness.at, "an `allowed_lateness` above `slack`");
+    }
+    if let Some(window) = dedup_window {
+        errors.require_level(FormatLevel::THREE, window.at, "`dedup_window`");
+        if section.get("event_id").is_none() {
+            errors.add(window.at, format!("{}: the source has no `event_id`; add one", section.label("dedup_window")));
+        }
+    }
+    SourceDurations { allowed_lateness, max_skew, slack, dedup_window }
 }
 
 pub(super) fn topic(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<LocatedText> {
@@ -247,11 +264,12 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
 /// Parses the `38, s` of a wide decimal.
 fn wide_decimal(word: &LocatedText, digits: &str, what: &str, errors: &mut ErrorCollector) -> Option<FieldKind> {
     let numbers: Vec<Option<u8>> = digits.split(',').map(|number| number.trim().parse().ok()).collect();
+    if let [Some(WIDE_DIGITS), Some(scale @ ..=SCALE_MAX)] = numbers[..] {
+        errors.require_level(FormatLevel::TWO, word.at, quoted(&word.value));
+        return Some(FieldKind::WideDecimal(scale));
+    }
+
     let advice = match numbers[..] {
-        [Some(WIDE_DIGITS), Some(scale @ ..=SCALE_MAX)] => {
-            errors.require_level(FormatLevel::TWO, word.at, quoted(&word.value));
-            return Some(FieldKind::WideDecimal(scale));
-        }
         [_, Some(scale @ ..=SCALE_MAX)] => {
             format!("write decimal({scale}), which has 18 digits, or decimal(38, {scale})")
         }

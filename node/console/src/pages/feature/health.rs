@@ -129,31 +129,50 @@ fn histogram(health: &FeatureHealth) -> Markup {
     bar_chart(&bars, |share| format!("{} of the rows", format::percent(share)), 1, ticks)
 }
 
+/// A quantity that is drawn with one bar for each hour.
+struct HourlySeries {
+    label: &'static str,
+    value: fn(&HealthHour) -> Option<f64>,
+    /// Formats a value.
+    shown: fn(f64) -> String,
+    /// Bars above this value are highlighted.
+    alarming: f64,
+}
+
+fn hourly_chart(series: &HourlySeries, hours: &[HealthHour], chart_start: i64) -> Markup {
+    let HourlySeries { label, value, shown, alarming } = *series;
+    let bar = |hour: &HealthHour| {
+        value(hour).map(|value| ChartBar {
+            left: ((hour.start_micros - chart_start) / HOUR_MICROS) as f64 / HOURS as f64,
+            width: 1.0 / HOURS as f64,
+            value,
+            class: if value > alarming { "alarming" } else { "" },
+            title: format!("{}: {}", format::time(hour.start_micros), shown(value)),
+            link: None,
+        })
+    };
+    let ticks = html! { (tick(0.0, "48 h ago")) (tick(0.5, "24 h ago")) (tick(1.0, "now")) };
+    let bars: Vec<_> = hours.iter().filter_map(bar).collect();
+    let scale = |highest| match bars.is_empty() {
+        true => format!("{label}: no hour has a score"),
+        false => format!("{label}, up to {}", shown(highest)),
+    };
+    bar_chart(&bars, scale, 1, ticks)
+}
+
 fn hours(query: &PageQuery, reply: &GetFeatureHealthResponse, hours: &[HealthHour]) -> Markup {
     // `since_micros` is the start of the previous hour, and the chart ends with the current one.
     let chart_start = reply.since_micros - (HOURS - 2) * HOUR_MICROS;
-    // `shown` formats a value, and bars above `alarming` are highlighted.
-    let chart = |label: &str, value: fn(&HealthHour) -> Option<f64>, shown: fn(f64) -> String, alarming: f64| {
-        let bar = |hour: &HealthHour| {
-            value(hour).map(|value| ChartBar {
-                left: ((hour.start_micros - chart_start) / HOUR_MICROS) as f64 / HOURS as f64,
-                width: 1.0 / HOURS as f64,
-                value,
-                class: if value > alarming { "alarming" } else { "" },
-                title: format!("{}: {}", format::time(hour.start_micros), shown(value)),
-                link: None,
-            })
-        };
-        let ticks = html! { (tick(0.0, "48 h ago")) (tick(0.5, "24 h ago")) (tick(1.0, "now")) };
-        let bars: Vec<_> = hours.iter().filter_map(bar).collect();
-        let scale = |highest| match bars.is_empty() {
-            true => format!("{label}: no hour has a score"),
-            false => format!("{label}, up to {}", shown(highest)),
-        };
-        bar_chart(&bars, scale, 1, ticks)
-    };
-
     let format_psi = |psi: f64| format!("{psi:.2}");
+    let missing = HourlySeries {
+        label: "Missing",
+        value: |hour| Some(hour.missing_ratio),
+        shown: format::percent,
+        alarming: f64::INFINITY,
+    };
+    let drift =
+        HourlySeries { label: "PSI", value: |hour| hour.psi, shown: format_psi, alarming: reply.drift_threshold };
+
     let rows = table(query, "hours", [Left("Hour"), Right("Rows"), Right("Missing"), Right("PSI")], hours, |hour| {
         [
             text(format::time(hour.start_micros)),
@@ -164,8 +183,8 @@ fn hours(query: &PageQuery, reply: &GetFeatureHealthResponse, hours: &[HealthHou
     });
     let content = html! {
         .columns {
-            (chart("Missing", |hour| Some(hour.missing_ratio), format::percent, f64::INFINITY))
-            (chart("PSI", |hour| hour.psi, format_psi, reply.drift_threshold))
+            (hourly_chart(&missing, hours, chart_start))
+            (hourly_chart(&drift, hours, chart_start))
         }
         details { summary { "As a table" } (rows) }
     };

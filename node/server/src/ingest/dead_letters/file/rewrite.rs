@@ -79,7 +79,6 @@ impl DeadLetterFile {
             }
 
             // `FIRST_SEEN` lets dead letters without a timestamp expire. Each pass copies all of this small table.
-            // it.
             let mut first_seen = writing.open_table(FIRST_SEEN)?;
             for noted in reading.open_table(FIRST_SEEN)?.iter()? {
                 let (key, seen) = noted?;

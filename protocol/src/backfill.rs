@@ -74,9 +74,16 @@ impl SourceBackfill {
     }
 }
 
-/// The records of a partition come from the event history up to `history_end`, and from the log from `log_start` on.
+/// Where a backfill finds the records of one partition, by offset:
+///
+/// ```text
+/// start.next  .. history_end   in the event history, the copy of the log in the object store
+/// history_end .. log_start     lost; usually empty
+/// log_start   ..               in the log
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionBackfill {
+    /// The first offset to read, and the partition's maximum event time before that offset.
     pub start: LogCursor,
     pub history_end: Offset,
     /// Greater than `history_end` if the records in between are in neither the history nor the log.

@@ -3,6 +3,9 @@
 //! This needs no three-valued logic. Null is neither definitely true nor definitely false; `a && b` is definitely true
 //! if both are and definitely false if one is; `!a` swaps the two. So compilation removes nulls and negations and
 //! flattens chains. The result is a list of tests, in which comparisons of a field with a literal need no call.
+//!
+//! For example, `!(amount < 5 || country == "DE")` becomes two tests that must both hold: `amount` is a number in
+//! `5..=MAX`, and `country` is a text other than `DE`. A null fails either test.
 
 use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
 use featuregrid_protocol::mutations;
@@ -92,9 +95,15 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) ->
     let found = match &expression.kind {
         // A deliberate bug that only tests enable. The bug is in the three-valued code, so use that path.
         _ if mutations::enabled(Mutation::NullDecides) => None,
-        // By De Morgan's laws, testing for false turns a conjunction into a disjunction, and vice versa.
-        ExpressionKind::Call(ExpressionFunction::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
-        ExpressionKind::Call(ExpressionFunction::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
+        // `a && b` is true only if all parts are true, but false if any part is false. `a || b` is the reverse.
+        ExpressionKind::Call(ExpressionFunction::And, parts) => {
+            let is_disjunction = !wanted;
+            Some(group(is_disjunction, parts, wanted, inputs))
+        }
+        ExpressionKind::Call(ExpressionFunction::Or, parts) => {
+            let is_disjunction = wanted;
+            Some(group(is_disjunction, parts, wanted, inputs))
+        }
         ExpressionKind::Call(ExpressionFunction::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),
         ExpressionKind::Call(ExpressionFunction::Compare(op), sides) => match sides.as_slice() {
             [left, right] => compare_with_literal(*op, left, right, wanted, inputs),
@@ -104,7 +113,7 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) ->
         ExpressionKind::Call(ExpressionFunction::In, sides) => sides.split_first().and_then(|(value, list)| {
             let tests = list.iter().map(|one| compare_with_literal(CompareOp::Eq, value, one, wanted, inputs));
             let tests: Vec<RowPredicate> = tests.collect::<Option<_>>()?;
-            // Null is neither in nor outside a list. An empty group would miss that.
+            // `!(x in [])` must not hold if `x` is null, but a conjunction of no tests would always hold.
             (!tests.is_empty()).then_some(RowPredicate::Group(CompiledCondition { short_circuit: wanted, tests }))
         }),
         _ => None,
@@ -112,16 +121,17 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) ->
     found.unwrap_or_else(|| RowPredicate::Other(CompiledOperand::new(expression, inputs, logic::compile), wanted))
 }
 
-/// Tests each part for `wanted`, short-circuiting on `short_circuit`. Nested groups of the same kind are flattened.
-fn group(short_circuit: bool, parts: &[Expression], wanted: bool, inputs: &mut ExpressionInputs) -> RowPredicate {
+/// Tests each part for `wanted`. In a disjunction one test must hold, and otherwise all. Nested groups of the same kind
+/// are flattened.
+fn group(is_disjunction: bool, parts: &[Expression], wanted: bool, inputs: &mut ExpressionInputs) -> RowPredicate {
     let mut tests = Vec::new();
     for part in parts {
         match test(part, wanted, inputs) {
-            RowPredicate::Group(inner) if inner.short_circuit == short_circuit => tests.extend(inner.tests),
+            RowPredicate::Group(inner) if inner.short_circuit == is_disjunction => tests.extend(inner.tests),
             test => tests.push(test),
         }
     }
-    RowPredicate::Group(CompiledCondition { short_circuit, tests })
+    RowPredicate::Group(CompiledCondition { short_circuit: is_disjunction, tests })
 }
 
 /// Compiles the comparison of a field with a literal, the most common test.

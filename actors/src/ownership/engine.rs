@@ -7,9 +7,17 @@
 //!   the node that proposes an entry is its *coordinator*. An undecided entry *holds* (pauses) ingest on all nodes.
 //! - A range's *manifest* names its owner and its snapshot. A *claim* changes the owner, and a *commit* the snapshot.
 //!
+//! A change is proposed in *attempts*. An attempt first checks that all manifests have the *control index* (entry
+//! number) in force, and then writes the entry. Each node pauses, and sends a *report* of the offsets that it has
+//! reached. The entry is activated at the furthest of these offsets, or aborted if a report is missing. An *amendment*
+//! is an entry that changes only metadata.
+//!
 //! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and
 //! calls [`OwnershipEngine::tick`] at least every 50 ms, or at [`OwnershipEngine::rests_until`]. Each effect is
 //! returned once, and late replies are dropped by their id.
+//!
+//! Most input methods pass a closure to `dispatch`. This runs the closure, advances all state machines, and returns the
+//! effects that they have appended to `out`. After the lease is lost, the closure is not run.
 //!
 //! Parts: `start` (boot sequence), `dispatch` (input dispatch), `ranges` (genesis and splits), `idle_ranges` and
 //! `part_references`.
@@ -94,9 +102,10 @@ pub struct OwnershipEngine {
     unreported: Vec<Incarnation>,
     /// The state machine of each range, by range index. Empty until genesis (the first control entry) is known.
     ownerships: Vec<RangeOwnership>,
-    /// The control index under which all ranges were found idle, if none has had an input since.
+    /// The control index under which no range was being claimed, written or transferred. An input to a range clears it.
     ranges_at_rest: Option<ControlIndex>,
-    /// The number of replies to ranges after which all ranges are advanced again.
+    /// The number of store replies to ranges until the next *sweep*, which advances the state machines of all ranges.
+    /// With thousands of ranges, a sweep after each reply would take quadratic time.
     replies_until_sweep: usize,
     /// The id of the state machine of the first range.
     first_range_machine_id: u32,
@@ -105,14 +114,14 @@ pub struct OwnershipEngine {
     takeovers: BTreeMap<Incarnation, LeaseTakeover>,
     /// The incarnations whose leases were fenced. Grows by one entry per completed takeover.
     fenced: FencedNodes,
-    /// The idle ranges that the pending node record advances. The node record is the part of the lease that stores
-    /// their positions.
+    /// The ranges whose new positions are being written with the lease. An *idle* range has received no rows, so its
+    /// positions advance in the *node record*, a part of the lease, without a write of its manifest.
     pending_idle: Option<Vec<RangeId>>,
     restores: BTreeMap<RangeId, RangeRestore>,
     garbage_settings: GarbageSettings,
-    /// Created once the incarnation is running.
+    /// Deletes the snapshot files that no manifest needs. Created when the incarnation begins to run.
     collector: Option<GarbageCollector>,
-    /// Exists while the first range is owned here.
+    /// Deletes the leases of ended incarnations. Only the owner of the first range does so.
     lease_collector: Option<LeaseCollector>,
     lease_loss: Option<LeaseLoss>,
     /// See `set_upgraded_nodes`.
@@ -269,7 +278,7 @@ impl OwnershipEngine {
         }
     }
 
-    /// The manifest of an owned range. Its positions include advances by the node record.
+    /// The manifest of an owned range, with the later positions from the node record if the range is idle.
     #[must_use]
     pub fn manifest(&self, range: RangeId) -> Option<&Manifest> {
         self.ownership(range)?.manifest()
@@ -395,7 +404,8 @@ impl OwnershipEngine {
         index: ControlIndex,
         mut frontier: ActivationPoint,
     ) -> Vec<OwnershipEffect> {
-        // The report must cover this node's manifests, but a log reader that has restarted may be behind them.
+        // The entry must not take effect before an offset that a snapshot already includes. A log reader that has
+        // restarted may be behind this node's snapshots, so the reported offsets are raised to theirs.
         frontier.raise(&self.committed);
         self.dispatch(now, |engine, out| {
             if let Some(participant) = &mut engine.participant {
@@ -404,7 +414,8 @@ impl OwnershipEngine {
         })
     }
 
-    /// Names the incarnations that are known to run release 0.4.0 or later, for the next proposals.
+    /// Names the incarnations that are known to run release 0.4.0 or later. The next proposals can trust their reports,
+    /// whereas an older release may report less than it has committed (see `on_held`).
     pub fn set_upgraded_nodes(&mut self, nodes: BTreeSet<Incarnation>) {
         self.upgraded_nodes = nodes;
     }
@@ -421,8 +432,9 @@ impl OwnershipEngine {
         self.begin_proposal(now, PendingProposal { overridden, ..PendingProposal::new(now, change, self.revision()) })
     }
 
-    /// Proposes a higher format level, with an entry that repeats the `definitions` in force. It is not retried after
-    /// an abort, because the caller must first ask the nodes that have started since.
+    /// Proposes a higher format level (the version of what nodes may write), with an entry that repeats the
+    /// `definitions` in force. An aborted upgrade is not retried: nodes may have started since, and the caller must
+    /// first ask whether they support the level.
     pub fn propose_upgrade(
         &mut self,
         now: MonotonicTime,
@@ -494,6 +506,7 @@ impl OwnershipEngine {
                 result = started.unwrap_or(Err(TransferError::NotOwner(range)));
             }
         });
+        // An error cannot carry the effects of the other state machines, so the next call returns them.
         self.defer_effects_on_error(result, effects)
     }
 

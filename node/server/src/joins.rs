@@ -5,6 +5,11 @@
 //! joins that have a `key` expression, which may use the results of the first. The features of the joined views are
 //! then evaluated row by row, where a *row* is one entity of the request.
 //!
+//! For example, a request names an `order_id`. The first round reads the order, which has a `merchant_id`. The second
+//! reads the merchant with that key, and the joined view then computes its features from both.
+//!
+//! Direct views with the same join keys are read together as a *group*, whose answers have one *column* for each view.
+//!
 //! Views, keyed joins and joined views share one numbering, the *read index*, which `selection.view` and `join.read`
 //! hold. A keyed join has its own read index, because the same view may also be read with other keys.
 //!
@@ -82,6 +87,7 @@ impl ReadConditions<'_> {
             return Ok(answers);
         }
 
+        // The second round makes one read for each view, even if several keyed joins read that view.
         let (keyed_sent, joined_sent) = sent[joined_read.direct.len()..].split_at(joined_read.keyed.len());
         let keyed = joined_read.keyed.iter().zip(keyed_sent).map(|(selection, sent)| {
             let joins = self.keys_of_view(selection.view, joined_read, joined_sent, &answers);
@@ -133,13 +139,13 @@ impl ReadConditions<'_> {
         &self,
         view: usize,
         joined_read: &JoinedRead<'_>,
-        sent: &[TypedRequestColumns],
+        joined_sent: &[TypedRequestColumns],
         answers: &RequestAnswers<'_>,
     ) -> Vec<JoinKeys> {
         let mut joins = Vec::new();
         // The step limit is not checked at this point: evaluating the results computes the keys again, and enforces it.
         let tally = &EvaluationTally::default();
-        for ((_, evaluator), sent) in joined_read.joined.iter().zip(sent) {
+        for ((_, evaluator), sent) in joined_read.joined.iter().zip(joined_sent) {
             for (at, join) in evaluator.view.keyed_joins().filter(|(_, join)| join.view == view) {
                 let key =
                     |row| self.with_row(row, sent, answers, tally, |inputs| evaluator.key(at, inputs).map(Arc::from));
@@ -168,13 +174,15 @@ impl ReadConditions<'_> {
         let keys = joins.iter().flat_map(|join| join.keys.iter().enumerate());
         let non_null = keys.filter_map(|(row, key)| Some((row, key.clone()?)));
         let missing = non_null.filter(|(row, key)| first_round_answer(*row, key).is_none());
-        let mut entities: BTreeMap<(usize, Arc<[u8]>), usize> = missing.map(|entity| (entity, 0)).collect();
-        for (index, slot) in entities.values_mut().enumerate() {
+        let mut second_round_index: BTreeMap<(usize, Arc<[u8]>), usize> = missing.map(|entity| (entity, 0)).collect();
+        for (index, slot) in second_round_index.values_mut().enumerate() {
             *slot = index;
         }
-        let rows: Vec<usize> = entities.keys().map(|(row, _)| *row).collect();
-        let second_round =
-            self.route(std::slice::from_ref(selection), &[sent.rows(&rows)], entities.keys().cloned()).await?;
+        // Each key is read with the request values of the row that it came from.
+        let rows: Vec<usize> = second_round_index.keys().map(|(row, _)| *row).collect();
+        let second_round = self
+            .route(std::slice::from_ref(selection), &[sent.rows(&rows)], second_round_index.keys().cloned())
+            .await?;
 
         let table_of = |join: JoinKeys| {
             let mut table = AnswerTable::default();
@@ -184,7 +192,8 @@ impl ReadConditions<'_> {
                     continue;
                 };
                 // The second round reads a single view, so its answers are in column 0.
-                let answer = first_round_answer(row, &key).unwrap_or_else(|| second_round.at(entities[&(row, key)], 0));
+                let answer = first_round_answer(row, &key)
+                    .unwrap_or_else(|| second_round.at(second_round_index[&(row, key)], 0));
                 table.push_answer(answer);
             }
             (ResultSelection { view: join.read, ..selection.clone() }, table)
@@ -208,7 +217,7 @@ impl ReadConditions<'_> {
         let token = Arc::default();
         for row in 0..answers.rows {
             let mut direct = evaluator.view.joins.iter().filter_map(|join| answers.place(join.read));
-            // A null key is encoded as empty.
+            // If the request has a null key (encoded as empty) for a direct view, the whole joined view is not found.
             let has_null_key = direct.any(|(group, _)| answers.groups[group].keys[row].is_empty());
             let results = match has_null_key {
                 true => vec![FeatureReading::NOT_FOUND; evaluator.view.derived.len()],

@@ -98,29 +98,30 @@ impl WaitArguments {
         self.wait.unwrap_or_default().max(ACTIVATION_TIMEOUT).as_millis() as u64
     }
 
-    /// Follows the backfill that `begun` reports, if any, and prints the result. JSON output extends the object
-    /// `report`.
+    /// Waits for the backfill of the change that the node has `applied`, if it needs one, and prints the result. JSON
+    /// output extends the object `report`.
     pub(super) async fn finish(
         &self,
         client: &mut AdminClient<NodeChannel>,
         address: &str,
-        mut begun: ApplyResponse,
+        mut applied: ApplyResponse,
         output: OutputFormat,
         mut report: Value,
     ) -> anyhow::Result<ExitCode> {
         let detaches = self.detach || std::env::var("FEATUREGRID_DETACH").is_ok_and(|value| value == "true");
         let mut backfill = None;
         let mut repair = RepairOutcome::default();
-        if begun.backfills {
+        if applied.backfills {
             let wait = if detaches { Some(Duration::ZERO) } else { self.wait };
             let waiting_since = Instant::now();
-            let status = follow(client, begun.control_index, wait).await?;
+            let status = follow(client, applied.control_index, wait).await?;
             match status.state.as_str() {
                 "running" => {}
                 "switched" => {
-                    // Report the version that the switch created, and the offsets from which it applies.
-                    begun.control_index = status.end_index;
-                    begun.at = status.at.clone();
+                    // The reply describes the change that began the backfill. The definitions became active with a
+                    // later one, the switch, so report the index and the offsets of that.
+                    applied.control_index = status.end_index;
+                    applied.at = status.at.clone();
                 }
                 "failed" => bail!("the backfill has failed, and nothing has changed: {}", status.failure),
                 _ => bail!("the backfill was cancelled, or replaced by other definitions"),
@@ -135,7 +136,8 @@ impl WaitArguments {
         }
 
         let is_running = backfill.as_ref().is_some_and(|status| status.state == "running");
-        let ApplyResponse { control_index, at, paused_micros, changes, partial_features, warnings, usage, .. } = begun;
+        let ApplyResponse { control_index, at, paused_micros, changes, partial_features, warnings, usage, .. } =
+            applied;
         let paused_ms = paused_micros as f64 / 1000.0;
         if output == OutputFormat::Json {
             report["control_index"] = control_index.into();
@@ -153,12 +155,7 @@ impl WaitArguments {
             if let Some(line) = backfill.as_ref().and_then(summary) {
                 say!("{line}");
             }
-            // Only the call that began a change knows its pause.
-            let pause =
-                if paused_micros > 0 { format!("; ingest was paused for {paused_ms} ms") } else { String::new() };
-            say!("definitions {control_index} are active{pause}");
-            let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
-            table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
+            show_activation(control_index, paused_ms, &at);
         }
 
         let has_timed_out = !detaches && (is_running || repair.is_running);
@@ -166,6 +163,14 @@ impl WaitArguments {
     }
 }
 
+/// Prints the version of the definitions that is now active, and the offsets from which it applies.
+fn show_activation(control_index: u64, paused_ms: f64, offsets: &[ActivationOffset]) {
+    // The pause is 0 if the command was repeated, because only the call that began a change has measured it.
+    let pause = if paused_ms > 0.0 { format!("; ingest was paused for {paused_ms} ms") } else { String::new() };
+    say!("definitions {control_index} are active{pause}");
+    let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
+    table(&["source", "partition", "from offset"], &offsets.iter().map(row).collect::<Vec<_>>());
+}
 /// Polls a backfill and shows its progress until it ends or `wait` expires. Returns the last status.
 async fn follow(
     client: &mut AdminClient<NodeChannel>,
@@ -300,10 +305,12 @@ pub(super) fn changes_json(changes: &[DefinitionsChange]) -> Value {
 pub(super) fn show_changes(planned: &ApplyResponse) {
     let row =
         |change: &DefinitionsChange| vec![change.change.clone(), change.subject.clone(), change.description.clone()];
-    match planned.changes.is_empty() {
-        true if planned.backfills => say!("no feature is computed again"),
-        true => say!("no changes"),
-        false => table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>()),
+    if !planned.changes.is_empty() {
+        table(&["change", "what", "effect"], &planned.changes.iter().map(row).collect::<Vec<_>>());
+    } else if planned.backfills {
+        say!("no feature is computed again");
+    } else {
+        say!("no changes");
     }
 
     show_partial(&planned.partial_features);

@@ -322,17 +322,8 @@ pub(super) fn read(
         return DefinitionsDraft::default();
     };
 
-    // These two keys are resolved and removed when the files are merged, before definitions are stored.
-    for (key, _) in file.entries.iter().filter(|(key, _)| ["variables", "owner"].contains(&&*key.value)) {
-        errors
-            .add(key.at, format!("stored definitions have no `{}`; give this file to `featuregrid apply`", key.value));
-    }
-
-    let project = file.require("project", "project: payments", errors).and_then(|node| node.word("`project`", errors));
-    let project = project.and_then(|word| {
-        let is_valid = check_name(&word, "a project", errors);
-        is_valid.then_some(word)
-    });
+    refuse_merge_keys(&file, errors);
+    let project = read_project(&file, errors);
 
     let entities = match is_part {
         true => file.get("entities"),
@@ -370,20 +361,13 @@ pub(super) fn read(
 
     if let Some(node) = file.get("tables") {
         errors.require_level(FormatLevel::THREE, node.at, "`tables`");
-        let read = |name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector| {
-            // A table is both a source and a view, so its name must be free in both namespaces.
-            let source_names = sources.iter().flatten().map(|source| &source.name);
-            let view_names = views.iter().flatten().map(|view| &view.name);
-            match source_names.chain(view_names).find(|other| other.value == name.value) {
-                Some(other) => {
-                    let message =
-                        format!("the name {} is used in {} too", quoted(&name.value), errors.line_name(other.at));
-                    reject(errors, name.at, format!("{message}; rename one of them"))
-                }
-                None => table::read(name, node, text, errors),
-            }
-        };
-        let tables = section(node, "tables", "a table", errors, read).unwrap_or_default();
+        let tables = read_tables(
+            node,
+            sources.as_deref().unwrap_or_default(),
+            views.as_deref().unwrap_or_default(),
+            text,
+            errors,
+        );
         if let Some(sources) = &mut sources {
             sources.extend(tables);
         }
@@ -413,6 +397,39 @@ pub(super) fn read(
     }
 }
 
+/// Reports the keys that are resolved and removed when the files are merged, before definitions are stored.
+fn refuse_merge_keys(file: &YamlSection<'_>, errors: &mut ErrorCollector) {
+    for (key, _) in file.entries.iter().filter(|(key, _)| ["variables", "owner"].contains(&&*key.value)) {
+        errors
+            .add(key.at, format!("stored definitions have no `{}`; give this file to `featuregrid apply`", key.value));
+    }
+}
+
+fn read_project(file: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<LocatedText> {
+    let name = file.require("project", "project: payments", errors)?.word("`project`", errors)?;
+    let is_valid = check_name(&name, "a project", errors);
+    is_valid.then_some(name)
+}
+
+/// Parses the section `tables`. A table is both a source and a view, so its name must be free among both.
+fn read_tables(
+    node: &YamlNode,
+    sources: &[SourceDraft],
+    views: &[ViewDraft],
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Vec<SourceDraft> {
+    let read_table = |name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector| {
+        let source_names = sources.iter().map(|source| &source.name);
+        let view_names = views.iter().map(|view| &view.name);
+        if let Some(other) = source_names.chain(view_names).find(|other| other.value == name.value) {
+            let message = format!("the name {} is used in {} too", quoted(&name.value), errors.line_name(other.at));
+            return reject(errors, name.at, format!("{message}; rename one of them"));
+        }
+        table::read(name, node, text, errors)
+    };
+    section(node, "tables", "a table", errors, read_table).unwrap_or_default()
+}
 /// A function that parses an expression. The `&str` names the expression's context in error messages.
 type ExpressionParser = fn(&YamlNode, &str, &SourceText<'_>, &mut ErrorCollector) -> Option<SyntaxTree>;
 
@@ -439,17 +456,18 @@ fn parse(
 ) -> Option<SyntaxTree> {
     let word = node.word(owner, errors)?;
     let YamlValue::Scalar(scalar) = &node.value else { return None };
+    // YAML's quotes, escapes and line breaks shift the characters, so errors need the place of each one in the file.
     let character_locations = text.marks(&word.value, scalar.style, node.at, scalar.end);
     expression::parse(ExpressionText { text: &word.value, marks: &character_locations, owner, has_joins }, errors)
 }
 
-/// Parses each named entry of a top-level section with `part`. The limit on views applies to every section.
+/// Parses each named entry of a top-level section with `read_entry`. The limit on views applies to every section.
 fn section<T>(
     node: &YamlNode,
     key: &str,
     what: &str,
     errors: &mut ErrorCollector,
-    mut part: impl FnMut(LocatedText, &YamlNode, &mut ErrorCollector) -> Option<T>,
+    mut read_entry: impl FnMut(LocatedText, &YamlNode, &mut ErrorCollector) -> Option<T>,
 ) -> Option<Vec<T>> {
     let section = YamlSection::open(node, node.at, format!("`{key}`"), errors)?;
     if let Some((extra, _)) = section.entries.get(limits::VIEWS_MAX) {
@@ -459,7 +477,7 @@ fn section<T>(
     let mut parts = Vec::new();
     for (name, node) in section.entries {
         check_name(name, what, errors);
-        parts.extend(part(name.clone(), node, errors));
+        parts.extend(read_entry(name.clone(), node, errors));
     }
     Some(parts)
 }

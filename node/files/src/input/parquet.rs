@@ -37,18 +37,20 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
             "the footer of the Parquet file states {stated} rows, but its row groups have {counted}; export it again"
         );
 
-        // Choose the Arrow types in which the columns are read. INT96 is Parquet's legacy timestamp type.
-        let mut leaves = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
-        let has_int96 = leaves.clone().any(|is_int96| is_int96);
+        // Choose the Arrow types in which the columns are read. Only Parquet's own schema shows which columns have its
+        // legacy timestamp type, INT96. This schema lists the leaves of all nested fields in order, so `in_micros`
+        // takes one flag for each leaf that it visits.
+        let mut int96_flags = footer.parquet_schema().columns().iter().map(|leaf| leaf.physical_type() == Type::INT96);
+        let has_int96 = int96_flags.clone().any(|is_int96| is_int96);
         let fields: Vec<FieldRef> =
-            file_schema.fields().iter().map(|field| readable(&in_micros(field, &mut leaves), types)).collect();
+            file_schema.fields().iter().map(|field| readable(&in_micros(field, &mut int96_flags), types)).collect();
         let schema = Arc::new(Schema::new_with_metadata(fields, file_schema.metadata().clone()));
         if schema != file_schema {
             let options = ArrowReaderOptions::new().with_schema(schema);
             match ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options) {
                 Ok(retyped) => footer = retyped,
-                // In this case only strings were retyped, as views. Views are an optimization, so the file is read
-                // without them.
+                // The only change was from strings to string views. These are an optimization, so the file is read with
+                // its own types.
                 Err(_) if types == ParquetTypes::Plain && !has_int96 => {}
                 Err(error) => return Err(error.into()),
             }
@@ -90,18 +92,20 @@ impl<R: ChunkReader + 'static> ParquetTable<R> {
     }
 }
 
-/// Retypes INT96 timestamps as microseconds, because nanoseconds overflow outside the years 1677 to 2262. `leaves` says
-/// for each leaf column whether it is an INT96.
-fn in_micros(field: &FieldRef, leaves: &mut dyn Iterator<Item = bool>) -> FieldRef {
+/// Retypes INT96 timestamps as microseconds, because nanoseconds overflow outside the years 1677 to 2262. `int96_flags`
+/// tells for each remaining leaf column whether it is an INT96.
+fn in_micros(field: &FieldRef, int96_flags: &mut dyn Iterator<Item = bool>) -> FieldRef {
     let data_type = match field.data_type() {
-        DataType::Struct(members) => DataType::Struct(members.iter().map(|member| in_micros(member, leaves)).collect()),
-        DataType::List(item) => DataType::List(in_micros(item, leaves)),
-        DataType::LargeList(item) => DataType::LargeList(in_micros(item, leaves)),
-        DataType::ListView(item) => DataType::ListView(in_micros(item, leaves)),
-        DataType::LargeListView(item) => DataType::LargeListView(in_micros(item, leaves)),
-        DataType::FixedSizeList(item, size) => DataType::FixedSizeList(in_micros(item, leaves), *size),
-        DataType::Map(entry, is_sorted) => DataType::Map(in_micros(entry, leaves), *is_sorted),
-        leaf => match (leaves.next(), leaf) {
+        DataType::Struct(members) => {
+            DataType::Struct(members.iter().map(|member| in_micros(member, int96_flags)).collect())
+        }
+        DataType::List(item) => DataType::List(in_micros(item, int96_flags)),
+        DataType::LargeList(item) => DataType::LargeList(in_micros(item, int96_flags)),
+        DataType::ListView(item) => DataType::ListView(in_micros(item, int96_flags)),
+        DataType::LargeListView(item) => DataType::LargeListView(in_micros(item, int96_flags)),
+        DataType::FixedSizeList(item, size) => DataType::FixedSizeList(in_micros(item, int96_flags), *size),
+        DataType::Map(entry, is_sorted) => DataType::Map(in_micros(entry, int96_flags), *is_sorted),
+        leaf => match (int96_flags.next(), leaf) {
             (Some(true), DataType::Timestamp(TimeUnit::Nanosecond, zone)) => {
                 DataType::Timestamp(TimeUnit::Microsecond, zone.clone())
             }

@@ -59,9 +59,9 @@ impl HistoryFileBuilder {
     /// Excludes the records that are erased under the `later` plan.
     pub(super) fn apply_erasures(&mut self, later: &Plan) {
         let decoder = self.segment.decoder();
-        // Tables and derived sources are exempt. Both are read from logs in the object store, which the erasure
-        // rewrites itself. The erasure also needs a derived record until the stored lookups of that record are
-        // rewritten.
+        // `has_segments` holds for tables and derived sources, which are exempt: their logs are in the object store,
+        // where the erasure rewrites them itself. A derived record must also not be erased early, because only the
+        // record tells whose its separately stored lookups are, and these must be erased first.
         if later.erasures.last_index() > decoder.plan().index
             && !later.sources.has_segments(decoder.partition().source())
         {
@@ -78,18 +78,18 @@ impl HistoryFileBuilder {
         let later_remains = self.eraser.as_mut().and_then(|eraser| eraser.erasure_matcher().remains(record));
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
-        let mut row = 0;
+        let mut rows_written = 0;
         // The closure is called for each accepted event. One record may contain several.
         let step = self.segment.record(record, applied_at, |event, applied| {
             if failed.is_none() && later_remains.is_none() {
-                *failed = encoder.push(event, applied, row, record).err();
-                row += 1;
+                *failed = encoder.push(event, applied, rows_written, record).err();
+                rows_written += 1;
             }
         });
 
         // An accepted record without a row was erased, either by a later erasure or under the file's own plan. Store
         // its remains instead.
-        let is_accepted_without_row = step == SegmentStep::Archived && row == 0;
+        let is_accepted_without_row = step == SegmentStep::Archived && rows_written == 0;
         if is_accepted_without_row
             && failed.is_none()
             && let Some(remains) = later_remains.or_else(|| self.segment.decoder().erased().cloned())

@@ -102,8 +102,10 @@ impl<'c> PastEvents<'c> {
         Ok(found.into_iter().map(|(partition, found)| (partition, found.past)).collect())
     }
 
-    /// The time of the newest event that will be missing if the partition is read as `found` describes, taking the
-    /// source's import into account.
+    /// The time of the newest event that will be missing if the partition is read as `found` describes.
+    ///
+    /// An import (past events from files) can supply events that the log and the history have lost. The exception is a
+    /// replayed dead letter, a rejected record that was later appended again: no import supplies that.
     pub(super) fn lacking(&self, source: &SourcePlan, partition: PartitionId, found: &PartitionPast) -> Timestamp {
         let history = self.histories.lock().get(&source.name).map(|history| history.partition(partition.number()));
         // The replayed dead letters among the events that the history's retention has deleted.
@@ -129,16 +131,18 @@ impl<'c> PastEvents<'c> {
                 )));
             }
 
-            // Start earlier by the id retention, so that the ids of all skipped events have expired for deduplication.
+            // The events just before `from` are read too, because their ids can make later events duplicates. Ids
+            // expire by the partition's own maximum event time, so count back from that if it is earlier than `from`.
             let skip_before = from.min(self.max(partition)) - source.id_retention();
             let history = source_history.partition(partition.number());
             let newest = history.newest_files(skip_before).await?;
             damaged = damaged.or(newest.damaged);
 
-            // A derived source reads its past only from the event history, which ends at the bookmark.
+            // A derived source reads its past only from the event history.
             let past = if source.is_derived() {
-                let bookmark = history.extent.bookmark();
-                PartitionPast::in_history(&newest.footers, bookmark, log, skip_before, clock::wall() + source.max_skew)
+                let history_end = history.extent.bookmark();
+                let newest_possible_event = clock::wall() + source.max_skew;
+                PartitionPast::in_history(&newest.footers, history_end, log, skip_before, newest_possible_event)
             } else {
                 PartitionPast::find(&newest.footers, log, skip_before)
             };
@@ -166,7 +170,7 @@ impl<'c> PastEvents<'c> {
 
         let retained = |(partition, earliest)| {
             // Deleted records were logged before the first retained one, and an event time exceeds its log timestamp by
-            // at most `max_skew`.
+            // at most `max_skew`. A partition that has deleted nothing has no entry in `first_log_times`.
             let by_log = first_log_times.get(&partition).map_or(Timestamp::MIN, |time| *time + source.max_skew);
             let newest_deleted = by_log.min(self.max(partition));
             (partition, RetainedLog { begin: progress.start_offset(partition), earliest, newest_deleted })

@@ -89,7 +89,8 @@ pub(crate) fn list(
             if let Some(import) = runtime.block_on(open_import_from(&**store, source, ids_from))? {
                 let all = &import.index.files;
                 // Skip the files whose events all precede `ids_from`.
-                let first = import.index.split_at(ids_from).0.len();
+                let (skipped_files, _) = import.index.split_at(ids_from);
+                let first = skipped_files.len();
                 for files in runs(first..all.len(), records, |at| all[at].first_row) {
                     add(GroupFiles::Import { source: id, from: ids_from, continues: files.start > first, files });
                 }
@@ -164,8 +165,9 @@ async fn history_groups(
     Ok(groups)
 }
 
-/// Lists the stored files of a derived source whose lookups may have to be computed: files with events in `times`, or
-/// with records at or after the offsets `settled`.
+/// Lists the stored files for a *fill*, which computes the lookups of a derived source's past events. These are the
+/// files with events in `times`, and those with records that no earlier fill has covered. `settled` has the offset at
+/// which the latter begin, by partition number.
 pub(crate) fn list_unfilled(
     plan: &Plan,
     reader: &HistoryReader,
@@ -182,7 +184,9 @@ pub(crate) fn list_unfilled(
     {
         let file_count = import.index.files.len();
         let first_file_reaching = |time| import.index.split_at(time).0.len();
-        // If one record yields rows with different times, any later file may still have a row within `times`.
+        // Files are sorted by the newest event of each record, so the file that reaches `times.end` is normally the
+        // last one needed. If one record yields rows with different times, any later file may still have a row within
+        // `times`.
         let end =
             if source.rows_have_own_times() { file_count } else { file_count.min(first_file_reaching(times.end) + 1) };
         groups.push(GroupFiles::Import {
@@ -205,11 +209,14 @@ pub(crate) fn list_unfilled(
 }
 
 /// Splits files into runs of about `records` records. `offset` returns the first offset of a file.
+///
+/// For example, files at the offsets 0, 60, 120 and 180 form the runs `0..2` and `2..4` if `records` is 100.
 fn runs(mut files: Range<usize>, records: u64, offset: impl Fn(usize) -> Offset) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
         let first = files.next()?;
-        files.start = files.clone().find(|at| offset(*at) - offset(first) >= records).unwrap_or(files.end);
-        Some(first..files.start)
+        let end = files.clone().find(|at| offset(*at) - offset(first) >= records).unwrap_or(files.end);
+        files.start = end;
+        Some(first..end)
     })
 }
 

@@ -1,8 +1,8 @@
 //! The step `replay` of a distributed training set: replays the rows of one bucket of keys, evaluates their queries,
 //! and sends each result to the task that holds its part of the spine.
 //!
-//! The spine is the table of requested keys and times. Independently of its parts, the replay is also split into parts,
-//! which run on several threads.
+//! The spine is the table of requested keys and times, and is divided into *parts*. The work of the replay is divided
+//! independently into *shares* (`replay.parts()`), which run on several threads.
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
@@ -37,9 +37,9 @@ const RESULTS_DIVISOR: usize = 16;
 /// How much larger results are once they are unpacked.
 const UNPACKED_FACTOR: usize = size_of::<FeatureReading>().div_ceil(size_of::<PackedReading>());
 
-/// Collects the results of one part of the replay. When they fill its share of the memory, the handler blocks until the
-/// results of all earlier parts have been sent.
-struct PartHandler<'a> {
+/// Collects the results of one share of the replay. When they reach `bytes_max`, the handler blocks until the results
+/// of all earlier shares have been sent.
+struct ShareHandler<'a> {
     queries: &'a [PendingQuery],
     batches: Vec<ResultBatch>,
     bytes: usize,
@@ -47,7 +47,7 @@ struct PartHandler<'a> {
     sender: SyncSender<Vec<ResultBatch>>,
 }
 
-impl PartHandler<'_> {
+impl ShareHandler<'_> {
     fn send(&mut self) {
         self.bytes = 0;
         // Without a receiver, the task has failed already.
@@ -55,13 +55,13 @@ impl PartHandler<'_> {
     }
 }
 
-impl Drop for PartHandler<'_> {
+impl Drop for ShareHandler<'_> {
     fn drop(&mut self) {
         self.send();
     }
 }
 
-impl QueryHandler for PartHandler<'_> {
+impl QueryHandler for ShareHandler<'_> {
     fn request_values(&self, query: usize) -> TypedRequestColumns {
         self.queries[query].sent.clone()
     }
@@ -89,8 +89,10 @@ impl StepTask<'_> {
         };
 
         let file = Arc::new(TemporaryFile::default());
-        // The queries and their results take the other half.
-        let mut rows = file.buckets(KeyBuckets::LOCAL, self.options.memory / 2, 0);
+        // The rows get half of the memory. The queries and their results take the other half, so nothing more is
+        // subtracted for them.
+        let query_bytes = 0;
+        let mut rows = file.buckets(KeyBuckets::LOCAL, self.options.memory / 2, query_bytes);
         for message in inbox {
             match message? {
                 StepMessage::Queries(list) => {
@@ -116,10 +118,11 @@ impl StepTask<'_> {
         let mut totals = TrainingTotals::default();
         let threads = self.options.threads;
         let replay = TrainingReplay::new(&queries, &rows, threads);
-        // Spark requires the same bytes from a task that it repeats, so the results are sent in the order of the parts.
+        // Spark requires the same bytes from a task that it repeats, so the results must not be in the order in which
+        // the threads finish. Each share gets a channel without a buffer, and the channels are drained in order.
         let (senders, receivers): (Vec<_>, Vec<_>) = replay.parts().map(|_| sync_channel(0)).unzip();
         let bytes_max = self.options.memory / RESULTS_DIVISOR / threads;
-        let handlers = senders.into_iter().map(|sender| PartHandler {
+        let handlers = senders.into_iter().map(|sender| ShareHandler {
             queries: &pending,
             batches: Vec::new(),
             bytes: 0,
@@ -132,7 +135,7 @@ impl StepTask<'_> {
             let replaying = thread
                 .spawn_scoped(scope, || crate::replay(&replay, threads, handlers))
                 .context("cannot start a thread")?;
-            // Drain one channel after the other. Each yields lists of batches.
+            // Each channel yields lists of batches, and ends when its handler is dropped.
             let batches = receivers.into_iter().flatten().flatten();
             self.send_results(batches, &pending, &mut totals.summary, outbox)?;
             replaying.join().unwrap_or_else(|panic| resume_unwind(panic))

@@ -1,7 +1,8 @@
 //! Samples metrics at scrape time from the same data as `featuregrid status`, so that the two agree.
 //!
 //! An array of metrics has one entry per label value, in the order given in `telemetry::names`, and is zipped with
-//! values in that order. `raise` advances a counter to a total that is maintained elsewhere.
+//! values in that order. `raise` advances a counter to a total that is maintained elsewhere, and `of` selects the
+//! counter with the given label values.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use featuregrid_base::log::LogError;
 use featuregrid_object_store::snapshot_cache::SnapshotCacheStats;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::lifetime_limits::LifetimeLimit;
-use featuregrid_protocol::plan::SourcePlan;
+use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -40,12 +41,15 @@ pub(super) async fn sample(node: &Node) {
     let state = status(node).await;
     node.metrics.sampled.set(node, &state);
     node.metrics.sinks.set(&node.sinks.statuses());
+    // The report is restricted to neither one view nor one feature.
     let health = node.health.recent_report(&node.router.plan(), None, None);
     node.metrics.health.set(&health.features, node.health.sampler.dropped());
     let loaders = node.tables.statuses();
-    node.metrics
-        .tables
-        .set(LoaderStatus::STATES, loaders.iter().map(|loader| (&*loader.table, loader.state().0, loader.lag)));
+    let loader_samples = loaders.iter().map(|loader| {
+        let state_name = loader.state().0;
+        (&*loader.table, state_name, loader.lag)
+    });
+    node.metrics.tables.set(LoaderStatus::STATES, loader_samples);
     node.metrics.tables.set_rows(&node.tables.ledgers());
     node.metrics.derived.set(&node.derived.known());
     node.metrics.erasure.pending.set(seconds(node.erasures.pending_for()));
@@ -76,26 +80,50 @@ async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
 impl SampledMetrics {
     fn set(&self, node: &Node, state: &NodeStatus) {
         let plan = node.router.plan();
+        let positions: PartitionPositions =
+            state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
 
-        // Views and ingest.
+        self.set_views(state, &plan, &positions);
+        self.set_ingest(node, state, &plan);
+        self.set_reads_and_memory(node, state);
+        self.set_members_and_ownership(node, state);
+        self.set_store_and_snapshots(node, state);
+        self.set_staleness(node, &plan, &positions);
+
+        self.clock_offset.set(clock_offset(&*node.objects).map_or(0.0, |offset| offset.0 as f64 / 1e6));
+        self.recovery_records.set(state.recovery.rebuild.records);
+        self.recovery_time.set(seconds(state.recovery.rebuild.took));
+        let total = &state.store.usage.total;
+        for (counter, billed) in self.store_billed.iter().zip([total.billed_writes, total.billed_reads]) {
+            raise(counter, billed);
+        }
+
+        self.set_history_and_backfill(node, state, &plan);
+        for (gauge, limit) in self.lifetime_limits.iter().zip(LifetimeLimit::ALL) {
+            gauge.set(limit.usage(&plan, node.plans.format_level()).ratio());
+        }
+        self.accounting.set(u64::from(state.accounting_holds));
+    }
+
+    fn set_views(&self, state: &NodeStatus, plan: &Plan, positions: &PartitionPositions) {
         for view in &state.views {
             for (outcome, rows) in ROW_OUTCOMES.into_iter().zip([view.applied, view.duplicate, view.rejected]) {
                 raise(&of(&self.rows, &names::VIEW_ROWS, &[&view.name, outcome]), rows);
             }
         }
 
-        let positions: PartitionPositions =
-            state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
         let now = clock::wall();
         for view in plan.views.iter().filter(|view| view.table.is_none()) {
             // The newest event time of the source, or `Timestamp::MIN` if it has no events.
-            let newest = t_max(&positions, view.source);
+            let newest = t_max(positions, view.source);
             if newest > Timestamp::MIN {
                 let labels = labels(&names::FEATURE_FRESHNESS, &[&view.name]);
                 self.freshness.get_or_create(&labels).set(seconds(now - newest));
             }
         }
+    }
 
+    fn set_ingest(&self, node: &Node, state: &NodeStatus, plan: &Plan) {
         for partition in &state.partitions {
             let topic = plan.source(partition.partition.source()).map(SourcePlan::log_name).unwrap_or_default();
             let number = partition.partition.number().to_string();
@@ -107,8 +135,9 @@ impl SampledMetrics {
             gauge.set(count as u64);
         }
         self.paused.set(u64::from(state.paused));
+    }
 
-        // State, reads and memory.
+    fn set_reads_and_memory(&self, node: &Node, state: &NodeStatus) {
         for (gauge, bytes) in self.state.iter().zip([state.bytes, state.evicted_bytes]) {
             gauge.set(bytes);
         }
@@ -131,8 +160,9 @@ impl SampledMetrics {
         for (gauge, keys) in self.actors.iter().zip([state.keys - state.evicted, state.evicted]) {
             gauge.set(keys);
         }
+    }
 
-        // Members and ownership.
+    fn set_members_and_ownership(&self, node: &Node, state: &NodeStatus) {
         let owned = node.ownership.owned().all();
         let states: Vec<&str> = match &node.cluster_members {
             Some(cluster_members) => cluster_members.all().iter().map(ClusterMember::state).collect(),
@@ -166,8 +196,9 @@ impl SampledMetrics {
         self.epoch.set(owned.values().map(|manifest| manifest.epoch.0).max().unwrap_or(0));
         self.lease.set(u64::from(node.is_leased()));
         self.control_index.set(state.index.0);
+    }
 
-        // The object store and snapshots.
+    fn set_store_and_snapshots(&self, node: &Node, state: &NodeStatus) {
         let used = &state.store.usage;
         for (counter, count) in self.store.iter().zip(used.outcomes) {
             raise(counter, count);
@@ -181,29 +212,28 @@ impl SampledMetrics {
             raise(counter, count);
         }
 
-        let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes: debt, oldest, alarm } =
-            state.durability;
+        // A base is a full snapshot, and a delta has only changes. `quiet` counts the times that an idle range needed
+        // neither. `alarm` means that the `oldest` snapshot is overdue.
+        let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes, oldest, alarm } = state.durability;
         self.snapshot_age.set(seconds(oldest));
         for (counter, count) in self.snapshots.iter().zip([bases, deltas, quiet, failed]) {
             raise(counter, count);
         }
         raise(&self.snapshot_bytes, bytes);
-        self.snapshot_debt.set(debt);
+        self.snapshot_debt.set(pending_bytes);
         self.snapshot_alarm.set(u64::from(alarm));
+    }
 
-        let applied_offsets = offsets(&positions);
+    fn set_staleness(&self, node: &Node, plan: &Plan, positions: &PartitionPositions) {
+        let applied_offsets = offsets(positions);
         for (at, source) in plan.sources.iter().enumerate() {
             if let Some(staleness) = node.progress.staleness(SourceId(at as u16), &applied_offsets) {
                 self.staleness.get_or_create(&labels(&names::STALENESS, &[&source.name])).set(seconds(staleness));
             }
         }
-        self.clock_offset.set(clock_offset(&*node.objects).map_or(0.0, |offset| offset.0 as f64 / 1e6));
-        self.recovery_records.set(state.recovery.rebuild.records);
-        self.recovery_time.set(seconds(state.recovery.rebuild.took));
-        for (counter, billed) in self.store_billed.iter().zip([used.total.billed_writes, used.total.billed_reads]) {
-            raise(counter, billed);
-        }
+    }
 
+    fn set_history_and_backfill(&self, node: &Node, state: &NodeStatus, plan: &Plan) {
         if let Some(history) = &state.history {
             raise(&self.history_events, history.events);
             raise(&self.history_bytes, history.bytes);
@@ -220,10 +250,5 @@ impl SampledMetrics {
         for (gauge, records) in self.backfill_records.iter().zip([backfill.done, backfill.left]) {
             gauge.set(records);
         }
-
-        for (gauge, limit) in self.lifetime_limits.iter().zip(LifetimeLimit::ALL) {
-            gauge.set(limit.usage(&plan, node.plans.format_level()).ratio());
-        }
-        self.accounting.set(u64::from(state.accounting_holds));
     }
 }

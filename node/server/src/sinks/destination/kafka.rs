@@ -1,5 +1,8 @@
 //! Sends the records of a sink to a Kafka topic. With `exactly_once`, each batch is a transaction that also writes the
 //! sink's positions, which record how far it has delivered, to a separate topic (`docs/internals/protocols.md`, S R5).
+//!
+//! A *session* lasts from one call of `open` to the next. To *fence* a producer means to make Kafka abort its open
+//! transaction and refuse its further ones. A batch is sent in *groups* of messages that fit the topic's size limit.
 
 mod format;
 mod groups;
@@ -39,13 +42,13 @@ struct OpenProducer {
     producer: SinkProducer,
     /// The transactional session that the producer belongs to; `None` without transactions.
     session: Option<SinkTicket>,
-    /// Whether its last batch was delivered.
+    /// Whether the last batch was delivered. If not, the topic is checked before the next one.
     is_healthy: bool,
 }
 
 impl KafkaSink {
-    /// Starts a transactional session, and returns the committed positions. This function blocks. See
-    /// [`featuregrid_actors::sinks::SinkCommand::Open`].
+    /// Starts a transactional session: fences the producers of the nodes in `fence`, and then returns the committed
+    /// positions. This function blocks. See [`featuregrid_actors::sinks::SinkCommand::Open`].
     pub(in crate::sinks) fn open(
         &self,
         context: &SinkContext,
@@ -77,21 +80,7 @@ impl KafkaSink {
             create_if_missing(&cluster, &topic, 1, &POSITIONS_CONFIG)?;
         }
 
-        // Each node writes its positions under its own key. Merge the latest message of every node.
-        let prefix = id_prefix(context, sink);
-        let mut latest = BTreeMap::new();
-        read_topic(&cluster, &topic, |_, record| {
-            if let (Some(key), Some(payload)) = (record.key, record.payload)
-                && key.starts_with(prefix.as_bytes())
-            {
-                latest.insert(key.to_vec(), payload.to_vec());
-            }
-        })?;
-        let mut positions = SinkPositions::default();
-        for payload in latest.values() {
-            positions.merge(codec::decode(payload).with_context(|| format!("topic `{topic}`"))?);
-        }
-
+        let positions = read_positions(&cluster, &topic, &id_prefix(context, sink))?;
         *current = Some(OpenProducer { producer, session: Some(session), is_healthy: true });
         Ok(positions)
     }
@@ -113,6 +102,7 @@ impl KafkaSink {
         tokio::task::spawn_blocking(move || this.deliver(&context, &to, &format, &batch)).await?
     }
 
+    /// Sends a batch, and returns the outcome of each record. This function blocks.
     fn deliver(
         &self,
         context: &SinkContext,
@@ -144,6 +134,7 @@ impl KafkaSink {
             }
         };
 
+        // The steps above can be slow, so check only now that the node still has its lease and owns the batch's ranges.
         if let Err(error) = context.check_rights(batch) {
             return Ok(vec![Err(error); messages.len()]);
         }
@@ -168,6 +159,7 @@ impl KafkaSink {
         }
         *is_healthy = outcomes.iter().all(Result::is_ok);
 
+        // The positions are written in the same transaction, so they become visible exactly if the records do.
         if let Some(SinkTransaction { positions, .. }) = &batch.transaction {
             if *is_healthy {
                 let key = format!("{}{}", id_prefix(context, &batch.sink), context.services.me.node);
@@ -184,6 +176,23 @@ impl KafkaSink {
     }
 }
 
+/// Merges the latest positions of all nodes. Each node writes under its own key, which starts with the sink's `prefix`.
+fn read_positions(cluster: &KafkaCluster, topic: &str, prefix: &str) -> anyhow::Result<SinkPositions> {
+    let mut latest = BTreeMap::new();
+    read_topic(cluster, topic, |_, record| {
+        if let (Some(key), Some(payload)) = (record.key, record.payload)
+            && key.starts_with(prefix.as_bytes())
+        {
+            latest.insert(key.to_vec(), payload.to_vec());
+        }
+    })?;
+
+    let mut positions = SinkPositions::default();
+    for payload in latest.values() {
+        positions.merge(codec::decode(payload).with_context(|| format!("topic `{topic}`"))?);
+    }
+    Ok(positions)
+}
 fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<KafkaCluster> {
     let Some(name) = connection else {
         return context

@@ -90,7 +90,8 @@ impl PartitionCounters {
             let before = known.copied().unwrap_or_default();
             let rows = now.rows.checked_sub(before.rows)?;
             let rejected = now.rejected.checked_sub(before.rejected)?;
-            // Include new views even with zero counts, so that adding the difference reproduces `self`.
+            // Omit only the views that are unchanged. A new view is included even with zero counts, so that adding the
+            // difference to `earlier` reproduces `self`.
             if known != Some(now) {
                 views.insert(*view, ViewCounters { rows, rejected });
             }
@@ -168,12 +169,20 @@ impl RecordFingerprint {
         Some(self.checksum >> 32).filter(|half| *half != 0)
     }
 
-    /// The fingerprint of format level 3, which only a record with the same timestamp matches.
+    /// The same fingerprint as format level 3 would have it: without the upper half. This form is stricter, because the
+    /// remaining hash includes the timestamp.
     fn strict(self) -> Self {
         Self { checksum: u64::from(self.checksum as u32), ..self }
     }
 
     /// Whether both fingerprints identify the same record, by the rule of the lower of their format levels.
+    ///
+    /// ```text
+    /// levels    compared by              hash that decides
+    /// 4 and 4   ==                       key and payload
+    /// 3 and 3   ==                       timestamp, key and payload
+    /// 4 and 3   == after `strict`        timestamp, key and payload
+    /// ```
     #[must_use]
     pub fn matches(self, other: Self) -> bool {
         self == other || self.strict() == other || self == other.strict()

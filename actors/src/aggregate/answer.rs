@@ -36,6 +36,7 @@ pub struct AnswerSpec {
 
 impl AnswerSpec {
     pub(crate) fn of(view: &ViewPlan, feature: &FeaturePlan) -> Self {
+        // A feature reads one column of a ladder (a series of time tiles), and each column aggregates one measure.
         let measure = &view.measures[view.ladders[feature.ladder].columns[feature.column].measure];
         let items = measure.items();
         Self {
@@ -85,12 +86,12 @@ pub(crate) fn answer(
     evaluation_time: Timestamp,
 ) -> FeatureReading {
     let inexact_input = rows.bad > 0;
-    let Some(collected) = collected else { return read(spec, value(spec, rows, evaluation_time), inexact_input) };
+    let Some(collected) = collected else {
+        return reading_or_default(spec, value(spec, rows, evaluation_time), inexact_input);
+    };
     match collected::value(spec, rows.n, collected) {
-        Ok(value) => read(spec, value, inexact_input),
-        Err(ValueOverflow(partial)) => {
-            FeatureReading { value: partial, ..absent(ValueStatus::Overflow, inexact_input) }
-        }
+        Ok(value) => reading_or_default(spec, value, inexact_input),
+        Err(ValueOverflow(partial)) => new_reading(partial, ValueStatus::Overflow, inexact_input),
     }
 }
 
@@ -141,18 +142,18 @@ pub(crate) fn compare_with_baseline(
 ) -> FeatureReading {
     let moments = if spec.decay.is_some() { WeightedMoments::decayed(baseline) } else { WeightedMoments::of(baseline) };
     let value = collected::anomalies(spec.operator, rows.n, collected, &moments);
-    read(spec, value, rows.bad > 0 || baseline.bad > 0)
+    reading_or_default(spec, value, rows.bad > 0 || baseline.bad > 0)
 }
 
 /// Wraps `value` in a reading with the matching status. The feature's default, if any, replaces a null.
 #[inline(always)]
-fn read(spec: &AnswerSpec, value: Value, inexact_input: bool) -> FeatureReading {
+fn reading_or_default(spec: &AnswerSpec, value: Value, inexact_input: bool) -> FeatureReading {
     if !matches!(value, Value::Null) {
-        return FeatureReading { value, ..absent(ValueStatus::Present, inexact_input) };
+        return new_reading(value, ValueStatus::Present, inexact_input);
     }
     match &spec.default {
-        Some(default) => FeatureReading { value: default.clone(), ..absent(ValueStatus::Defaulted, inexact_input) },
-        None => absent(ValueStatus::NullValue, inexact_input),
+        Some(default) => new_reading(default.clone(), ValueStatus::Defaulted, inexact_input),
+        None => new_reading(Value::Null, ValueStatus::NullValue, inexact_input),
     }
 }
 
@@ -212,10 +213,9 @@ fn variance(rows: &MeasureAccumulator, spread: VarianceKind, domain: NumericDoma
     (divisor > 0).then(|| moments::variance(rows, divisor, domain.scale()))
 }
 
-/// A reading with a null value.
 #[inline]
-fn absent(status: ValueStatus, inexact_input: bool) -> FeatureReading {
-    FeatureReading { value: Value::Null, status, inexact_input, partial_coverage: false, rounded: false }
+fn new_reading(value: Value, status: ValueStatus, inexact_input: bool) -> FeatureReading {
+    FeatureReading { value, status, inexact_input, partial_coverage: false, rounded: false }
 }
 
 fn number(unscaled: i128, domain: NumericDomain) -> Value {

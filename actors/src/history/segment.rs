@@ -19,6 +19,7 @@ use crate::decode::{ParsedRecord, RawRecord, RecordDecoder};
 #[derive(Debug)]
 pub struct HistorySegment {
     plan: Arc<Plan>,
+    /// Decides which records are events, and tracks the position. Produces no rows.
     interpreter: RecordDecoder,
     from: HistoryLink,
     /// The end of the interval so far. The offset and the maximum event time are taken from `interpreter` at the end.
@@ -62,14 +63,14 @@ impl HistorySegment {
         applied_at: Timestamp,
         mut keep: impl FnMut(&ParsedRecord<'_>, Timestamp),
     ) -> SegmentStep {
-        // A producer's clock may be years ahead, but a record cannot be logged after it became visible.
-        let logged = record.log_timestamp.min(applied_at).max(self.to.logged);
-        if UtcDay::of(logged) > UtcDay::of(self.from.logged) {
+        // A producer's clock may be years ahead, but a record cannot be logged after it became visible. Log time also
+        // never goes back.
+        self.to.logged = record.log_timestamp.min(applied_at).max(self.to.logged);
+        if UtcDay::of(self.to.logged) > UtcDay::of(self.from.logged) {
+            // `to` becomes the next file's `from`, and already has the new day, so that file accepts this record.
             self.interpreter.advance_to(record.offset);
-            self.to.logged = logged;
             return SegmentStep::NextDay;
         }
-        self.to.logged = logged;
 
         // Records are applied in offset order, so keep this time monotonic even if the clock is set back.
         let applied = applied_at.max(self.to.applied);

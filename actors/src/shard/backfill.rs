@@ -5,6 +5,14 @@
 //! backfill is close buffers the live rows that it cannot apply yet in a *tail*, and applies them when the backfill
 //! arrives.
 //!
+//! For example, a range has applied live frames up to offset 1000, and its tail starts at 900:
+//!
+//! ```text
+//! backfill frame 700..800    apply its rows; the backfill continues at 800
+//! backfill frame 800..950    reaches the tail: apply its rows, then the tail's rows 950..1000; caught up
+//! live frame 1000..1020      feeds the prepared views directly
+//! ```
+//!
 //! A *frame* has the rows of an interval of offsets. The backfill's progress in a partition is stored under a second
 //! id, `partition.backfill()`, and `live()` maps that id back. A range's *frontier* is its position in all partitions.
 //! `backfill.cursor` is where the backfill continues, or `None` if it has caught up.
@@ -83,6 +91,8 @@ impl RangeState {
         if is_of_other_backfill && !enabled(Mutation::G5CancelledFrame) {
             return None;
         }
+        // The range still needs the offsets `next..end`, where `end` is its live offset (or the end of an import). The
+        // chunk offers `chunk.from..chunk.to`.
         let next = backfill.cursor(partition, positions)?.next;
         let end = backfill.end(partition, positions)?;
 
@@ -97,9 +107,10 @@ impl RangeState {
 
         let cursor = if catches_up { None } else { Some(LogCursor { next: chunk.to, max: chunk.max_after }) };
         let mut position = backfill.position(cursor);
-        // In a backfill partition, `counters.views` does not count views but *doubts*: events that an approximate
-        // lookup may have assigned to the wrong entity. Frames may overlap, so each counter is only set to 1 instead of
-        // being summed.
+        // A *doubt* is an event that an approximate lookup may have assigned to the wrong entity. The position of a
+        // backfill partition reuses the map `counters.views` to record doubts, one entry for each doubt counter. Carry
+        // over the earlier entries, and add those of this chunk. Frames may overlap, so a sum could count an event
+        // twice. Each entry is therefore only a flag, with the value 1.
         let earlier_doubts =
             positions.get(&partition.backfill()).into_iter().flat_map(|previous| previous.counters.views.keys());
         for doubt in earlier_doubts.chain(chunk.deltas.views.keys()) {
@@ -121,8 +132,8 @@ impl ShardRanges {
 }
 
 impl FrameApplier<'_> {
-    /// Applies a backfill frame and returns the number of its applied rows. Unlike a live frame, it needs no admission:
-    /// each range applies the part that continues its position, if any.
+    /// Applies a backfill frame and returns the number of its applied rows. Unlike with live frames, the caller need
+    /// not check the order: each range applies the part that continues its position, if any.
     pub(super) fn apply_backfill(&mut self, frame: &Frame, ranges: &RangeSet) -> usize {
         let partition = frame.partition.live();
         let step = |state: &RangeState| {
@@ -133,14 +144,15 @@ impl FrameApplier<'_> {
         };
         let steps: Vec<Option<BackfillStep>> = self.ranges.iter().map(step).collect();
 
-        let mut bounds_of = None;
+        // Apply each row of the frame that its range still needs.
+        let mut range_of_bounds = None;
         let mut rows = 0;
         for row in &frame.chunk.rows {
             if let Some(at) = self.ranges.find(row.head.hash)
                 && let Some(step) = &steps[at]
                 && step.offsets.contains(&row.head.place.offset())
             {
-                rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
+                rows += self.apply_prepared(at, partition, &row, &mut range_of_bounds);
             }
         }
 
@@ -151,7 +163,7 @@ impl FrameApplier<'_> {
             // `offsets.start` is the greater one if the range was already past the end of the chunk.
             let first_unapplied = offsets.end.max(offsets.start);
             for row in tail.rows.iter().filter(|row| row.head.place.offset() >= first_unapplied) {
-                rows += self.apply_prepared(at, partition, &row, &mut bounds_of);
+                rows += self.apply_prepared(at, partition, &row, &mut range_of_bounds);
             }
         }
 
@@ -159,28 +171,32 @@ impl FrameApplier<'_> {
         rows
     }
 
-    /// Applies a row to the range at `at`, and returns the number of rows applied, 0 or 1. `scratch.bounds` caches the
-    /// times at which rows are merged and expire, and `bounds_of` is the range for which they were computed last.
+    /// Applies a row to the range at index `at`, and returns the number of rows applied, 0 or 1.
+    ///
+    /// `scratch.bounds` caches the times at which rows are merged and expire. These depend only on a range's frontier
+    /// and plan, so they are recomputed only if either differs from that of `range_of_bounds`, the range for which they
+    /// were computed last.
     fn apply_prepared(
         &mut self,
         at: usize,
         partition: PartitionId,
         row: &Row<'_>,
-        bounds_of: &mut Option<usize>,
+        range_of_bounds: &mut Option<usize>,
     ) -> usize {
         let state = &self.ranges[at];
         let has_same_bounds =
             |other: &RangeState| other.frontier == state.frontier && Arc::ptr_eq(&other.layout, &state.layout);
-        if !bounds_of.is_some_and(|other| has_same_bounds(&self.ranges[other])) {
+        if !range_of_bounds.is_some_and(|other| has_same_bounds(&self.ranges[other])) {
             state.layout.bounds(self.frontiers.clocks(state.frontier), &mut self.scratch.bounds);
-            *bounds_of = Some(at);
+            *range_of_bounds = Some(at);
         }
 
         let state = &mut self.ranges[at];
         // Note that the range has changed since its last snapshot began.
         state.changed = state.generation;
         let plan = &state.layout.plan;
-        // An appending import also reads the rows that are already served, but only to record their event ids.
+        // An appending import also reads the rows that are already served. `admit` records their event ids, so that
+        // duplicates among the new rows are recognized, and nothing is aggregated.
         if plan.backfill().is_some_and(|backfill| row.head.place.offset() < backfill.first_counted()) {
             if let Some((view, source)) = plan.view_of_rows(row.head.view.into()) {
                 admit(&mut state.ids, plan, source, view.ids(), partition, row);
@@ -190,7 +206,9 @@ impl FrameApplier<'_> {
         usize::from(apply_row(state, self.slab, self.scratch, partition, row, None))
     }
 
-    /// Stores the new backfill position of each range that has a step. Ranges with equal positions share a frontier.
+    /// Stores the new backfill position of each range that has a step. Ranges with equal positions share a frontier,
+    /// which counts its members: `join` finds or creates a frontier and adds a member, `leave` removes one, and
+    /// `follow` moves one to a frontier that is already known.
     fn move_frontiers(&mut self, partition: PartitionId, steps: Vec<Option<BackfillStep>>) {
         // Most ranges make the same move as the range before them.
         let mut last_move: Option<FrontierMove> = None;

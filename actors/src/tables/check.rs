@@ -3,6 +3,10 @@
 //!
 //! Rows are *tied* if they have the same key and time. The latest `created_timestamp` wins a tie, and then the last
 //! row.
+//!
+//! The training set's reader ignores `created_timestamp`, and simply lets the last row win. If a row created at 10:00
+//! is followed by a tied one created at 09:00, the reader ends up with the wrong one. The check therefore returns the
+//! first row as an *earlier winner*, which the reader applies again.
 
 use std::sync::Arc;
 
@@ -58,7 +62,9 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
     /// A loader would refuse one of the files.
     pub fn finish(self, sort: impl Fn() -> Result<S, LoadError>) -> Result<CheckedSource<S>, LoadError> {
         let Self { source, survey: FileSurvey { mut files, rows, .. } } = self;
-        // The empty `origin` adds no folder to the file names in messages.
+        // `judge` marks each file that a loader would refuse, and `outcome` turns such a mark into an error. Without a
+        // cluster, the user cannot override a refusal. The empty origin, here and below, adds no folder to the file
+        // names in messages.
         FileJudge { source, origin: "", acceptance: FileAcceptance::Impossible }.judge(&mut files);
         verdict::outcome(&files).map_err(|error| match error {
             // The caller supplied these files, so the message may quote their content.
@@ -75,7 +81,9 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         // `by_order` has the pairs of files whose tie only their order has resolved.
         let found = search.ties.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
         let tied = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser)));
+        // Each of these warnings names only one file, and the reversed order makes that the last affected one.
         let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
+        // A *spilled* cell lies beyond the last named column of a CSV row. There are no warnings of earlier loads.
         warnings.extend(verdict::spill_warnings("", &files, &[]));
         warnings.extend(tied);
         Ok(CheckedSource { warnings, earlier_winners: search.earlier_winners })
@@ -99,6 +107,7 @@ impl<S: RecordSort> KeyVisitor for WinnerSearch<S> {
     type State = TiedRows;
 
     fn record(&mut self, contest: &mut TiedRows, row: SpooledRecord) -> Result<(), LoadError> {
+        // The visitor calls `end` only after each key, but a new time also ends a group of tied rows.
         if contest.best.as_ref().is_some_and(|best| best.time != row.time) {
             self.end(&row.key, std::mem::take(contest))?;
         }

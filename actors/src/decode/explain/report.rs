@@ -67,28 +67,40 @@ impl InputReport {
         outcome: RecordOutcome,
         place: impl Fn() -> String,
     ) {
-        // A derived source (one that adds lookups to a parent source) may repeat the records of its parent, which the
-        // report has already counted.
-        let is_repeat = decoder.source_plan().repeats_parent();
-        if is_repeat && !outcome.is_accepted() {
-            return;
+        if decoder.source_plan().repeats_parent() {
+            return self.add_repeated(decoder, record, outcome, &place);
         }
+
+        self.records += 1;
         let is_erased = decoder.erased().is_some();
-        if !is_repeat {
-            self.records += 1;
-            self.unmatched += u64::from(is_erased);
-        }
         if is_erased {
+            self.unmatched += 1;
             return;
         }
 
         self.add_faults(decoder, record, outcome, &place);
-        if !is_repeat {
-            self.add_outcome(decoder, record, outcome, &place);
-            self.schemas.add(decoder);
-            self.update_unseen(decoder, record, outcome);
-        } else if matches!(outcome, RecordOutcome::Routed(_)) && decoder.explainer().implausibility().is_none() {
-            // The derived source's views may be the only ones that use the record, which `failure` must see.
+        self.add_outcome(decoder, record, outcome, &place);
+        self.schemas.add(decoder);
+        self.update_unseen(decoder, record, outcome);
+    }
+
+    /// Adds a record that was decoded a second time, for a derived source (one that adds lookups to a parent source).
+    /// The record and any refusal of it have already been counted for the parent.
+    fn add_repeated(
+        &mut self,
+        decoder: &RecordDecoder,
+        record: &RawRecord<'_>,
+        outcome: RecordOutcome,
+        place: impl Fn() -> String,
+    ) {
+        if !outcome.is_accepted() || decoder.erased().is_some() {
+            return;
+        }
+
+        self.add_faults(decoder, record, outcome, place);
+        // The derived source's views may be the only ones that use the record. Count it as routed, so that `failure`
+        // does not call the input unusable.
+        if matches!(outcome, RecordOutcome::Routed(_)) && decoder.explainer().implausibility().is_none() {
             self.routed += 1;
         }
     }
@@ -137,7 +149,8 @@ impl InputReport {
         if let RecordOutcome::Routed(_) = outcome {
             self.routed += 1;
             if let Some(effect) = explainer.implausibility() {
-                self.implausible = (self.implausible.0 + 1, effect.into());
+                let (earlier_count, _) = self.implausible;
+                self.implausible = (earlier_count + 1, effect.into());
                 self.count(ProblemKind { source, effect: effect.into(), fault: None }, &place, || {
                     explainer.explain_implausible_time()
                 });
@@ -207,8 +220,10 @@ impl InputReport {
         self.records += later.records;
         self.routed += later.routed;
         self.unmatched += later.unmatched;
-        if later.implausible.0 > 0 {
-            self.implausible = (self.implausible.0 + later.implausible.0, later.implausible.1);
+        let (later_count, later_effect) = later.implausible;
+        if later_count > 0 {
+            let (earlier_count, _) = self.implausible;
+            self.implausible = (earlier_count + later_count, later_effect);
         }
         self.schemas.append(later.schemas);
     }
@@ -221,6 +236,7 @@ impl InputReport {
         self.unmatched = self.unmatched.saturating_sub(counters.unmatched);
     }
 
+    /// Counts one occurrence of a problem. `place` and `explain` are called only for the first one.
     fn count(&mut self, kind: ProblemKind, place: &dyn Fn() -> String, explain: impl FnOnce() -> Option<String>) {
         match self.problems.iter_mut().find(|problem| problem.kind == kind) {
             Some(problem) => problem.count += 1,
@@ -245,7 +261,7 @@ impl InputReport {
             .collect()
     }
 
-    /// The `without_rows` messages of the sources that never had an event.
+    /// The `without_rows` messages of the sources that never had an event, and so have no entry in `unseen`.
     fn missing_lists(&self) -> impl Iterator<Item = &String> {
         self.without_rows.iter().filter(|(source, _)| !self.unseen.contains_key(*source)).map(|(_, message)| message)
     }

@@ -1,8 +1,16 @@
 //! Decodes records for *prepared views*, the hidden views that a backfill builds (`docs/internals/protocols.md`,
 //! section G, rule R3).
 //!
-//! The definitions that were in force at a record decide whether it is an event. A second decoder then projects it, so
-//! the prepared views affect no counter, dead letter or sink.
+//! The definitions that were in force at a record decide whether it is an event. A second decoder, in the field
+//! `prepared`, then *projects* the event: it makes the rows of the prepared views. So these views affect no counter,
+//! dead letter or sink. There are three arrangements:
+//!
+//! ```text
+//! records              set up by            outer decoder                        `prepared`
+//! log                  enable_backfill      classifies; rows of its own views    rows of prepared views
+//! log, for `explain`   project_with         only classifies                      rows of the explanation
+//! history or import    of_prepared_views    rows of prepared views               none; all records are events
+//! ```
 //!
 //! Rows and counters collect in an open *chunk*, until `cut` ends it. A *doubt* is an event that an approximate lookup
 //! may have assigned to the wrong entity.
@@ -19,7 +27,8 @@ use super::kind_state::KindState;
 use crate::decode::record::{DeadReason, RawRecord, RecordOutcome};
 
 impl RecordDecoder {
-    /// A decoder of the prepared views alone, for records that are known to be events.
+    /// A decoder of the prepared views alone, for records that are known to be events. `in_force` is the plan under
+    /// which the records were written.
     pub(crate) fn of_prepared_views(
         backfill: &BackfillPlan,
         in_force: &Plan,
@@ -65,13 +74,15 @@ impl RecordDecoder {
         }
         let Some(prepared) = &mut self.prepared else { return };
 
+        // The other decoder sees only some records, so it cannot track the partition's maximum event time itself.
         prepared.chunk.position.max = max_before;
         // Lend the open batch to the other decoder, so that the rows of both end up in one chunk.
         std::mem::swap(&mut prepared.chunk.open.rows, &mut self.chunk.open.rows);
         // `admit` skips the lateness check, which this decoder has already made.
         prepared.record(&RawRecord { admit: true, ..*record });
-        // Carry over the doubt counters. `deltas.views` contains only doubts until `cut` adds the views' row counts,
-        // and the other decoder is never cut.
+        // Move the other decoder's doubts to this chunk. The map `deltas.views` has two uses: doubts are counted in it
+        // as they occur, and `cut` adds the views' row counts. The other decoder is never cut, so its map has only
+        // doubts.
         for (id, doubts) in std::mem::take(&mut prepared.chunk.open.deltas.views) {
             self.chunk.open.deltas.views.entry(id).or_default().rows += doubts.rows;
         }
@@ -84,8 +95,8 @@ impl RecordDecoder {
         self.chunk.position.max = self.chunk.position.max.max(cursor.max);
     }
 
-    /// Takes the doubt counters of a decoder that has only prepared views. Other decoders return none. Call this before
-    /// `cut`.
+    /// Takes the doubt counters of a decoder for the history or an import. A decoder with a second one returns none.
+    /// Call this before `cut`, which adds row counts to the same map.
     pub(crate) fn take_past_doubts(&mut self) -> PartitionCounters {
         let mut doubts = PartitionCounters::default();
         if self.prepared.is_none() {

@@ -3,6 +3,13 @@
 //! An *erasure* removes the earlier records of some keys. The *remains* of such a record have no content, only a header
 //! with its event times. A key can come from *lookups*: values that were read from other tables or views, and that a
 //! backfill (a *fill*) may have recomputed.
+//!
+//! A record may contain several events. A *survey* visits each of them, and the whole record is erased if any event has
+//! an erased key and precedes that key's erasure. A later record of the same key is not affected.
+//!
+//! For example, a payment has only a card number, and a lookup supplies the user. The record's header says `u1`, and a
+//! fill has since corrected that to `u2`. Then `u2` is the *current* value, `u1` is *superseded*, and an erasure of
+//! either user erases the record.
 
 use std::sync::Arc;
 
@@ -74,8 +81,8 @@ impl DecoderErasures {
 
         let mut current_values: &[LookupValue] = &[];
         if let Some(lookups) = lookups {
-            // An erasure may already have removed the fill's values for this record, because they identified an erased
-            // key.
+            // An erasure also removes the fill's values that identify an erased key. If this record's values are gone,
+            // the key can no longer be checked, but their removal proves that the record belonged to one.
             survey.is_erased |= lookups.is_erased();
             current_values = lookups.current.of_row(row);
         }
@@ -104,7 +111,8 @@ pub(super) struct RecordSurvey {
     pub(super) times: TimeRange,
     /// Whether the decoder would refuse the record before checking its times.
     pub(super) is_unusable: bool,
-    /// The lookups in the record's header, if a fill has replaced them. The rewrite of the record's file uses these.
+    /// The lookups in the record's header, if a fill has replaced them. Unlike the other fields, this is an input,
+    /// which the caller sets before the survey.
     pub(super) superseded: RecordLookups,
 }
 
@@ -146,7 +154,8 @@ pub(super) fn precedes(reader: &RecordReader, erasure: &Erasure, event: &ParsedR
 /// that was never added (trace X8 in `docs/internals/protocols.md`).
 fn filter_of(plan: &Plan, partition: PartitionId) -> Option<Box<ErasureFilter>> {
     let source = source_of(plan, partition);
+    // `keys.log` names the cluster's log that the records come from, and is absent if they are read from files.
     let is_from_files = source.past.keys.log.is_none();
-    let uses_declared = !source.has_row_key() || is_from_files;
-    ErasureFilter::new(plan, partition.source(), uses_declared)
+    let checks_current_keys = !source.has_row_key() || is_from_files;
+    ErasureFilter::new(plan, partition.source(), checks_current_keys)
 }

@@ -16,7 +16,9 @@ use super::{Entry, SinkOutbox};
 use crate::ports::MonotonicTime;
 use crate::sinks::dead_letters::of_record;
 use crate::sinks::engine::TickContext;
-use crate::sinks::{DeliveryOutcome, SinkBatch, SinkCommand, SinkError, SinkEvaluator, SinkTicket, SinkTransaction};
+use crate::sinks::{
+    DeliveryOutcome, RangeGrant, SinkBatch, SinkCommand, SinkError, SinkEvaluator, SinkTicket, SinkTransaction,
+};
 
 /// The maximum size of a Kafka or Redis batch, small enough to be acknowledged well within the lease.
 const BATCH_RECORDS: usize = 4096;
@@ -38,6 +40,23 @@ pub(super) struct OpenBatch {
     last_erasure: ControlIndex,
 }
 
+impl OpenBatch {
+    /// The grants that the batch relies on: those of its records, and in a transaction also those of its checkpoints.
+    fn grants(&self, sink: &SinkPlan) -> BTreeSet<RangeGrant> {
+        let mut grants = BTreeSet::new();
+        for entry in &self.entries {
+            match entry {
+                Entry::Record { grant, .. } => grants.extend(*grant),
+                Entry::Checkpoint(checkpoint, _) if sink.is_transactional() => {
+                    grants.extend(checkpoint.iter().map(|(grant, _)| *grant))
+                }
+                Entry::Checkpoint(..) => {}
+            }
+        }
+        grants
+    }
+}
+
 impl SinkOutbox {
     /// Forms a batch if there is none, and sends it unless it must wait for a retry, the rate limit or the store.
     pub(in crate::sinks) fn send(&mut self, evaluator: &SinkEvaluator, context: &mut TickContext<'_>) {
@@ -51,6 +70,7 @@ impl SinkOutbox {
                 last_erasure: ControlIndex(0),
             });
         }
+        // A batch with a ticket is in flight already.
         let Some(open) = self.batch.as_mut().filter(|open| open.ticket.is_none()) else { return };
 
         // After a new erasure, remove the erased records from the batch.
@@ -69,6 +89,7 @@ impl SinkOutbox {
         }
 
         let records: Vec<_> = open.entries.iter().filter_map(Entry::record).cloned().collect();
+        // Checkpoints alone need no request, unless a transaction has to commit their positions.
         if records.is_empty() && !sink.is_transactional() {
             return self.finish_batch();
         }
@@ -79,30 +100,13 @@ impl SinkOutbox {
             return;
         }
 
-        let mut grants = BTreeSet::new();
-        for entry in &open.entries {
-            match entry {
-                Entry::Record { grant, .. } => grants.extend(*grant),
-                Entry::Checkpoint(checkpoint, _) if sink.is_transactional() => {
-                    grants.extend(checkpoint.iter().map(|(grant, _)| *grant))
-                }
-                Entry::Checkpoint(..) => {}
-            }
-        }
+        let grants = open.grants(sink);
         let transaction = self.session.map(|session| SinkTransaction {
             session,
             positions: context.positions.preview(sink, open.entries.iter().filter_map(Entry::checkpoint)),
         });
 
-        self.paced_until = Some(match &sink.destination {
-            SinkDestination::Http(http) if let Some(spacing) = spacing(http, context) => {
-                // Each request uses `spacing` of the rate limit, and up to `BURST` of idle time is credited.
-                let unused = self.paced_until.map_or(Span(0), |until| (context.now - until).min(BURST));
-                let requests = records.len().div_ceil(http.batch) as i64;
-                context.now + Span(spacing.0 * requests - unused.0)
-            }
-            _ => context.now,
-        });
+        self.paced_until = Some(next_batch_time(sink, records.len(), self.paced_until, context));
         let ticket = context.tickets.next_id();
         open.ticket = Some(ticket);
         context
@@ -112,11 +116,12 @@ impl SinkOutbox {
 
     /// How many of the ready entries form the next batch.
     fn batch_length(&self, sink: &SinkPlan, context: &TickContext<'_>) -> usize {
+        // The time since a batch became allowed, which is negative while the rate limit is used up.
         let idle = self.paced_until.map_or(Span(i64::MAX), |until| context.now - until);
         let is_urgent = context.is_stopping || context.is_recovering || self.bytes >= context.buffer_bytes / 2;
         let records_max = match &sink.destination {
-            // The rate limit is still used up.
             _ if idle < Span(0) => 0,
+            // Parquet writes all waiting records at each interval, and nothing in between.
             SinkDestination::Parquet { every, .. } if idle >= *every || is_urgent => usize::MAX,
             SinkDestination::Parquet { .. } => 0,
             SinkDestination::Http(http) => match spacing(http, context) {
@@ -124,9 +129,14 @@ impl SinkOutbox {
                 Some(spacing) => http.batch * (1 + (idle.min(BURST).0 / spacing.0) as usize),
                 None => http.batch * http.in_flight * HTTP_ROUNDS,
             },
-            // Collect more records before the next transaction.
-            _ if sink.is_transactional() && idle < TRANSACTION_EVERY && self.ready.len() < BATCH_RECORDS => return 0,
-            SinkDestination::Kafka(_) | SinkDestination::Redis(_) => BATCH_RECORDS,
+            SinkDestination::Kafka(_) | SinkDestination::Redis(_) => {
+                // Collect more records before the next transaction. A limit of 0 would not suffice, because a
+                // transaction is extended to its first checkpoint below.
+                if sink.is_transactional() && idle < TRANSACTION_EVERY && self.ready.len() < BATCH_RECORDS {
+                    return 0;
+                }
+                BATCH_RECORDS
+            }
         };
 
         // Stop before the first record over the limit. Checkpoints do not count, so they pass even with a limit of 0.
@@ -164,7 +174,8 @@ impl SinkOutbox {
         let is_aborted = sink.is_transactional() && outcomes.iter().any(Result::is_err);
         let mut outcomes = outcomes.into_iter();
 
-        // Later records of a failed key are sent again too, so that the newest arrives last.
+        // The outcomes have the order of the records. Checkpoints stay in the batch, and so do the records to send
+        // again. These include the later records of a failed key, so that the newest arrives last.
         let mut failed_keys = BTreeSet::new();
         batch.entries.retain(|entry| {
             let Some(record) = entry.record() else { return true };
@@ -206,6 +217,24 @@ impl SinkOutbox {
             self.delivered.extend(entries.into_iter().map(|entry| (entry, dead_letters)));
         }
     }
+}
+
+/// The new `paced_until`, for a batch of `record_count` records that is sent now.
+///
+/// Each HTTP request uses `spacing` of the rate limit, and up to `BURST` of idle time is credited. With a spacing of 40
+/// ms, three requests after 100 ms of idle time delay the next batch by 20 ms.
+fn next_batch_time(
+    sink: &SinkPlan,
+    record_count: usize,
+    paced_until: Option<MonotonicTime>,
+    context: &TickContext<'_>,
+) -> MonotonicTime {
+    let SinkDestination::Http(http) = &sink.destination else { return context.now };
+    let Some(spacing) = spacing(http, context) else { return context.now };
+
+    let unused = paced_until.map_or(Span(0), |until| (context.now - until).min(BURST));
+    let requests = record_count.div_ceil(http.batch) as i64;
+    context.now + Span(spacing.0 * requests - unused.0)
 }
 
 /// The minimum time between this node's HTTP requests. A node's share of the rate limit is its share of the ranges.

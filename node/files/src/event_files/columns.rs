@@ -38,6 +38,7 @@ pub(super) fn dotted(path: &[PathStep]) -> String {
 /// The names that the column of a field may have, best first, each with the path that remains inside the cell. For the
 /// field `city` at the path `address.town`, these are `address.town`, then `address` (leaving `town`), then `city`.
 pub(super) fn candidates<'p>(name: &str, field: &'p FieldPlan) -> Vec<(String, &'p [PathStep])> {
+    // A field from outside the payload, such as from the record's key or a header, is found only by its name.
     let steps = if field.from == RecordPart::Payload { field.path.len() } else { 0 };
     let by_path = (1..=steps).rev().map(|at| (dotted(&field.path[..at]), &field.path[at..]));
     by_path.chain([(name.to_owned(), &[][..])]).collect()
@@ -189,6 +190,7 @@ impl<'p> FieldColumn<'p> {
         fields.map(|field| Self::find(source, columns, &field.name, field, FieldUse::Key).ok()).collect()
     }
 
+    /// Finds the column of the field called `name`. The error is the best name that the missing column could have.
     fn find(
         source: &SourcePlan,
         columns: &[String],
@@ -198,8 +200,9 @@ impl<'p> FieldColumn<'p> {
     ) -> Result<Self, String> {
         let exact = |name: &str| columns.iter().position(|column| column == name);
         let mut candidates = candidates(name, field);
-        // If every slot has a column under its field name, paths are ignored, because the path of one field may be the
-        // name of another.
+        // If every slot has a column under its field name, the file is taken to be named by fields, and paths are
+        // ignored. Otherwise, with the fields `price: amount` and `amount: quantity`, the path of `price` would select
+        // the column of the field `amount`.
         let has_path_candidates = candidates.iter().any(|(candidate, _)| candidate != name);
         if has_path_candidates && named_slots(source).all(|(slot_name, _)| exact(slot_name).is_some()) {
             candidates.retain(|(candidate, _)| candidate == name);
@@ -222,8 +225,12 @@ impl<'p> FieldColumn<'p> {
     /// written.
     pub(super) fn notation(&self, is_event_time: bool) -> Option<ColumnKind> {
         let rules = &self.field.rules;
+        let has_own_format = !self.rest.is_empty() || rules.encoding.is_some() || rules.pattern.is_some();
+        if has_own_format {
+            return None;
+        }
+
         match self.usage {
-            _ if !self.rest.is_empty() || rules.encoding.is_some() || rules.pattern.is_some() => None,
             FieldUse::Number => Some(ColumnKind::Number),
             FieldUse::Time if rules.zone.is_some() => Some(ColumnKind::Time),
             FieldUse::Time => Some(ColumnKind::TimeWithoutZone { is_required: is_event_time }),
@@ -234,8 +241,11 @@ impl<'p> FieldColumn<'p> {
     /// The cell with the type that a payload would have.
     #[inline(always)]
     pub(super) fn typed<'a>(&self, cell: TableCell<'a>, is_untyped: bool) -> TableCell<'a> {
+        if is_untyped {
+            return self.usage.typed(cell, self.field);
+        }
         match self.usage {
-            _ if is_untyped => self.usage.typed(cell, self.field),
+            // pandas stores the integers of a column with nulls as floats, but the key 7 must not become `7.0`.
             FieldUse::Key | FieldUse::Time => cell.with_whole_floats(),
             FieldUse::Bool | FieldUse::Number | FieldUse::Other => cell,
         }
@@ -307,6 +317,7 @@ impl<'p> FieldColumn<'p> {
         }
     }
 
+    /// Converts a cell to the decoder's type for a value.
     #[inline(always)]
     fn field<'a>(&self, cell: TableCell<'a>) -> DecodedField<'a> {
         match cell {

@@ -2,7 +2,8 @@
 //! creation time and the key of an entity that several rows share.
 //!
 //! `row_key` has the indexes of the columns that form a row's primary key. `only` selects the single column that meets
-//! a condition. If there is none or several, it fails with a message built from the texts in `role`.
+//! a condition. If there is none or several, it fails with a message built from the three texts in `role`: what was
+//! sought, the flag with which the user can name it, and the condition in words.
 
 use std::collections::BTreeSet;
 
@@ -58,9 +59,11 @@ fn choose_time(
     let has_word = |name: &str, words: [&str; 5]| words.iter().any(|word| name.to_lowercase().contains(word));
     let at = match &options.time {
         Some(wanted) => named(columns, "--time", wanted)?,
+        // Prefer a name like `created_at`. Otherwise accept any time that is not named like `updated_at`.
         None => only(columns, role, |name, column| has_times(column) && has_word(name, CREATION_WORDS))
             .or_else(|_| only(columns, role, |name, column| has_times(column) && !has_word(name, CHANGE_WORDS)))?,
     };
+    // `RecordPart::Record` is the metadata of the Kafka record, as opposed to a column of the row.
     ensure!(
         columns[at].1.sampled.from != RecordPart::Record,
         "`--time`: a record has the time of a change or a snapshot; name the column with the time at which the row was created"
@@ -70,6 +73,7 @@ fn choose_time(
 
 /// Whether the values look like times, or a schema in the records declares them as such.
 fn has_times(column: &TypedColumn) -> bool {
+    // `settings` renders the column's type as YAML. The argument, `is_table`, does not matter for times.
     matches!(column.of, ColumnType::Time(_)) || column.settings(false).starts_with("type: timestamp")
 }
 
@@ -88,7 +92,8 @@ fn choose_entity(
         choose_keys(columns, options)?
     };
 
-    // The payload repeats the columns of the row key. These copies get no field, so a join key uses the original.
+    // A column of the row key is listed twice under one name, because the payload repeats it. Only the entry in
+    // `row_key` gets a field in the definitions, so a join key must use that entry.
     let original = |at: usize| row_key.iter().copied().find(|part| columns[*part].0 == columns[at].0).unwrap_or(at);
     Ok(keys.into_iter().map(original).collect())
 }

@@ -60,7 +60,9 @@ impl UserBucket {
     /// # Errors
     /// The region or the credentials are missing.
     pub async fn open(bucket: &str, options: &S3Options) -> Result<Self, DownloadError> {
-        Ok(Self(unprobed(&load(options).await, bucket, "", options, Arc::default()).await?.0))
+        // `unprobed` builds the client without sending a request. The empty prefix selects the whole bucket.
+        let (store, _server_name) = unprobed(&load(options).await, bucket, "", options, Arc::default()).await?;
+        Ok(Self(store))
     }
 
     #[must_use]
@@ -76,6 +78,8 @@ impl UserBucket {
         // Directory buckets and policies with `s3:prefix` refuse a folder without its slash.
         let is_folder = key.is_empty() || key.ends_with('/');
         let folder = if is_folder { key.to_owned() } else { format!("{key}/") };
+
+        // After an empty or a refused listing, `key` may still name a readable object. Any other outcome is final.
         let listing_error = match self.list_prefix(&folder, usize::MAX).await {
             Ok(files) if files.is_empty() => DownloadError::Absent(self.url(key)),
             Err(refusal @ DownloadError::Request(..)) => refusal,

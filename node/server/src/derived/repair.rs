@@ -57,9 +57,11 @@ impl SourceRepairs {
         // No other backfill may be running, and the node must have caught up with the log after its start.
         let may_repair =
             services.is_coordinator() && served.backfill().is_none() && services.progress.rebuild.has_ended();
+        // `heads` describes the last segment of each partition of the derived log, and shows whether marks remain.
         let due = if may_repair { DueRepair::of(&history, source, &node.heads(source)) } else { None };
         let Some(due) = due else {
             self.backlog = None;
+            // Reporting `None` clears any failure that `featuregrid tables` shows for an earlier repair.
             return node.report(name, TaskKind::Repairs, None);
         };
 
@@ -73,6 +75,8 @@ impl SourceRepairs {
         }
 
         self.backlog = None;
+        // A success or a permanent failure is reported and noted in the schedule, which delays the next repair. A
+        // transient error is not noted, so that a later check can try again without that delay.
         let failure = match repair(node, served, name, &due).await {
             Ok(()) => None,
             Err(error) if error.is_permanent() => Some(error.to_string()),
@@ -96,7 +100,8 @@ async fn repair(
     let services = &node.services;
     let planned = match plan(node, served, source, due.views.clone()).await {
         Err(error) if error.is_permanent() && due.views.len() > 1 => {
-            // The history may suffice for the views with shorter windows.
+            // The stored events may not reach back far enough to rebuild every view. Plan each view alone, and repair
+            // those for which that succeeds.
             let mut possible = BTreeSet::new();
             for view in &due.views {
                 let is_possible = plan(node, served, source, [view.clone()].into()).await.is_ok();

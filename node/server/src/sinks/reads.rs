@@ -1,4 +1,8 @@
 //! Feature logging for sinks with `trigger: read`: turns the values of a reply into sink records.
+//!
+//! Each row (entity) of a read yields at most one record for each such sink. A *selection* names a view and the results
+//! that the read has requested of it, and an *answer* has their values for one row. A record has one *slot* for each
+//! value that the sink lists, so the work is to copy the values that both have from answers to slots.
 
 use std::sync::Arc;
 
@@ -118,20 +122,22 @@ fn record(
         })
     };
 
+    // Finds `(selection, answer, key)` for a joined view. Such a view has no key in the read, so one is assembled from
+    // the join keys of the direct views.
+    let find_joined = |view_index: usize| {
+        let (selection, table) = joined.iter().find(|(selection, _)| selection.view == view_index)?;
+        let key_names = &evaluator.plan.reads().joined_view(view_index)?.keys;
+        let parts: Vec<String> = key_names.iter().map(key_part).collect::<Option<_>>()?;
+        let mut key = Vec::new();
+        key::encode(parts.iter().map(String::as_str), &mut key);
+        Some((selection, table.row(row), key))
+    };
+
     let mut record = None;
     for view in &evaluator.sink.views {
-        // A joined view has no key in the read, so assemble one from the join keys of the direct views.
-        let of_joined_view = || {
-            let (selection, table) = joined.iter().find(|(selection, _)| selection.view == view.view)?;
-            let parts: Vec<String> =
-                evaluator.plan.reads().joined_view(view.view)?.keys.iter().map(key_part).collect::<Option<_>>()?;
-            let mut key = Vec::new();
-            key::encode(parts.iter().map(String::as_str), &mut key);
-            Some((selection, table.row(row), key))
-        };
         let found = match direct.iter().find(|(selection, ..)| selection.view == view.view) {
             Some((selection, answer, key)) => Some((*selection, *answer, key.to_vec())),
-            None => of_joined_view(),
+            None => find_joined(view.view),
         };
         let Some((selection, answer, key)) = found else { continue };
 

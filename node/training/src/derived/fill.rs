@@ -17,7 +17,7 @@ use featuregrid_protocol::definition;
 use featuregrid_protocol::derived::{FillIndex, RecordSequence};
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::import::ImportedPast;
-use featuregrid_protocol::plan::BackfillPlan;
+use featuregrid_protocol::plan::{BackfillPlan, Plan};
 use featuregrid_protocol::time::Timestamp;
 
 use super::pass::LookupPass;
@@ -55,10 +55,13 @@ impl FillJob<'_> {
         let starts_over = request.fill.allow_gap && request.fill.refill.contains(&target.name);
         let previous_fill =
             if starts_over { None } else { served.source(source).and_then(|declared| declared.past.derived.fill) };
-        let mut earlier = reader.fills(&target.name).open(previous_fill)?;
+        let mut filled_lookups = reader.fills(&target.name).open(previous_fill)?;
 
-        // Reuse the previous blocks, except those of imports that no longer exist, and end at the backfill's offsets.
-        let FillIndex { mut blocks, ends: previous_ends, has_inherited, .. } = std::mem::take(&mut earlier.index);
+        // Turn the previous fill's index into the starting point of the new one. The blocks are reused, except those of
+        // imports that no longer exist. `ends`, the offsets before which the values are final, moves to the backfill's
+        // offsets.
+        let FillIndex { mut blocks, ends: previous_ends, has_inherited, .. } =
+            std::mem::take(&mut filled_lookups.index);
         let imports: BTreeSet<_> =
             target.past.import.iter().flat_map(ImportedPast::intervals).map(|interval| interval.id).collect();
         blocks.retain(|place, _| {
@@ -67,37 +70,47 @@ impl FillJob<'_> {
         });
         let source_ends = backfill.at.offsets.0.iter().filter(|(partition, _)| partition.source() == source);
         let ends = source_ends.map(|(partition, end)| (partition.number(), *end)).collect();
-        earlier.index = FillIndex { blocks, ends, ..FillIndex::default() };
+        filled_lookups.index = FillIndex { blocks, ends, ..FillIndex::default() };
 
-        // Compile the definitions without their earlier versions, so that every feature includes all events that are
-        // read.
         let inputs = &[EventInput::History(reader)];
-        let plan = definition::compile(&request.definitions, "the control log", None, ControlIndex(0))?;
-        let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan, inputs)?;
-        // Stored records must still be decoded in the formats that the cluster used for them.
-        for declared in &mut plan.sources {
-            let id = served.sources.id_of(&declared.name).context("a source is gone")?;
-            declared.format.clone_from(&served.sources[id].format);
-            declared.past.earlier_formats = history.earlier_formats(id);
-        }
-        let plan = &Arc::new(plan);
+        let plan = &Arc::new(lookup_plan(history, backfill, inputs)?);
 
         // The new plan may number its sources differently: `local_id` is for that plan, and `source` for the cluster's.
         let local_id = plan.sources.id_of(&target.name).context("the source is gone")?;
         // Borrow the reader that was moved into `inputs`.
         let reader = histories(inputs).next().context("the source is gone")?;
         let fill = backfill.fills.get(&source).context("the backfill has no fill of the source")?;
-        // Values that were inherited from an inexact view may need a repair anywhere, so all times are read then.
+
+        // Select the event files to read: those after `previous_ends`, and those in the times that this backfill
+        // changes. `has_inherited` means that the previous fill read some values from a view that was itself
+        // approximate. Such values may lie anywhere, so all times are read then.
         let times = if has_inherited { Some(Timestamp::MIN..Timestamp::MAX) } else { fill.times() };
         let groups = events::list_unfilled(plan, reader, local_id, times.as_ref(), &previous_ends)?;
 
+        // Compute the lookups. The pass stores the new blocks, and leaves the completed index in `prepared`.
         let notation = TableNotation::default();
         let options =
             &TrainingOptions { known: TrainingMode::AsHappened, order: None, memory, threads, registry, notation };
         let mut prepared = PreparedLookups::default();
-        LookupPass::new(LookupSources { plan, inputs, options, progress }, local_id, earlier, Some(fill))?
+        LookupPass::new(LookupSources { plan, inputs, options, progress }, local_id, filled_lookups, Some(fill))?
             .run(&groups, &mut prepared)?;
         let index = prepared.sources.remove(&local_id).map(|filled| filled.index).unwrap_or_default();
         Ok(FillIndex { warnings: prepared.warnings.into_keys().collect(), ..index })
     }
+}
+
+/// The plan with which the lookups are computed: the backfill's definitions, with the cluster's imports and erasures.
+fn lookup_plan(history: &ActivationHistory, backfill: &BackfillPlan, inputs: &[EventInput]) -> anyhow::Result<Plan> {
+    // Compile the definitions without their earlier versions, so that every feature includes all events that are read.
+    let plan = definition::compile(&backfill.request.definitions, "the control log", None, ControlIndex(0))?;
+    let mut plan = StoredPast::read(&plan, inputs)?.apply(&plan, inputs)?;
+
+    // Stored records must still be decoded in the formats that the cluster used for them.
+    let served = &history.latest().plan;
+    for declared in &mut plan.sources {
+        let id = served.sources.id_of(&declared.name).context("a source is gone")?;
+        declared.format.clone_from(&served.sources[id].format);
+        declared.past.earlier_formats = history.earlier_formats(id);
+    }
+    Ok(plan)
 }

@@ -41,13 +41,18 @@ fn resolve(
     errors: &mut ErrorCollector,
 ) -> Option<JoinedViewPlan> {
     check_shape(draft, file, errors)?;
-    // Collect in two steps, here and below, so that all errors are reported and not only the first.
-    let found: Vec<_> = draft.joins.iter().map(|join| find_view("join", join, file, views, errors)).collect();
-    let found: Vec<usize> = found.into_iter().collect::<Option<_>>()?;
-    let joined: Vec<&ViewPlan> = found.iter().map(|view| &views[*view]).collect();
-    let mut sequences = BTreeMap::new();
-    let inputs = find_inputs(draft, &joined, &mut sequences, errors)?;
 
+    // Find the view of each join. Collect in two steps, here and below, so that all errors are reported and not only
+    // the first.
+    let view_indexes: Vec<_> = draft.joins.iter().map(|join| find_view("join", join, file, views, errors)).collect();
+    let view_indexes: Vec<usize> = view_indexes.into_iter().collect::<Option<_>>()?;
+    let view_of_join: Vec<&ViewPlan> = view_indexes.iter().map(|view| &views[*view]).collect();
+
+    // The *inputs* are the results of these views that any formula names.
+    let mut sequences = BTreeMap::new();
+    let inputs = find_inputs(draft, &view_of_join, &mut sequences, errors)?;
+
+    // Type-check the formulas over these inputs: first those of the keys, then those of the view's own results.
     let scope = FormulaScope {
         derived: &draft.derived,
         sequences: &sequences,
@@ -55,9 +60,9 @@ fn resolve(
         are_results_known: true,
         is_joined: true,
     };
-    let input_types = inputs.iter().map(|(_, input)| Some(joined[input.join].result_type(input.result)));
+    let input_types = inputs.iter().map(|(_, input)| Some(view_of_join[input.join].result_type(input.result)));
     let mut resolver = DerivedResolver::new(scope, inputs.iter().map(|(name, _)| name.as_str()), input_types.collect());
-    let joins = draft.joins.iter().zip(found).map(|(join, view)| {
+    let joins = draft.joins.iter().zip(view_indexes).map(|(join, view)| {
         let key = match &join.key {
             None => None,
             Some(parts) => Some(resolve_key(draft, join, parts, &views[view], &mut resolver, errors)?),
@@ -68,15 +73,21 @@ fn resolve(
     let (derived, types) = resolver.resolve_all(errors)?;
     let joins: Vec<JoinPlan> = joins.into_iter().collect::<Option<_>>()?;
 
+    let keys = requested_keys(&joins, views);
+    let request = request_values(draft, &view_of_join, errors)?;
+    let inputs = inputs.into_iter().map(|(_, input)| input).collect();
+    Some(JoinedViewPlan { name: draft.name.value.clone(), joins, keys, request, inputs, derived, types })
+}
+
+/// The distinct join keys that a read must send: those of the joins without `key`.
+fn requested_keys(joins: &[JoinPlan], views: &[ViewPlan]) -> Vec<String> {
     let mut keys: Vec<String> = Vec::new();
     for (key, _) in joins.iter().filter(|join| join.key.is_none()).flat_map(|join| &views[join.view].keys) {
         if !keys.contains(key) {
             keys.push(key.clone());
         }
     }
-    let request = request_values(draft, &joined, errors)?;
-    let inputs = inputs.into_iter().map(|(_, input)| input).collect();
-    Some(JoinedViewPlan { name: draft.name.value.clone(), joins, keys, request, inputs, derived, types })
+    keys
 }
 
 fn check_shape(draft: &JoinedViewDraft, file: &DefinitionsDraft, errors: &mut ErrorCollector) -> Option<()> {
@@ -120,7 +131,7 @@ pub(super) fn find_view(
 /// fields, and is added to `sequences`.
 fn find_inputs(
     draft: &JoinedViewDraft,
-    joined: &[&ViewPlan],
+    view_of_join: &[&ViewPlan],
     sequences: &mut BTreeMap<String, Vec<String>>,
     errors: &mut ErrorCollector,
 ) -> Option<Vec<(String, JoinInput)>> {
@@ -132,6 +143,7 @@ fn find_inputs(
         if request_name(&value).is_some() {
             continue;
         }
+        // A name without a dot refers to one of the joined view's own results, and is checked later.
         let Some((name, result)) = value.split_once('.') else { continue };
         let Some(join) = draft.joins.iter().position(|join| join.name.value == name) else {
             let known = draft.joins.iter().map(|join| join.name.value.as_str());
@@ -139,7 +151,7 @@ fn find_inputs(
             continue;
         };
 
-        let view = joined[join];
+        let view = view_of_join[join];
         let fields = view.sequence_fields(result);
         let mut results: Vec<String> = fields.iter().map(|field| field_name(result, field)).collect();
         if fields.is_empty() {
@@ -232,12 +244,12 @@ pub(super) fn check_key_type(
 /// The request values that the joined view declares, followed by the other ones of the views that it joins.
 fn request_values(
     draft: &JoinedViewDraft,
-    joined: &[&ViewPlan],
+    view_of_join: &[&ViewPlan],
     errors: &mut ErrorCollector,
 ) -> Option<Vec<RequestValue>> {
     let declared = draft.request.iter().map(|value| value.resolved());
     let mut values: Vec<RequestValue> = declared.collect::<Option<_>>()?;
-    for value in joined.iter().flat_map(|view| &view.request) {
+    for value in view_of_join.iter().flat_map(|view| &view.request) {
         if values.iter().all(|known| known.name != value.name) {
             values.push(value.clone());
         }

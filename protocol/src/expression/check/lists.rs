@@ -1,7 +1,8 @@
 //! Type-checks lists, their loops and aggregates, records, histograms and vectors.
 //!
 //! A list of records is stored as one list per field. An expression therefore represents a record by its index, and
-//! `record.field` becomes an index operation on the list of that field.
+//! `record.field` becomes an index operation on the list of that field. For example, `cart.map(r, r.price)` loops over
+//! the indexes of `cart`, and its body is `cart_price[r]`.
 //!
 //! `Expression::of` is the type of a value, or of the items of a list. `ResultType::Counts` is a histogram.
 //! `ListFunction::Variable(n)` is the current item of an enclosing loop, where 0 is the innermost loop.
@@ -58,7 +59,8 @@ impl TypeChecker<'_> {
         if let SyntaxKind::Name(name) = &tree.shape { self.names.collection_type(name) } else { None }
     }
 
-    /// Resolves the name of a list, a vector or a histogram. Also notes in `first_list` that the expression uses one.
+    /// Resolves the name of a list, a vector or a histogram. `first_list` records where the expression first uses one,
+    /// because such an expression gets further checks at the end: of the format level, and of its cost.
     fn input(&mut self, at: TextLocation, name: &str) -> Option<Expression> {
         self.first_list.get_or_insert(at);
         let input = self.names.resolve_collection(&LocatedText { at, value: name.to_owned() }, self.errors)?;
@@ -133,6 +135,7 @@ impl TypeChecker<'_> {
                     }
                 })
             }
+            // The parser represents `list[index]` as a call of the function `[]`.
             SyntaxKind::Call(_, arguments) if let [list, index] = &arguments[..] => {
                 if let Some(ResultType::Counts(_)) = self.collection_type(list) {
                     return self.count_of(list, index).map(Into::into);
@@ -217,13 +220,16 @@ impl TypeChecker<'_> {
 
     /// Checks a call of a list function. The caller has already checked the number of arguments.
     pub(super) fn list_call(&mut self, function: ListFunction, trees: &[SyntaxTree]) -> Option<CheckedItems> {
-        // Only loops have three arguments. Apart from `split`, only `dot` and `cosine` have two.
+        // The number of arguments is right, so it tells the groups of functions apart.
         match (function, trees) {
+            // `filter`, `map`, `exists` or `all`.
             (_, [list, variable, body]) => self.list_loop(function, list, variable, body),
             (ListFunction::Split, _) => {
                 Some(function.call(self.all(trees, Some(TypeClass::Text))?, ValueType::Text).into())
             }
+            // `dot` or `cosine`.
             (_, [left, right]) => self.product(function, left, right).map(Into::into),
+            // An aggregate of one list, such as `sum`.
             _ => {
                 let list = self.values(&trees[0])?;
                 if matches!(function, ListFunction::Sum | ListFunction::Mean) && !list.of.is_number() {

@@ -163,6 +163,7 @@ impl ReadTicket {
         // `size` ignores numbers wider than 64 bits, so the estimate may wrongly suggest that all rows fit.
         if estimate < rows { estimate } else { rows / 4 }
     }
+
     /// Releases the turn, because the read now waits for another node.
     pub fn end_turn(&self) {
         self.state.lock().turn = None;

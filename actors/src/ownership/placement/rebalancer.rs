@@ -151,6 +151,7 @@ impl Rebalancer {
             && is_at_rest
             && self.placement.range_count() == engine.range_count()
     }
+
     /// Computes the placement and returns the ranges that this node should and may claim. `owns` tests current
     /// ownership.
     fn desired_ranges(

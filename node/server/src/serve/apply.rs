@@ -216,6 +216,7 @@ impl ApplyAttempt<'_> {
             )
         })
     }
+
     fn add_warnings(self, planned: &mut PlannedChange, must_wait: bool) {
         let Self { request, served, .. } = self;
         planned.warnings.extend(definition::deprecated_uses(&planned.target));

@@ -3,6 +3,17 @@
 //! A *frame* is a batch with all rows of an interval of offsets. Each *range* of keys on the node tracks its own
 //! backfill position, and the stretch depends only on those positions. A reader therefore keeps no state, and if a
 //! range ignores a frame, the records are simply read again.
+//!
+//! A partition is read from the event history up to the offset `history_end`, and from the log from `log_start` on. Any
+//! records in between are lost. Reading ends at the range's *live offset*, which ordinary ingest has reached, and where
+//! live frames take over:
+//!
+//! ```text
+//! |--- history files ---|--- lost, usually empty ---|--- log ---|--- live frames ...
+//!                  history_end                  log_start   live offset
+//! ```
+//!
+//! An import (past events from files) is a partition of its own, whose offsets are row numbers.
 
 use std::sync::Arc;
 
@@ -42,21 +53,23 @@ impl BackfillStretch {
     #[must_use]
     pub fn next(history: &ActivationHistory, partition: PartitionId, ranges: &RangePositions) -> Option<Self> {
         let backfill = history.latest().plan.backfill()?;
-        let read = backfill.partitions.get(&partition)?;
-        // A range has no cursor when it has finished, and no end while its live ingest is before the start of the
-        // backfill.
+        let bounds = backfill.partitions.get(&partition)?;
+        // Pair each range's backfill position (`cursor`) with the offset at which its reading ends: the live offset, or
+        // the row count of an import. Two kinds of ranges are left out. A finished range has no cursor. A range has no
+        // end while its ingest is before the offset at which the backfill was requested, because live frames cannot
+        // take over earlier.
         let unread = ranges.values().filter_map(|at| backfill.cursor(partition, at).zip(backfill.end(partition, at)));
-        let (from, live_offset) = unread.min()?;
+        let (from, end) = unread.min()?;
 
         let (origin, until) = if partition.is_import() {
-            (StretchOrigin::Import, live_offset)
-        } else if from.next < read.history_end.min(live_offset) {
-            (StretchOrigin::History, read.history_end)
+            (StretchOrigin::Import, end)
+        } else if from.next < bounds.history_end.min(end) {
+            (StretchOrigin::History, bounds.history_end)
         } else {
-            let first = from.next.max(read.log_start);
+            let first = from.next.max(bounds.log_start);
             let next_plan_change = history.next_switch(partition, first).map_or(Offset::MAX, |(at, _)| at);
             // Stop at the range's live offset, at a change of definitions, or at the size limit of one stretch.
-            let limit = live_offset.min(next_plan_change).min(first + BACKFILL_TURN_OFFSETS_MAX);
+            let limit = end.min(next_plan_change).min(first + BACKFILL_TURN_OFFSETS_MAX);
             (StretchOrigin::Log, limit.max(first))
         };
         Some(Self { partition, origin, from, until })
@@ -75,7 +88,7 @@ impl BackfillStretch {
     }
 
     /// Creates the decoder for this stretch. The caller must pass it the records from its `next_offset` on. `begin` is
-    /// the first offset that belongs to the cluster.
+    /// the offset at which the cluster began to read the partition; the log may have older records, which never count.
     #[must_use]
     pub fn decoder(&self, history: &ActivationHistory, backfill: &BackfillPlan, begin: Offset) -> BackfillDecoder {
         let Self { partition, origin, from, until } = *self;
@@ -92,15 +105,16 @@ impl BackfillStretch {
                 from.into(),
             ),
             StretchOrigin::Log => {
-                let log_start = backfill.partitions.get(&partition).map_or(0, |read| read.log_start);
+                let log_start = backfill.partitions.get(&partition).map_or(0, |bounds| bounds.log_start);
                 // Skip the offsets that the log has deleted, or that precede the cluster's first offset.
                 let first = from.next.max(log_start).max(begin.min(until));
                 let in_force = Arc::clone(history.plan_at(partition, first));
                 let mut records = RecordDecoder::without_views(in_force, partition, from.into()).of_log();
                 records.enable_backfill(backfill);
 
-                // The event times of skipped records are unknown, so `from.max` may be too low. From the offset at
-                // which the backfill began, the maximum that was recorded there can be used.
+                // The event times of skipped records are unknown, so `from.max` may be too low. `backfill.at` has the
+                // offset and the true maximum from when the backfill was requested. If reading starts at or after that
+                // offset, use that maximum instead.
                 let max = match backfill.at.maxima.get(&partition) {
                     Some(recorded_max) if first >= backfill.at.offsets.get(partition) => *recorded_max,
                     _ => from.max,

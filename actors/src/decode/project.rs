@@ -130,10 +130,17 @@ enum MeasureOutcome {
     Null,
     /// The value is invalid, for example a number that overflows or a text that is too long.
     Bad,
-    /// The value was appended to the row.
+    /// The value, if the measure has one, was appended to the row.
     Appended,
 }
 
+/// One of the two parts of a ranked measure: the rank or the label.
+#[derive(Clone, Copy)]
+enum RankedPart<T> {
+    Null,
+    Bad,
+    Valid(T),
+}
 impl CompiledKeyPart {
     fn new(key: &JoinKey, inputs: &mut ExpressionInputs) -> Self {
         match key {
@@ -291,50 +298,55 @@ impl ViewProjector {
                 }
             }
 
-            let Some((needs, program)) = &measure.value else {
-                present |= 1 << at;
-                continue;
-            };
-            let mut has_mistyped_input = is_ignored(cells.load(needs, &self.inputs, event))?;
-            let is_bad_record = has_mistyped_input && measure.is_record;
-            if let Some((needs, _)) = &measure.rank {
-                has_mistyped_input |= is_ignored(cells.load(needs, &self.inputs, event))?;
-            }
-
-            let row = &mut self.row;
-            let texts = &mut self.texts;
-            let outcome = if is_bad_record {
-                MeasureOutcome::Bad
-            } else if let Some((_, rank_program)) = &measure.rank {
-                let arguments = cells.row(event.ts);
-                // As in `label`, `None` is null and `Some(None)` is a bad value.
-                let rank = rank_program.run(&arguments, |cell| match cell {
-                    ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
-                    ExpressionCell::Bad => Some(None),
-                    _ => None,
-                });
-                match rank {
-                    Some(rank) => program.run(&arguments, |cell| measure.append_ranked(rank, cell, row, texts)),
-                    None => MeasureOutcome::Null,
+            match measure.evaluate(&self.inputs, cells, event, &mut self.row, &mut self.texts)? {
+                MeasureOutcome::Null => {}
+                MeasureOutcome::Bad => {
+                    present |= 1 << at;
+                    bad |= 1 << at;
                 }
-            } else {
-                program.run(&cells.row(event.ts), |cell| measure.append(cell, row, texts))
-            };
-
-            match outcome {
-                // The null may stem from an input of the wrong type, so it is counted as bad.
-                MeasureOutcome::Null if has_mistyped_input => bad |= 1 << at,
-                MeasureOutcome::Null => continue,
-                MeasureOutcome::Bad => bad |= 1 << at,
-                MeasureOutcome::Appended => {}
+                MeasureOutcome::Appended => present |= 1 << at,
             }
-            present |= 1 << at;
         }
         Ok((present, bad))
     }
 }
 
 impl CompiledMeasure {
+    /// Computes and appends the value for an event that has passed the measure's filter. An error rejects the event.
+    #[inline(always)]
+    fn evaluate<'r>(
+        &self,
+        inputs: &ExpressionInputs,
+        cells: &mut RecordCells<'r>,
+        event: &ProjectionInput<'r>,
+        row: &mut Vec<i64>,
+        texts: &mut TextBuffer,
+    ) -> Result<MeasureOutcome, WrongType> {
+        // A measure without a value only counts events.
+        let Some((value_needs, program)) = &self.value else { return Ok(MeasureOutcome::Appended) };
+        let is_value_mistyped = has_tolerated_wrong_type(cells.load(value_needs, inputs, event))?;
+        let is_rank_mistyped = match &self.rank {
+            Some((rank_needs, _)) => has_tolerated_wrong_type(cells.load(rank_needs, inputs, event))?,
+            None => false,
+        };
+        if is_value_mistyped && self.is_record {
+            return Ok(MeasureOutcome::Bad);
+        }
+
+        let arguments = cells.row(event.ts);
+        let outcome = match &self.rank {
+            None => program.run(&arguments, |cell| self.append(cell, row, texts)),
+            Some((_, rank_program)) => match rank_program.run(&arguments, rank_of) {
+                RankedPart::Null => MeasureOutcome::Null,
+                rank => program.run(&arguments, |cell| self.append_ranked(rank, cell, row, texts)),
+            },
+        };
+        Ok(match outcome {
+            // The null may stem from an input of the wrong type, so it is counted as bad.
+            MeasureOutcome::Null if is_value_mistyped || is_rank_mistyped => MeasureOutcome::Bad,
+            other => other,
+        })
+    }
     /// Appends the measure's value, unless it is null or bad.
     #[inline(always)]
     fn append(&self, cell: ExpressionCell<'_>, row: &mut Vec<i64>, texts: &mut TextBuffer) -> MeasureOutcome {
@@ -357,20 +369,24 @@ impl CompiledMeasure {
         MeasureOutcome::Appended
     }
 
-    /// Appends a rank, with `cell` as its label. `rank` is `None` if it is bad.
+    /// Appends a rank, with `cell` as its label. A null part makes the result null, even if the other part is bad.
     #[inline]
     fn append_ranked(
         &self,
-        rank: Option<i64>,
+        rank: RankedPart<i64>,
         cell: ExpressionCell<'_>,
         row: &mut Vec<i64>,
         texts: &mut TextBuffer,
     ) -> MeasureOutcome {
-        let Some(label) = label(cell, self.text_bytes_max) else { return MeasureOutcome::Null };
-        let Some((rank, label)) = rank.zip(label) else { return MeasureOutcome::Bad };
-        row.push(rank);
-        texts.push(&label);
-        MeasureOutcome::Appended
+        match (rank, label(cell, self.text_bytes_max)) {
+            (RankedPart::Null, _) | (_, RankedPart::Null) => MeasureOutcome::Null,
+            (RankedPart::Bad, _) | (_, RankedPart::Bad) => MeasureOutcome::Bad,
+            (RankedPart::Valid(rank), RankedPart::Valid(label)) => {
+                row.push(rank);
+                texts.push(&label);
+                MeasureOutcome::Appended
+            }
+        }
     }
 }
 
@@ -430,24 +446,35 @@ fn encode_key<'r>(
 
 /// Whether an input had the wrong type and its field allows that.
 #[inline]
-fn is_ignored(loaded: Result<(), WrongType>) -> Result<bool, WrongType> {
+fn has_tolerated_wrong_type(loaded: Result<(), WrongType>) -> Result<bool, WrongType> {
     match loaded {
         Ok(()) => Ok(false),
         Err(wrong) => wrong.ignore_if_allowed().map(|()| true),
     }
 }
 
-/// The label stored with a rank: text, or the digits of an integer. `None` for null, `Some(None)` for a bad value.
-fn label(cell: ExpressionCell<'_>, text_bytes_max: usize) -> Option<Option<Cow<'_, str>>> {
+#[inline]
+fn rank_of(cell: ExpressionCell<'_>) -> RankedPart<i64> {
     match cell {
-        ExpressionCell::Number(number) => Some(i64::try_from(number).ok().map(|number| number.to_string().into())),
-        ExpressionCell::Bool(truth) => Some(Some(Cow::Borrowed(if truth { "1" } else { "0" }))),
-        ExpressionCell::Text(text) => Some((text.len() <= text_bytes_max).then_some(Cow::Borrowed(text))),
-        ExpressionCell::Bad => Some(None),
+        ExpressionCell::Number(number) => i64::try_from(number).map_or(RankedPart::Bad, RankedPart::Valid),
+        ExpressionCell::Bad => RankedPart::Bad,
+        _ => RankedPart::Null,
+    }
+}
+
+/// The label stored with a rank: text, or the digits of an integer.
+fn label(cell: ExpressionCell<'_>, text_bytes_max: usize) -> RankedPart<Cow<'_, str>> {
+    match cell {
+        ExpressionCell::Number(number) => {
+            i64::try_from(number).map_or(RankedPart::Bad, |number| RankedPart::Valid(Cow::Owned(number.to_string())))
+        }
+        ExpressionCell::Bool(truth) => RankedPart::Valid(Cow::Borrowed(if truth { "1" } else { "0" })),
+        ExpressionCell::Text(text) if text.len() <= text_bytes_max => RankedPart::Valid(Cow::Borrowed(text)),
+        ExpressionCell::Text(_) | ExpressionCell::Bad => RankedPart::Bad,
         ExpressionCell::Null
         | ExpressionCell::Float(_)
         | ExpressionCell::Timestamp(_)
-        | ExpressionCell::Collection(_) => None,
+        | ExpressionCell::Collection(_) => RankedPart::Null,
     }
 }
 

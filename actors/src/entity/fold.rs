@@ -6,6 +6,18 @@
 //! A tile is one word for its start time, followed by its statistics (cells). Variable-size data is in the page's
 //! *heap*. Tiles are stored oldest first, so the coarsest level comes first. `bounds.levels[i]` is the oldest start
 //! that level `i` retains. `Mutation` branches are deliberate bugs that only tests enable.
+//!
+//! For example, level 0 has tiles of a minute and now retains starts from 10:02, and level 1 has tiles of an hour. The
+//! tile 10:00 moves to level 1, the tile 10:01 is merged into it, and the tile 10:02 shifts left to close the gap:
+//!
+//! ```text
+//!           level 1         level 0
+//! before    09:00           10:00  10:01  10:02
+//! after     09:00  10:00    10:02
+//! ```
+//!
+//! The newest rows are stored individually, as *raw rows*. The *lifetime* aggregate, if the page has one, sums up all
+//! tiles that have left level 0.
 
 use featuregrid_protocol::limits::LEVELS_MAX;
 use featuregrid_protocol::mutations;
@@ -40,14 +52,14 @@ impl TileCompaction {
 }
 
 impl<M: PageMemory> EntityPage<'_, M> {
-    /// Brings the page to its canonical form at T. `leaving` is a scratch buffer.
-    pub(crate) fn fold(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
+    /// Brings the page to its canonical form at T. `scratch` is a reusable buffer for raw rows that move into tiles.
+    pub(crate) fn fold(&mut self, bounds: &LadderBounds, scratch: &mut Vec<u64>) {
         // The page of a table stores row versions instead of tiles.
         if let Some(table) = &self.shape.table {
             return self.fold_versions(table, bounds.raw);
         }
 
-        self.flush_raw_rows(bounds, leaving);
+        self.flush_raw_rows(bounds, scratch);
         self.fold_tiles(bounds);
         if !self.shape.lifetime {
             // A fully expired page may or may not have been deleted before its next row. Drop the traces of expired
@@ -64,12 +76,13 @@ impl<M: PageMemory> EntityPage<'_, M> {
     pub(crate) fn expires_at(&self) -> Timestamp {
         let Some(table) = &self.shape.table else { return self.shape.expires_at(self.newest()) };
         let Some(last) = self.versions().last() else { return Timestamp::MIN };
-        // A dated table has a timestamp field. `slack` is how far behind T a read may be evaluated.
-        match table.ttl {
-            Some(ttl) if table.is_dated => last.time + ttl + self.shape.slack + Span::TICK,
-            // The row was deleted.
-            _ if !table.is_dated && last.words.is_empty() => last.time + self.shape.slack,
-            _ => Timestamp::MAX,
+        // A row must stay for `slack` after its end, because a read may be evaluated that far behind T.
+        if table.is_dated {
+            // The rows have timestamps of their own, and end only by a `ttl`.
+            table.ttl.map_or(Timestamp::MAX, |ttl| last.time + ttl + self.shape.slack + Span::TICK)
+        } else {
+            let is_deleted = last.words.is_empty();
+            if is_deleted { last.time + self.shape.slack } else { Timestamp::MAX }
         }
     }
 
@@ -133,7 +146,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
             let target = target_tile(shape, bounds, level, start);
             if shape.lifetime && level == 0 {
-                self.merge_into_lifetime(source + 1);
+                let cells_at = source + 1;
+                self.merge_into_lifetime(cells_at);
             }
             if progress.has_cache {
                 self.memory.heap_mut().move_cached(heap_index, start, target.map(|(_, new_start)| new_start));
@@ -202,6 +216,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         if self.shape.lifetime && level == 0 {
             heap.merge_into_lifetime(index);
         }
+        // This mirrors `write_folded_tile`. Entries that are no longer needed collect after the written ones, where
+        // `fold_old_tiles` removes them.
         match target {
             None => {}
             Some(_) if target == progress.last_written => heap.merge_tiles(self.shape, progress.written - 1, index),

@@ -58,6 +58,8 @@ impl RowLinker {
         ports: &impl LoaderPorts,
         records: Vec<TableRecord>,
     ) -> Result<Vec<TableRecord>, LoadError> {
+        // Fetch the rows that the remembered segments lack. Such a row last changed before `known_from`, so any replica
+        // that has reached this offset has its last version.
         let unknown = records.iter().filter_map(row_key).filter(|key| self.known(key).is_none());
         let hashes = Vec::from_iter(BTreeSet::from_iter(unknown.map(KeyHash::of)));
         let rows = if hashes.is_empty() { Vec::new() } else { ports.stored_records(&hashes, self.known_from)? };
@@ -73,7 +75,8 @@ impl RowLinker {
                 Some(known) => known.clone(),
                 None => stored.get(&key).map(|version| RecordVersion::decode(version)).transpose()?,
             };
-            if old.is_some() || record.payload.is_some() {
+            let deletes_absent_row = old.is_none() && record.payload.is_none();
+            if !deletes_absent_row {
                 linked.push(self.replace(key, old, record));
             }
         }

@@ -2,6 +2,9 @@
 //!
 //! Rows with different ids do not affect each other. So if the ids do not fit into memory, each of several passes takes
 //! a share of them.
+//!
+//! The result is for the *replay*, the later step that applies the rows. Each row has a `DuplicateRule`. With the rules
+//! `Always` and `AlwaysWithId`, the row is known in advance not to count, for example because an import replaces it.
 
 use std::io;
 use std::ops::Deref;
@@ -40,10 +43,12 @@ impl DuplicateRows {
         memory: usize,
         chunks: impl Fn() -> I,
     ) -> io::Result<Self> {
-        let mut found = Self(vec![0; if list.ids == 0 { 0 } else { list.rows.div_ceil(64) }]);
+        let id_count = list.ids;
+        let bitmap_words = if id_count == 0 { 0 } else { list.rows.div_ceil(64) };
+        let mut found = Self(vec![0; bitmap_words]);
         let plan = &queries.plan;
         // One pass per share, and none if no row has an id.
-        let shares = (list.ids * ID_BYTES).div_ceil(memory.max(1)) as u64;
+        let shares = (id_count * ID_BYTES).div_ceil(memory.max(1)) as u64;
 
         for share in 0..shares {
             let mut known = KnownIds::default();
@@ -62,7 +67,8 @@ impl DuplicateRows {
                     match rule {
                         // The replay always drops such a row, and its id does not count.
                         DuplicateRule::Always => {}
-                        // The replay always drops an `AlwaysWithId` row too, but its id must be recorded.
+                        // The first row with an id counts. The id of an `AlwaysWithId` row is recorded too, as it was
+                        // in serving.
                         DuplicateRule::FirstToArrive | DuplicateRule::AlwaysWithId => {
                             let is_new = known.admit(partition, view.id, &row, source.id_rules(partition));
                             if !is_new {

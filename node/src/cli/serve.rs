@@ -169,60 +169,16 @@ impl ClientServers {
         Ok(())
     }
 
-    async fn stop(self) {
-        if let Some(console) = self.console {
-            console.stop().await;
-        }
-        if let Some(feast) = self.feast {
-            feast.stop().await;
-        }
-        self.server.stop().await;
-    }
-}
-
-/// Waits until the state is rebuilt, marks the servers as ready, and then keeps their health status up to date.
-async fn serve_until_stopped(
-    node: &Arc<Node>,
-    ClientServers { server, feast, console, prints_addresses }: &ClientServers,
-    security: &PortSecurity,
-    monitoring: Option<&MonitoringServer>,
-    stop: impl Future<Output = ()>,
-) -> anyhow::Result<ExitCode> {
-    let set_leaving = async |is_leaving| {
-        server.set_leaving(is_leaving).await;
-        if let Some(feast) = feast {
+    async fn set_leaving(&self, is_leaving: bool) {
+        self.server.set_leaving(is_leaving).await;
+        if let Some(feast) = &self.feast {
             feast.set_leaving(is_leaving);
         }
-    };
+    }
 
-    let serving = async {
-        // While the brokers are unreachable, the rebuild cannot finish, but the node may serve from its snapshots.
-        let follow_outage = async {
-            while node.progress.outage().is_some() {
-                let is_ready = node.is_ready_in_outage().await && !security.awaits_keys();
-                set_leaving(!is_ready).await;
-                if let Some(monitoring) = monitoring {
-                    monitoring.set_serving(is_ready);
-                }
-                clock::next_tick(LEAVING_CHECK_INTERVAL).await;
-            }
-            // Never finish, so that only the end of the rebuild ends the `select!` below.
-            std::future::pending().await
-        };
-        // A halted partition does not block the rebuild of the others. The halt is logged and shown by GetStatus.
-        tokio::select! {
-            () = node.rebuilt() => {}
-            () = follow_outage => {}
-        }
-        node.progress.rebuild.end(clock::monotonic());
-        tracing::info!("the state is rebuilt; the node answers reads");
-        // Discard the freshness that was measured on the old records of the rebuild.
-        node.freshness.reset();
-
-        // Callers cannot be authenticated until the JWT issuers have supplied their signing keys.
-        while security.awaits_keys() {
-            clock::next_tick(LEAVING_CHECK_INTERVAL).await;
-        }
+    /// Tells clients, peers and probes that the node is ready.
+    async fn announce_ready(&self, node: &Node, monitoring: Option<&MonitoringServer>) {
+        let Self { server, feast, console, prints_addresses } = self;
         server.set_serving().await;
         if let Some(cluster_members) = &node.cluster_members {
             cluster_members.set_serving(server.address());
@@ -238,26 +194,48 @@ async fn serve_until_stopped(
             let console = console.as_ref().map(ConsoleServer::address);
             say!("{}", json!({"address": server.address(), "feast": feast, "console": console}));
         }
-
-        let Some(cluster_members) = &node.cluster_members else {
-            // A node outside a cluster stays ready until it is stopped.
-            return std::future::pending::<anyhow::Result<()>>().await;
-        };
-        // Report the node as leaving while it is drained (until `featuregrid drain --undo`) or its clock is wrong.
-        let mut is_leaving = false;
-        loop {
-            clock::next_tick(LEAVING_CHECK_INTERVAL).await;
-            let should_leave = cluster_members.is_leaving() || node.clock.require_right().is_err();
-            if should_leave != is_leaving {
-                is_leaving = should_leave;
-                set_leaving(is_leaving).await;
-            }
+    }
+    async fn stop(self) {
+        if let Some(console) = self.console {
+            console.stop().await;
         }
+        if let Some(feast) = self.feast {
+            feast.stop().await;
+        }
+        self.server.stop().await;
+    }
+}
+
+/// Waits until the state is rebuilt, marks the servers as ready, and then keeps their health status up to date.
+async fn serve_until_stopped(
+    node: &Arc<Node>,
+    servers: &ClientServers,
+    security: &PortSecurity,
+    monitoring: Option<&MonitoringServer>,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<ExitCode> {
+    let serving = async {
+        // A halted partition does not block the rebuild of the others. The halt is logged and shown by GetStatus.
+        tokio::select! {
+            () = node.rebuilt() => {}
+            () = follow_outage(node, servers, security, monitoring) => {}
+        }
+        node.progress.rebuild.end(clock::monotonic());
+        tracing::info!("the state is rebuilt; the node answers reads");
+        // Discard the freshness that was measured on the old records of the rebuild.
+        node.freshness.reset();
+
+        // Callers cannot be authenticated until the JWT issuers have supplied their signing keys.
+        while security.awaits_keys() {
+            clock::next_tick(LEAVING_CHECK_INTERVAL).await;
+        }
+        servers.announce_ready(node, monitoring).await;
+        follow_leaving(node, servers).await;
     };
 
     tokio::select! {
         () = stop => {
-            set_leaving(true).await;
+            servers.set_leaving(true).await;
             node.leave().await;
             Ok(ExitCode::SUCCESS)
         }
@@ -265,11 +243,47 @@ async fn serve_until_stopped(
             tracing::error!(error = why, "the node stops because of an error");
             Ok(ExitCode::FAILURE)
         }
-        ended = serving => ended.map(|()| ExitCode::SUCCESS),
+        () = serving => Ok(ExitCode::SUCCESS),
         () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
     }
 }
 
+/// Updates the readiness while the brokers are unreachable. The rebuild cannot finish then, but the node may serve from
+/// its snapshots. Never returns, so that the caller still waits for the rebuild after the outage.
+async fn follow_outage(
+    node: &Node,
+    servers: &ClientServers,
+    security: &PortSecurity,
+    monitoring: Option<&MonitoringServer>,
+) {
+    while node.progress.outage().is_some() {
+        let is_ready = node.is_ready_in_outage().await && !security.awaits_keys();
+        servers.set_leaving(!is_ready).await;
+        if let Some(monitoring) = monitoring {
+            monitoring.set_serving(is_ready);
+        }
+        clock::next_tick(LEAVING_CHECK_INTERVAL).await;
+    }
+    std::future::pending::<()>().await;
+}
+
+/// Reports the node as leaving while it is drained (until `featuregrid drain --undo`) or its clock is wrong. Never
+/// returns.
+async fn follow_leaving(node: &Node, servers: &ClientServers) {
+    let Some(cluster_members) = &node.cluster_members else {
+        // A node outside a cluster stays ready until it is stopped.
+        return std::future::pending::<()>().await;
+    };
+    let mut is_leaving = false;
+    loop {
+        clock::next_tick(LEAVING_CHECK_INTERVAL).await;
+        let should_leave = cluster_members.is_leaving() || node.clock.require_right().is_err();
+        if should_leave != is_leaving {
+            is_leaving = should_leave;
+            servers.set_leaving(is_leaving).await;
+        }
+    }
+}
 /// Handles the result of starting an optional server. A failure is an error if the address was configured; with the
 /// default address, it only logs a warning and returns `None`.
 fn optional_server<S, E: std::fmt::Display>(listen: &ListenAddress, started: Result<S, E>) -> Result<Option<S>, E> {

@@ -46,7 +46,8 @@ pub(in crate::decode) struct SchemaDecoder {
     /// The schemas that the definitions supply for specific ids, which take precedence over loaded ones.
     overrides: BTreeMap<SchemaId, BoundSchema>,
     loaded: BTreeMap<SchemaId, BoundSchema>,
-    /// The id of the latest schema to be used for the first time.
+    /// The id of the latest schema to be used for the first time. This field and `is_new` need interior mutability,
+    /// because `decode` updates them through a shared reference.
     new_id: Mutex<Option<SchemaId>>,
     /// Whether the last payload was the first to use its schema.
     is_new: AtomicBool,
@@ -58,7 +59,8 @@ struct BoundSchema {
     schema: Arc<ParsedSchema>,
     /// The Protobuf message type of the records that name none.
     default_message: Option<usize>,
-    /// Equal to `default_message` if the definitions name the message type, and otherwise `None`.
+    /// The message type that the definitions name, if any, which then is also the default. This type settles the choice
+    /// if the bytes of a record could name either of two types.
     declared_message: Option<usize>,
     payload: PathTree,
     key: PathTree,
@@ -75,6 +77,8 @@ impl SchemaDecoder {
             field.from == RecordPart::Key && !is_plain && format.schema.is_none()
         };
         let in_key = || source.extracted_fields().enumerate().filter(|(_, field)| is_in_key(field));
+        // Whether a path may continue inside a string that holds JSON.
+        let follows_json = source.reading == ReadingVersion::Two;
 
         let mut decoder = Self {
             kind: format.kind,
@@ -83,7 +87,7 @@ impl SchemaDecoder {
             is_table: source.has_table_log(),
             prefix_id: format.prefix_id,
             payload,
-            key: PathTree::new(in_key(), None, source.reading == ReadingVersion::Two),
+            key: PathTree::new(in_key(), /* explode */ None, follows_json),
             key_slots: in_key().map(|(slot, _)| slot).collect(),
             fixed: None,
             overrides: BTreeMap::new(),
@@ -141,18 +145,18 @@ impl SchemaDecoder {
 
     /// The id of a schema that the record needs but that is not loaded, and whether it is the key's schema.
     pub(in crate::decode) fn missing(&self, record: &RawRecord<'_>) -> Option<(SchemaId, bool)> {
-        match record.payload {
+        if let Some(payload) = record.payload {
             // An oversized payload is not decoded, and a fixed schema needs no loading.
-            Some(payload) if payload.len() > RECORD_BYTES_MAX || self.fixed.is_some() => return None,
-            Some(payload) => {
-                let (payload_id, _) = self.framed_payload(payload, record.headers)?;
-                if self.find(payload_id).is_none() {
-                    return Some((payload_id, false));
-                }
+            if payload.len() > RECORD_BYTES_MAX || self.fixed.is_some() {
+                return None;
             }
+            let (payload_id, _) = self.framed_payload(payload, record.headers)?;
+            if self.find(payload_id).is_none() {
+                return Some((payload_id, false));
+            }
+        } else if !self.is_table {
             // Only a table decodes the key of a tombstone.
-            None if self.is_table => {}
-            None => return None,
+            return None;
         }
 
         let (key_id, _) = self.framed_key(record)?;
@@ -225,6 +229,7 @@ impl SchemaDecoder {
                 AvroValue::validate(schema, framed.body).map(|root| bound.key.extract(&root, &mut found))
             }
             ParsedSchema::Protobuf(schema) => {
+                // The message type in the definitions concerns only payloads, so a key has the schema's own default.
                 let message = framed.message(schema, None, schema.message(None))?.one()?;
                 ProtobufValue::validate(schema, message, framed.body).map(|root| bound.key.extract(&root, &mut found))
             }

@@ -5,6 +5,13 @@
 //! `closed` is the end of the last interval that was sent completely, and `closing` is the end of the one being sent,
 //! with the next hash. A *step* is a range, its new position, and the scan to run, if any. `Timestamp::MIN` as an event
 //! time means that there has been no event.
+//!
+//! A sink with `every` sends its records at the end of each interval. A *resend* is one additional scan that a user has
+//! requested. A *cursor* has the position of one key range, and its `grant` is the right to send for that range. The
+//! *feed* tells how far this node has read and applied each partition.
+//!
+//! For example, with `every: 1m`, `wait: 10s` and `closed` at 12:00, the next interval is due when all partitions have
+//! passed 12:01:10. `closing` is then 12:01 until the scan has reached the last hash.
 
 use std::sync::Arc;
 
@@ -56,36 +63,36 @@ impl SinkRunner {
     fn close(&self, cursor: &RangeCursor, feed: &SinkFeed) -> Option<PlannedStep> {
         let sink = self.sink();
         let SinkInterval { every, wait } = sink.interval?;
-        let step = |closed, closing, work| {
-            let interval = Some(IntervalProgress { closed, closing });
-            Some((cursor.grant, SinkPosition { interval, ..SinkPosition::clone(&cursor.position) }, work))
+        let step = |progress: IntervalProgress, work: Option<RangeWork>| {
+            (cursor.grant, SinkPosition { interval: Some(progress), ..SinkPosition::clone(&cursor.position) }, work)
         };
+        let close_without_scan = |closed| step(IntervalProgress { closed, closing: None }, None);
 
         let newest = feed.applied_time(cursor.grant.range, sink.source);
         let Some(IntervalProgress { closed, closing }) = cursor.position.interval else {
             // There is no progress yet, so treat all intervals before the first as closed.
-            return step(self.first_time(newest, feed)?.floor(every), None, None);
+            return Some(close_without_scan(self.first_time(newest, feed)?.floor(every)));
         };
 
-        let (end, from) = match closing {
+        let (end, next_hash) = match closing {
             Some(closing) => closing,
             None => {
                 let next_end = closed.floor(every) + every;
-                let passed = self.passed(cursor, feed)? - wait;
-                if passed < next_end {
+                let due_until = self.passed(cursor, feed)? - wait;
+                if due_until < next_end {
                     return None;
                 }
-                let last_due_end = passed.floor(every);
+                let last_due_end = due_until.floor(every);
                 // If all windows are empty, no entity has a record, and all due intervals close without a scan.
                 if sink.own_views().all(|view| newest < self.evaluator.window_start(view, closed)) {
-                    return step(last_due_end, None, None);
+                    return Some(close_without_scan(last_due_end));
                 }
                 // A cache (Redis) needs only the newest values, so it skips to the last due interval.
                 (if sink.is_cache() { last_due_end } else { next_end }, KeyHash(0))
             }
         };
-        let scan = EntityScan { from, interval: Some(closed..end), expired: Arc::clone(&cursor.expired) };
-        step(closed, Some((end, from)), Some(RangeWork::Scan(scan)))
+        let scan = EntityScan { from: next_hash, interval: Some(closed..end), expired: Arc::clone(&cursor.expired) };
+        Some(step(IntervalProgress { closed, closing: Some((end, next_hash)) }, Some(RangeWork::Scan(scan))))
     }
 
     /// A time in the first interval: that of the sink's activation, or else one before the first events. `None` until
@@ -96,6 +103,8 @@ impl SinkRunner {
         let oldest = feed.sources.get(&sink.source).and_then(|pace| pace.admitted).map_or(newest, |(oldest, _)| oldest);
         let first = match sink.start.max_event_time(sink.source) {
             Some(activated) if activated > Timestamp::MIN => activated,
+            // The source had no events at the activation. A batch advances the event time by at most a quarter of
+            // `slack`, so going back by half of it leaves a margin before the oldest batch.
             _ if newest > Timestamp::MIN => oldest - Span(sink.slack.0 / 2),
             _ => return None,
         };
@@ -113,6 +122,7 @@ impl SinkRunner {
             if let Some(held) = feed.held_at(partition, at.next) {
                 passed = passed.max(held - chunk_span(self.sink().slack));
             }
+            // The sink has all records that the log had at `sampled_at`, so an idle partition delays no interval.
             if at.next >= log.end {
                 passed = passed.max(log.sampled_at);
             }

@@ -1,5 +1,9 @@
 //! Adds missing members to the JSON payloads of a file before they are decoded. The value comes from a member with a
 //! similar name, or from a `name=value` folder in the file's path.
+//!
+//! For example, take a field `total` with the path `amount`. The field reads the member `amount`. If a row lacks that
+//! member, the value comes from its *alias* `Amount`, in a tabular file also from `total`, or else from a folder such
+//! as `amount=5`.
 
 use featuregrid_protocol::plan::{PathStep, RecordPart};
 
@@ -92,7 +96,8 @@ impl<'a> AddedMembers<'a> {
             return true;
         }
 
-        // Keys before the first nested object are at the top level, so most rows need only a substring search.
+        // The text between the first `{` and the second has only top-level keys, so most rows need only a substring
+        // search there.
         let flat_part = payload.split('{').nth(1).unwrap_or_default();
         self.declared.iter().all(|member| flat_part.contains(&member.key) || has_top_level_key(payload, &member.key))
     }

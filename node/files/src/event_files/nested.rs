@@ -38,14 +38,16 @@ impl<'p> ListColumn<'p> {
         Ok(Some(Self { column, name }))
     }
 
-    /// Builds the payload of one row. The columns from index `typed` on are untyped text. The columns listed in `names`
-    /// are added even if no field needs them.
+    /// Builds the payload of one row from the list, the members that `fields` read, and any further named columns.
+    ///
+    /// `names` has the names of the leading `columns`, which are added even if no field needs them. The columns from
+    /// `first_untyped` on hold plain text, which is converted to the type that the field needs.
     pub(super) fn payload(
         &self,
         fields: &[FieldColumn<'_>],
         names: &[String],
         columns: &[TableColumn],
-        typed: usize,
+        first_untyped: usize,
         row: usize,
     ) -> String {
         let mut members = vec![(self.name, unquoted(columns[self.column].cell(row)))];
@@ -53,8 +55,9 @@ impl<'p> ListColumn<'p> {
             if let Some(PathStep::Name(name)) = place.field.path.first()
                 && members.iter().all(|(added, _)| added != name)
             {
-                let is_untyped = place.column >= typed;
+                let is_untyped = place.column >= first_untyped;
                 let cell = place.typed(columns[place.column].cell(row), is_untyped);
+                // If the field's path continues inside the cell, the cell must be embedded as JSON and not as a string.
                 members.push((name, if place.rest.is_empty() { cell } else { unquoted(cell) }));
             }
         }

@@ -1,5 +1,8 @@
 //! Drives the sink engine, which makes the decisions but does no I/O: ticks it, runs each of its commands as a task,
 //! and passes the results back.
+//!
+//! The engine has two inputs. The log readers pass their rows through the *gate*. `reads` collects the served reads for
+//! the sinks that log them, until `submit` hands these over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +32,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(2);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl NodeSinks {
+    /// Starts the driver, together with the watcher of stored requests to send all records again (`sinks resend`).
     pub fn start(self: &Arc<Self>) -> TaskHandle {
         let sinks = Arc::clone(self);
         let driver = Driver {
@@ -100,6 +104,8 @@ impl Driver {
                 self.report();
             }
 
+            // Sleep until a command finishes, the gate reports a backlog, or the next tick is due. Then pass the
+            // replies of all finished commands to the engine.
             let mut finished = tokio::select! {
             Some(reply) = self.running.join_next() => Some(reply),
             () = context.gate.backlog.notified() => self.running.try_join_next(),

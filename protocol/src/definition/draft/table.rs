@@ -49,8 +49,9 @@ const LEVEL_FOUR_KEYS: [&str; 5] = ["created_timestamp", "decimal_mark", "date_o
 
 /// The default interval between two listings of a table's files.
 const CHECK: Span = Span::seconds(60);
-/// The default of `keep`, which is how far back a read of a table may look. Reads of an event source may look back less
-/// far (`slack`). So if a sink can still evaluate an event, the table still has the rows of that time.
+/// The default of `keep`, which is how far back a read of a table may look. The same limit of an event source is called
+/// `slack`, and is shorter. A sink reads both at the time of an event, so while that time is within `slack`, the table
+/// still has its rows.
 const KEEP: Span = Span::seconds(6 * 3600);
 /// How far the timestamp of a row may be after its load time, below format level 4.
 const MAX_SKEW: Span = Span::seconds(86_400);
@@ -81,12 +82,14 @@ pub(super) fn read(
             (source::topic(&section, errors), source::format_of(&section, errors), None)
         }
         (None, Some(node)) => {
-            // For files, `format` is only validated. The source always gets an empty topic and the JSON format.
+            // Files have no topic, and their `format` is only validated. The format of the source is that of the
+            // records in the table log, which is JSON for all kinds of files.
             field::one_of(&section, "format", &["csv", "json", "parquet"], |name| name, errors);
             let topic = LocatedText { at: node.at, value: String::new() };
             let format = LocatedValue { at: name.at, value: RecordFormat::Json };
             (Some(topic), Some(format), files(&section, node, errors))
         }
+        // The table has both keys, or neither.
         (kafka, _) => {
             let advice = match kafka {
                 Some(_) => "has both `kafka` and `files`; remove one",
@@ -116,6 +119,7 @@ pub(super) fn read(
         rules: FieldRules::of(ReadingVersion::Two),
         ..FieldPlan::plain("timestamp", &["timestamp"], Some(FieldKind::Timestamp))
     };
+    // The table becomes a source, with fixed values for the settings that only event sources can declare.
     let at = name.at;
     let mut table = SourceDraft {
         name,
@@ -135,6 +139,7 @@ pub(super) fn read(
         dedup_window: None,
         lateness_clock: LocatedValue { at, value: LatenessClock::default() },
         late_policy: LatePolicy::default(),
+        // This policy is about records without a log timestamp, and is unrelated to `dated`.
         undated: UndatedPolicy::Accept,
         kind: SourceKindDraft::Table {
             entity,

@@ -26,8 +26,12 @@ struct CellRun {
 enum RunSummary {
     /// The merged cells of a window's n tiles, except the oldest √n. The run thus stays valid while the window advances
     /// by that many tiles.
+    ///
+    /// For example, for a window of the tiles 0..100, the run has 10..100. When the window is at 3..103, a read adds
+    /// 100..103 to the run, and merges only the run and 3..10. The run is rebuilt when tile 10 leaves the window.
     Merged { id: SegmentId, form: CellForm, cells: Vec<u64> },
-    /// The half-lives before the current one, each weighted by its age.
+    /// For a window with exponential decay: the totals of the tiles before the current half-life, each weighted by its
+    /// age.
     Decayed { group: usize, totals: Vec<DecayedColumn> },
     /// The tiles belong to one session: no two consecutive events are further apart than `gap`.
     Unbroken { group: usize, gap: Span },
@@ -107,8 +111,9 @@ impl CellCache {
         self.put(starts, RunSummary::Decayed { group, totals: cached });
     }
 
-    /// Calls `find` with the tiles in `range` that are known to belong to one session. `find` may change that range,
-    /// which is then cached for the next read.
+    /// Speeds up the search for the start of a session. `find` receives the indexes of the tiles in `range` that are
+    /// known to belong to one session, and so need no check for gaps. `find` updates these indexes with what it learns,
+    /// and the result is cached for the next read.
     pub(super) fn with_unbroken<T>(
         &mut self,
         group: usize,

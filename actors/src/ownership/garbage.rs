@@ -31,7 +31,8 @@ use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
 use crate::ports::batch_get::{BatchGet, FetchedObjects};
 use crate::ports::{
-    ListOutcome, MonotonicTime, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
+    ListOutcome, ListedObject, MonotonicTime, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply,
+    StoreRequest,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,10 +84,26 @@ pub struct GarbageCollector {
 /// A collection lists all parts, reads the manifests of the ranges with `old` parts, and deletes what is unreferenced.
 #[derive(Clone, Debug)]
 enum CollectorPhase {
-    Idle { until: MonotonicTime },
-    Listing { listing: Option<RequestId>, due: MonotonicTime },
-    Reading { old: BTreeMap<RangeId, Vec<String>>, bits: u8, gather: BatchGet },
-    Removing { garbage: VecDeque<ObjectKey>, removing: BTreeSet<RequestId> },
+    Idle {
+        until: MonotonicTime,
+    },
+    /// `listing` is the request in flight. If there is none, the next is sent at `due`.
+    Listing {
+        listing: Option<RequestId>,
+        due: MonotonicTime,
+    },
+    /// `old` has the names of the candidates for deletion, `bits` is the cluster's value at the listing, and `gather`
+    /// reads the manifests.
+    Reading {
+        old: BTreeMap<RangeId, Vec<String>>,
+        bits: u8,
+        gather: BatchGet,
+    },
+    /// `garbage` has the parts that wait for their deletion, and `removing` the requests in flight.
+    Removing {
+        garbage: VecDeque<ObjectKey>,
+        removing: BTreeSet<RequestId>,
+    },
 }
 
 impl GarbageCollector {
@@ -131,23 +148,7 @@ impl GarbageCollector {
                 *listing = None;
                 match outcome {
                     ListOutcome::Unavailable => *due = now + STORE_RETRY_AFTER,
-                    ListOutcome::Objects(objects) => {
-                        let mut old: BTreeMap<RangeId, Vec<String>> = BTreeMap::new();
-                        let bits = references.bits();
-                        for listed in objects.iter().filter(|listed| listed.age >= self.settings.age) {
-                            let ObjectKey::Part(range, name) = &listed.key else { continue };
-                            // The range itself, or its first child if it was split (has fewer bits than the cluster).
-                            let responsible_range = range.with_bits(bits.max(range.bits));
-                            if references.owns(responsible_range) && !references.may_refer_to(*range, name) {
-                                old.entry(*range).or_default().push(name.clone());
-                            }
-                        }
-
-                        // `split` yields the children of a split range, or else the range itself.
-                        let gather =
-                            BatchGet::keys(old.keys().flat_map(|range| range.split(bits)).map(ObjectKey::Manifest));
-                        self.phase = CollectorPhase::Reading { old, bits, gather };
-                    }
+                    ListOutcome::Objects(objects) => self.phase = self.after_listing(objects, references),
                 }
                 true
             }
@@ -155,6 +156,25 @@ impl GarbageCollector {
             (CollectorPhase::Removing { removing, .. }, StoreReply::Delete { id, .. }) => removing.remove(id),
             _ => false,
         }
+    }
+
+    /// Selects the listed parts that this node may delete unless a manifest names them, and returns the phase that
+    /// reads these manifests.
+    fn after_listing(&self, objects: &[ListedObject], references: &dyn PartReferences) -> CollectorPhase {
+        let mut old: BTreeMap<RangeId, Vec<String>> = BTreeMap::new();
+        let bits = references.bits();
+        for listed in objects.iter().filter(|listed| listed.age >= self.settings.age) {
+            let ObjectKey::Part(range, name) = &listed.key else { continue };
+            // The range itself, or its first child if it was split (has fewer bits than the cluster).
+            let responsible_range = range.with_bits(bits.max(range.bits));
+            if references.owns(responsible_range) && !references.may_refer_to(*range, name) {
+                old.entry(*range).or_default().push(name.clone());
+            }
+        }
+
+        // `split` yields the children of a split range, or else the range itself.
+        let gather = BatchGet::keys(old.keys().flat_map(|range| range.split(bits)).map(ObjectKey::Manifest));
+        CollectorPhase::Reading { old, bits, gather }
     }
 
     /// Returns the next phase if the current one is complete.

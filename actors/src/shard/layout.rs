@@ -15,7 +15,9 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::mutations::{Mutation, enabled};
-use featuregrid_protocol::plan::{FormulaInput, LadderLevel, MissingPolicy, Plan, ViewPlan, Window, WindowShift};
+use featuregrid_protocol::plan::{
+    FeaturePlan, FormulaInput, LadderLevel, MissingPolicy, Plan, ViewPlan, Window, WindowShift,
+};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::max_event_time;
@@ -128,12 +130,14 @@ impl PlanLayout {
         let mut views = Vec::new();
         let mut shapes = Vec::<LadderShape>::new();
         let mut places = Vec::new();
+        // `view_of_rows` returns each of `all_views` with its source, including the hidden views of a backfill.
         for (view, source) in (0..).map_while(|index| plan.view_of_rows(index)) {
             let first = shapes.len();
             shapes.extend((0..view.ladders.len()).map(|ladder| LadderShape::new(source, view, ladder)));
             places.extend((0..view.ladders.len()).map(|ladder| (view.id, ladder as u16)));
 
-            let features = features(&plan, view, &shapes[first..]);
+            let features =
+                view.features.iter().map(|feature| feature_layout(&plan, view, &shapes[first..], feature)).collect();
             views.push(ViewLayout {
                 id: view.id,
                 ids: if enabled(Mutation::G1IdsNotHandedOver) { view.id } else { view.ids() },
@@ -186,7 +190,7 @@ impl PlanLayout {
 }
 
 impl ViewLayout {
-    /// The view's T, from the clocks of a frontier.
+    /// The view's T. `clocks` has the maximum event time of each source, as a range has applied it.
     pub(crate) fn t_max(&self, clocks: &[Timestamp]) -> Timestamp {
         max_event_time(clocks, self.source).max(self.clock_floor)
     }
@@ -213,50 +217,47 @@ fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
     dependencies
 }
 
-fn features(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape]) -> Vec<FeatureLayout> {
-    let layout = |feature: &featuregrid_protocol::plan::FeaturePlan| {
-        let shape = &shapes[feature.ladder];
-        let groups_before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
-        let access = |window: Window, requested: Option<CollectionKind>| {
-            let target = shape.target(window, feature.shift);
-            // A last-n window stores its rows, and builds the requested collection from them at each read.
-            let collected = window.last_n().map(CollectionKind::LastRows).or(requested);
-            WindowAccess {
-                target,
-                group: groups_before + target.group,
-                gather: collected.and_then(|collects| shape.collection_index(feature.column, collects)),
-                last_n: window.last_n().map(|n| (n, requested)),
-            }
-        };
-
-        let baseline = feature.operator.baseline();
-        let answer = AnswerSpec::of(view, feature);
-        let main_window = access(feature.window, answer.collection());
-        let needs_only_cells = main_window.gather.is_none() && main_window.last_n.is_none();
-        let group = &shape.groups[main_window.target.group];
-        // A pass yields one row of cells per window. The lifetime aggregate, whose `window` is `None`, follows them.
-        let row = main_window.target.window.unwrap_or(group.windows.len());
-        let marks = FeatureMarks::new(view, feature, shape, groups_before);
-        // The fast path supports no collections, no decay, and no exclusion of the current event.
-        let is_plain = needs_only_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
-        let basic = if is_plain && marks.is_none() {
-            shape.cells.basic_slots(row, feature.column, feature.operator)
-        } else {
-            None
-        };
-
-        FeatureLayout {
-            ladder: feature.ladder,
-            column: feature.column,
-            shift: feature.shift,
-            basic,
-            marks,
-            own: main_window,
-            baseline: baseline.map(|baseline| access(baseline.window, None)),
-            answer,
-            whole_from: plan.feature_coverage().whole_from(view, feature),
-            reach: feature.reach(),
+/// Decides how one feature is read. `shapes` are those of the view's ladders.
+fn feature_layout(plan: &Plan, view: &ViewPlan, shapes: &[LadderShape], feature: &FeaturePlan) -> FeatureLayout {
+    let shape = &shapes[feature.ladder];
+    let groups_before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
+    let access = |window: Window, requested: Option<CollectionKind>| {
+        let target = shape.target(window, feature.shift);
+        // A last-n window stores its rows, and builds the requested collection from them at each read.
+        let collected = window.last_n().map(CollectionKind::LastRows).or(requested);
+        WindowAccess {
+            target,
+            group: groups_before + target.group,
+            gather: collected.and_then(|collects| shape.collection_index(feature.column, collects)),
+            last_n: window.last_n().map(|n| (n, requested)),
         }
     };
-    view.features.iter().map(layout).collect()
+
+    let baseline = feature.operator.baseline();
+    let answer = AnswerSpec::of(view, feature);
+    let main_window = access(feature.window, answer.collection());
+
+    let needs_only_cells = main_window.gather.is_none() && main_window.last_n.is_none();
+    let group = &shape.groups[main_window.target.group];
+    // Evaluating a group yields one row of cells for each of its windows, and then one for the lifetime aggregate,
+    // whose `window` is `None`.
+    let row = main_window.target.window.unwrap_or(group.windows.len());
+    let marks = FeatureMarks::new(view, feature, shape, groups_before);
+    // The fast path supports no collections, no decay, and no exclusion of the current event.
+    let is_plain = needs_only_cells && !group.anchor.is_decaying() && feature.shift != WindowShift::Current;
+    let basic =
+        if is_plain && marks.is_none() { shape.cells.basic_slots(row, feature.column, feature.operator) } else { None };
+
+    FeatureLayout {
+        ladder: feature.ladder,
+        column: feature.column,
+        shift: feature.shift,
+        basic,
+        marks,
+        own: main_window,
+        baseline: baseline.map(|baseline| access(baseline.window, None)),
+        answer,
+        whole_from: plan.feature_coverage().whole_from(view, feature),
+        reach: feature.reach(),
+    }
 }

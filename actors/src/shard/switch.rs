@@ -4,13 +4,22 @@
 //! *column* of a ladder aggregates one *measure* (a filter and an input), from the control index `since` on. The first
 //! column, the *row column*, counts the rows.
 //!
-//! A ladder is retained if its levels, lifetime flag, exactness and row column are unchanged. A column is retained if
-//! its measure and `since` are unchanged. All others start empty, which replies report as partial coverage. Event ids
-//! are always retained, because they apply to all ladders. A plan never raises the slack of a retained ladder, since
-//! rows that were merged into tiles cannot be separated again.
+//! A *layout* is a plan prepared for the shard, with the memory *shape* of each ladder. Each range has its own layout,
+//! and one hash table of pages for each ladder. The memory of all pages is in the shard's *slab*. The *frontier* of a
+//! range has its log positions and the newest event time of each source.
 //!
-//! At the end of a backfill, the ladders of its hidden prepared view move to the served view. If the backfill only
-//! added imported rows (an *addition*), the served view has these ladders too, and its pages absorb the prepared ones.
+//! A ladder is retained if its levels, lifetime flag, exactness and row column are unchanged. A column is retained if
+//! its measure and `since` are unchanged. All others start empty, which replies report as partial coverage. For
+//! example, if the columns (rows, amount, tip) become (rows, tip, fee), each page drops `amount`, moves `tip` and gets
+//! an empty `fee`.
+//!
+//! Event ids are always retained, because they apply to all ladders. A plan never raises the *slack* of a retained
+//! ladder, the time for which its newest rows stay separate, since rows that were merged into tiles cannot be separated
+//! again.
+//!
+//! A backfill builds its ladders in a hidden *prepared* view. At the end, these ladders move to the served view. If the
+//! backfill only added imported rows (an *addition*), the served view has these ladders too, and its pages absorb the
+//! prepared ones.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -35,7 +44,7 @@ use crate::entity::{ColumnRemap, EntityPage, StandalonePage, key_in, remap, tail
 use crate::window::{LadderBounds, LadderShape};
 
 impl Shard {
-    /// Activates `plan` at `at` for all ranges with an older index, and for ranges added later.
+    /// Activates `plan` at the offsets `at`, for all ranges with an older plan, and for ranges added later.
     ///
     /// Removes and returns the ranges that cannot switch, which must be restored from their snapshots:
     /// - A range that is already past `at`. The new columns would lack the rows that it has applied since then.
@@ -68,8 +77,8 @@ impl Shard {
 
     /// Whether `plan` leaves the pages of a range's served views unchanged, apart from absorbing prepared pages.
     pub(super) fn keeps_pages(&self, range: RangeId, plan: &Arc<Plan>) -> bool {
-        let Some(at) = self.ranges.find_range(range) else { return true };
-        let old = &self.ranges[at].layout;
+        let Some(range_index) = self.ranges.find_range(range) else { return true };
+        let old = &self.ranges[range_index].layout;
         let new = self.layout_of(Arc::clone(plan));
 
         for (before, old_view) in old.plan.served_views().zip(&old.views) {
@@ -98,6 +107,8 @@ impl Shard {
             return false;
         }
         let Some(positions) = self.positions(range) else { return false };
+        // A backfill tracks its progress in partitions of its own, which `all_offsets` includes and `offsets` omits.
+        // `a.covers(b)` means that `a` is at or past `b` in every partition.
         let is_past = !at.covers(&offsets(positions)) && !mutations::enabled(Mutation::B7NoRestore);
         let is_incomplete = !all_offsets(positions).covers(&newer.backfills.required);
         is_past || (is_incomplete && !mutations::enabled(Mutation::G2IncompleteReplica))
@@ -117,15 +128,16 @@ impl Shard {
     }
 
     fn switch_range_to(&mut self, range: RangeId, layout: Arc<PlanLayout>) {
-        let Some(at) = self.ranges.find_range(range) else { return };
-        self.ranges[at].complete_scan(&mut self.slab);
-        let state = &mut self.ranges[at];
+        let Some(range_index) = self.ranges.find_range(range) else { return };
+        // A running snapshot scan must capture the pages before they are converted.
+        self.ranges[range_index].complete_scan(&mut self.slab);
+        let state = &mut self.ranges[range_index];
         if state.layout.plan.index < layout.plan.index {
-            let has_backfills = !layout.plan.backfills.ended.0.is_empty();
+            let has_ended_backfills = !layout.plan.backfills.ended.0.is_empty();
             let mut bounds = Vec::new();
             layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
             switch_state(state, &mut self.slab, layout, &bounds);
-            if has_backfills {
+            if has_ended_backfills {
                 // The log positions do not change, but `advance_to` also moves each ended backfill to its end.
                 let positions = self.frontiers.positions(state.frontier).clone();
                 self.advance_to(range, &positions);
@@ -134,8 +146,10 @@ impl Shard {
     }
 }
 
-/// Changes the state in place, so that whatever does not depend on the layout stays. `bounds` are those of `new`.
+/// Converts a range to the layout `new`, in place, so that whatever does not depend on the layout stays. `bounds` has
+/// the current time boundaries of each new ladder, which are needed to merge pages.
 fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout>, bounds: &[LadderBounds]) {
+    // The row counters are stored by view index, which may change, so carry them over by view id.
     let rows = state.rows_by_view();
     let old = std::mem::replace(&mut state.layout, Arc::clone(&new));
     state.rows = vec![RowCounts::default(); new.views.len()];
@@ -143,6 +157,7 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
 
     // The hot keys may belong to a removed view.
     state.hot_keys = HotKeyTracker::default();
+    // The tails are live rows that were buffered for a backfill.
     state.tails.clear();
     // A backfill that has ended without a switch was cancelled, so drop the event ids of its prepared views.
     if let Some(backfill) = old.plan.backfill()
@@ -153,7 +168,8 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
         }
     }
 
-    // If pages change, the caller has reloaded all evicted entities.
+    // Only the pages in memory are converted. If any page changes, the caller has therefore reloaded all evicted
+    // entities before.
     let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
     for LadderMove { from, to, columns } in ladder_moves(&old, &new) {
         let pages = std::mem::take(&mut state.tables[from]);
@@ -196,9 +212,9 @@ pub(super) struct LadderMove {
 /// same target, and the served one comes first.
 pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove> {
     let mut moves = Vec::new();
-    for (at, (before, old_view)) in old.plan.all_views().zip(&old.views).enumerate() {
+    for (view_index, (before, old_view)) in old.plan.all_views().zip(&old.views).enumerate() {
         // The views from `first_view` on are prepared views, which are dropped if their backfill was cancelled.
-        let id = match old.plan.backfill().filter(|backfill| at >= backfill.first_view) {
+        let id = match old.plan.backfill().filter(|backfill| view_index >= backfill.first_view) {
             Some(backfill) if new.plan.backfills.has_switched(backfill.index) => backfill.served_id(before),
             Some(_) => continue,
             None => before.id,
@@ -251,8 +267,9 @@ fn move_pages(
     for mut entry in pages.drain() {
         let page = remap(&EntityPage::open(before, &mut slab.lend(&mut entry.slot)), after, map);
         slab.free(entry.slot);
-        let tail = tail_words(after, &page.words);
-        let slot = slab.store(page, tail);
+        // The page's newest, unmerged rows are its last words, and must stay at the end of the new slot.
+        let raw_row_words = tail_words(after, &page.words);
+        let slot = slab.store(page, raw_row_words);
         moved.insert_unique(spread(entry.hash), PageEntry { slot, ..entry }, |entry| spread(entry.hash));
     }
     moved

@@ -3,6 +3,9 @@
 //!
 //! A *ticket* matches a reply to its command. A *position* tells how far a sink has delivered the records of a range.
 //! *Pacing* delays ingest so that it does not get too far ahead of the sinks.
+//!
+//! Most records of a sink are triggered by events. A sink can also record the feature reads that the node has served,
+//! which are called *logged reads*. Records wait for their delivery in the runner's *outbox*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,6 +113,7 @@ impl SinkEngine {
         }
 
         let previous_tick = self.ticked.replace(now).unwrap_or(now);
+        // The node counts as starting for as long as a sink may hold up ingest without progress (`PATIENCE`).
         let mut context = TickContext {
             me: self.me,
             now,
@@ -130,6 +134,8 @@ impl SinkEngine {
         for predictor in self.predictors.values_mut() {
             predictor.tick(&mut context);
         }
+        // A runner returns how far its sink has evaluated only if ingest must wait for that sink. The log readers get
+        // these limits through `feed`.
         let mut pacing = Vec::new();
         for runner in self.runners.values_mut() {
             if let Some(evaluated) = runner.tick(&mut context) {

@@ -10,6 +10,14 @@
 //! For example, take a payment that happened at 10:00 and was applied at 10:05. A query for 10:03 includes it in the
 //! mode *as happened*, but not in the mode *as known*, which reproduces what was served.
 //!
+//! The input supplies a visibility time for each record, which is corrected in three cases:
+//!
+//! - The rows of a table whose loads are unknown are visible from the start (`effective_applied_at`).
+//! - The times of a derived source are raised so that they never decrease (also `effective_applied_at`).
+//! - The *backlog*, which the topic already had at the cluster's first start, is visible from its event times.
+//!   Otherwise no query before that start would see any event. `visible_from` makes this correction for each row,
+//!   and `note` for the summary of the partition.
+//!
 //! A *token* is the offsets that a served reply included. An *import* supplies past events from files, through a
 //! partition of its own, and replaces the topic's events of the same times.
 //!
@@ -133,7 +141,7 @@ struct HistoryPartition {
     /// The offsets and visibility times of the records so far.
     span: PartitionSpan,
     /// The offset of the first record that was read, including by an earlier `TrainingHistory`.
-    first_offset: Option<Offset>,
+    first_read_offset: Option<Offset>,
     /// For a table, the offset of the last record of its first load. Reaching it shows that the load is complete.
     /// `Offset::MAX` if no first load is known.
     loaded_from: Offset,
@@ -204,16 +212,16 @@ impl HistoryPartition {
 
         let span = &mut self.span;
         span.first_applied_at = span.first_applied_at.or(applied_at);
-        let visible_from = applied_at.unwrap_or(Timestamp::MIN);
-        span.first.get_or_insert((offset, visible_from));
-        span.last_applied_at = visible_from;
-        self.first_offset.get_or_insert(offset);
+        let applied_at_or_min = applied_at.unwrap_or(Timestamp::MIN);
+        span.first.get_or_insert((offset, applied_at_or_min));
+        span.last_applied_at = applied_at_or_min;
+        self.first_read_offset.get_or_insert(offset);
         if offset >= self.loaded_from {
-            span.loaded_at.get_or_insert(visible_from);
+            span.loaded_at.get_or_insert(applied_at_or_min);
         }
 
         if max > span.end.max && mode == TrainingMode::AsKnown {
-            self.advances.push(ClockAdvance { offset, applied_at: visible_from, max });
+            self.advances.push(ClockAdvance { offset, applied_at: applied_at_or_min, max });
         }
         span.end = LogCursor { next, max };
     }
@@ -264,15 +272,20 @@ impl RowRetention {
             return;
         }
 
-        // A row that an import has replaced must not be aggregated, so it is treated as a duplicate. `Always` just
-        // drops a row, while `AlwaysWithId` also records its event id, as serving does.
+        // Repeated rows, and those that an import has replaced, must not be aggregated, and so count as duplicates.
         let is_replaced = source.is_replaced(partition, row.head.place.offset(), row.head.ts);
-        let rule = match self.order {
-            _ if is_repeated => DuplicateRule::Always,
-            EventOrder::Arrival if is_replaced && !partition.is_import() => DuplicateRule::AlwaysWithId,
-            _ if is_replaced => DuplicateRule::Always,
-            EventOrder::Arrival => DuplicateRule::FirstToArrive,
-            EventOrder::Time => DuplicateRule::Earliest,
+        let rule = if is_repeated {
+            DuplicateRule::Always
+        } else if is_replaced {
+            // Serving still records the event id of a replaced row of the topic, which the order of arrival must
+            // reproduce.
+            let records_id = self.order == EventOrder::Arrival && !partition.is_import();
+            if records_id { DuplicateRule::AlwaysWithId } else { DuplicateRule::Always }
+        } else {
+            match self.order {
+                EventOrder::Arrival => DuplicateRule::FirstToArrive,
+                EventOrder::Time => DuplicateRule::Earliest,
+            }
         };
         self.rows.push(RowOrigin { partition, applied_at, rule }, row);
     }
@@ -282,11 +295,12 @@ impl RowRetention {
 #[derive(Debug)]
 pub struct TrainingHistory {
     plan: Arc<Plan>,
+    /// The mode, as known or as happened, from the flag `--known`.
     known: TrainingMode,
     /// Whether a query depends on visibility times, so that every record must have one.
     needs_applied_at: bool,
-    /// The offset of the first record of a partition, if its records have none.
-    first_offset: Offset,
+    /// Records without offsets of their own are numbered from this one, in each partition.
+    numbering_start: Offset,
     partitions: BTreeMap<PartitionId, HistoryPartition>,
     retention: RowRetention,
     /// The counts of rounded values from the threads that decode batches, which see each record exactly one time.
@@ -306,7 +320,7 @@ impl TrainingHistory {
             known: scope.known,
             needs_applied_at: scope.needs_applied_at(&plan),
             plan,
-            first_offset: 0,
+            numbering_start: 0,
             partitions: BTreeMap::new(),
             retention: RowRetention { order: EventOrder::Arrival, filter, views, rows },
             rounding: BTreeMap::new(),
@@ -322,7 +336,7 @@ impl TrainingHistory {
 
     /// Sets the first offset to assign to records that have none. Must be called before any record is added.
     pub fn number_from(&mut self, offset: Offset) {
-        self.first_offset = offset;
+        self.numbering_start = offset;
     }
 
     /// Sets the order of the records that follow. The default is [`EventOrder::Arrival`].
@@ -357,7 +371,7 @@ impl TrainingHistory {
     pub fn register_partition(&mut self, partition: PartitionId) -> Result<(), TrainingHistoryError> {
         self.start_partition(
             partition,
-            PartitionStart { cursor: LogCursor::start(self.first_offset), first_offset: None },
+            PartitionStart { cursor: LogCursor::start(self.numbering_start), first_offset: None },
         )
     }
 
@@ -381,7 +395,7 @@ impl TrainingHistory {
                 last_applied_at: Timestamp::MIN,
                 loaded_at: None,
             },
-            first_offset,
+            first_read_offset: first_offset,
             // `end` is exclusive, and the last offset of a table load has no record.
             // So the load's last record is at `end - 2`.
             loaded_from: source.past.first_load_end.map_or(Offset::MAX, |end| end.saturating_sub(2)),
@@ -406,7 +420,7 @@ impl TrainingHistory {
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         // A replayed dead letter names the offset of its original. If that was read too, the copy must not count.
         let is_repeated = record.headers.rejected_offset().is_some_and(|original| {
-            let first_read = self.partitions.get(&partition).and_then(|state| state.first_offset);
+            let first_read = self.partitions.get(&partition).and_then(|state| state.first_read_offset);
             first_read.is_some_and(|first| first <= original)
         });
 
@@ -427,7 +441,8 @@ impl TrainingHistory {
         applied_at: Option<Timestamp>,
     ) -> Result<RecordOutcome, TrainingHistoryError> {
         let event = ParsedRecord { admit: self.retention.order.admits(event.admit), ..*event };
-        self.add_record(partition, event.offset, applied_at, false, |decoder, inspect| {
+        let is_repeated = false;
+        self.add_record(partition, event.offset, applied_at, is_repeated, |decoder, inspect| {
             let outcome = decoder.event(&event)?;
             if outcome.is_accepted() {
                 inspect(&event);
@@ -439,7 +454,7 @@ impl TrainingHistory {
     /// The offset after the last record of a partition.
     #[must_use]
     pub fn next(&self, partition: PartitionId) -> Offset {
-        self.partitions.get(&partition).map_or(self.first_offset, |partition| partition.decoder.position().next)
+        self.partitions.get(&partition).map_or(self.numbering_start, |partition| partition.decoder.position().next)
     }
 
     /// Checks, decodes and accounts for one record. `decode` must pass the record to the decoder, and call its second
@@ -456,7 +471,7 @@ impl TrainingHistory {
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
         let next = partition.decoder.position().next;
         let applied_at = partition.effective_applied_at(applied_at);
-        let visible_from = partition.check(offset, applied_at, self.needs_applied_at)?;
+        let applied_at_or_min = partition.check(offset, applied_at, self.needs_applied_at)?;
 
         // A record may contain several events, so track the oldest and the newest event time.
         let mut times: Option<DraftTimes> = None;
@@ -481,11 +496,11 @@ impl TrainingHistory {
 
         // The change of a source with `row_key` is stored immediately. Other rows collect in the decoder.
         if partition.decoder.changed_row().is_some() {
-            self.retain_change(id, offset, visible_from);
+            self.retain_change(id, offset, applied_at_or_min);
             self.spill_if_full()?;
             return Ok(outcome);
         }
-        partition.open.push(UnflushedRecord { offset, applied_at: visible_from, is_repeated });
+        partition.open.push(UnflushedRecord { offset, applied_at: applied_at_or_min, is_repeated });
         if partition.decoder.is_full() {
             self.flush(id);
             self.spill_if_full()?;

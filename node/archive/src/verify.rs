@@ -98,20 +98,19 @@ impl PastCheck<'_> {
         let store = &**self.store;
         // Start one offset early, to include the last verified file.
         let mut listing = history.files(from.saturating_sub(1)..Offset::MAX).await?.peekable();
-        let mut last_verified = listing.next_if(|file| file.name.from < from);
+        let last_verified = listing.next_if(|file| file.name.from < from);
         let has_gap_at_from = match listing.peek() {
             Some(first_unverified) => first_unverified.name.from != from,
             None => must_reach_beyond(history, from),
         };
 
-        // The last verified file is read again only if a gap follows it, because its footer names the lost file.
-        let mut previous = PreviousFile::Absent;
-        if last_verified.is_some() && !has_gap_at_from {
-            last_verified = None;
-            previous = PreviousFile::Unread;
-        }
+        // The last verified file is normally skipped. If a gap follows that file, it is read again, because its footer
+        // determines the name of the lost file.
+        let skips_last_verified = last_verified.is_some() && !has_gap_at_from;
+        let to_read_again = if skips_last_verified { None } else { last_verified };
+        let mut previous = if skips_last_verified { PreviousFile::Unread } else { PreviousFile::Absent };
 
-        let mut files = ReadAhead::new(self.store, &Handle::current(), last_verified.into_iter().chain(listing));
+        let mut files = ReadAhead::new(self.store, &Handle::current(), to_read_again.into_iter().chain(listing));
         while let Some((listed, fetched)) = files.fetch_next().await {
             match self.note("history", listed.check_found(store, fetched?))? {
                 Some(file) => {

@@ -165,20 +165,27 @@ impl UsageTracker {
             }
         }
 
-        let why =
-            match tokio::time::timeout(STORE_TIMEOUT, get_stored(&*self.services.objects, &ObjectKey::Usage)).await {
-                Ok(Ok(stored)) => {
-                    usage.record.merge(&stored.unwrap_or_default());
-                    if usage.record.is_full() {
-                        usage.warnings.push("the usage record is full, so earlier readers may be missing".to_owned());
-                    }
-                    return usage;
+        match self.read_stored().await {
+            Ok(stored) => {
+                usage.record.merge(&stored);
+                if usage.record.is_full() {
+                    usage.warnings.push("the usage record is full, so earlier readers may be missing".to_owned());
                 }
-                Ok(Err(_)) => format!("{} is damaged", ObjectKey::Usage),
-                Err(_) => "the object store does not answer".to_owned(),
-            };
-        usage.warnings.push(format!("{why}, so the reads from before the start of the nodes are not known"));
+            }
+            Err(why) => {
+                usage.warnings.push(format!("{why}, so the reads from before the start of the nodes are not known"));
+            }
+        }
         usage
+    }
+
+    /// Reads the cluster's record from the object store. The error is the reason, for a warning.
+    async fn read_stored(&self) -> Result<UsageRecord, String> {
+        match tokio::time::timeout(STORE_TIMEOUT, get_stored(&*self.services.objects, &ObjectKey::Usage)).await {
+            Ok(Ok(stored)) => Ok(stored.unwrap_or_default()),
+            Ok(Err(_)) => Err(format!("{} is damaged", ObjectKey::Usage)),
+            Err(_) => Err("the object store does not answer".to_owned()),
+        }
     }
 
     pub(crate) fn start(self: &Arc<Self>) -> TaskHandle {

@@ -1,7 +1,8 @@
 //! The values of a training set, stored by column.
 //!
 //! Rows are evaluated entity by entity, not in spine order. Results are appended and reordered at the end, one column
-//! at a time: writing each result directly to its row would cost a cache miss per column.
+//! at a time: writing each result directly to its row would cost a cache miss per column. For example, the values a, b,
+//! c of the rows 2, 0, 1 are *arranged* to b, c, a.
 //!
 //! The spine is the input table of keys and times. A *read index* (`read`) identifies the results of a view, a joined
 //! view, or a join with its own key. `edge` tells whether the evaluation time was rounded.
@@ -120,14 +121,15 @@ pub struct TrainingResults {
     views: BTreeMap<usize, RequestedView>,
     /// The indexes of the output columns, in output order.
     outputs: Vec<usize>,
+    /// The number of rows of the spine.
     rows: usize,
 }
 
 #[derive(Debug)]
 struct RequestedView {
     columns: Range<usize>,
-    /// The rows in evaluation order, which is the order within the columns; `None` once they are arranged.
-    rows: Option<Vec<u32>>,
+    /// The spine row of each value in the columns; `None` after the columns have been arranged.
+    evaluation_order: Option<Vec<u32>>,
 }
 
 impl TrainingResults {
@@ -184,7 +186,10 @@ impl TrainingResults {
                 marks: Vec::with_capacity(rows),
                 unfit: BTreeMap::new(),
             }));
-            views.insert(read, RequestedView { columns: first..columns.len(), rows: Some(Vec::with_capacity(rows)) });
+            views.insert(
+                read,
+                RequestedView { columns: first..columns.len(), evaluation_order: Some(Vec::with_capacity(rows)) },
+            );
         }
 
         let outputs: Vec<usize> =
@@ -200,7 +205,8 @@ impl TrainingResults {
         self.rows
     }
 
-    /// The columns of a view. Empty if the spine lacks its join keys, or if a selection has removed or moved them.
+    /// The columns of a view. Empty if the spine lacks its join keys, or if `retain_outputs` has removed or moved any
+    /// of these columns.
     #[must_use]
     pub fn of_view(&self, view: usize) -> &[TrainingColumn] {
         self.views.get(&view).map_or(&[], |requested| &self.columns[requested.columns.clone()])
@@ -209,7 +215,7 @@ impl TrainingResults {
     /// One result of a row, or `None` if the row has no such read or its columns are not in spine order yet.
     pub(crate) fn reading(&self, row: usize, read: usize, result: usize) -> Option<FeatureReading> {
         let requested = self.views.get(&read)?;
-        let is_arranged = requested.rows.is_none();
+        let is_arranged = requested.evaluation_order.is_none();
         if !is_arranged {
             return None;
         }
@@ -246,6 +252,7 @@ impl TrainingResults {
                     unscaled.push((word as i64).into())
                 }
                 _ => {
+                    // The general path, which also pushes the status and the flags.
                     column.push(row, &readings.at(at).to_reading(), edge);
                     continue;
                 }
@@ -257,7 +264,7 @@ impl TrainingResults {
     /// Returns the columns of the read, each of which must get a value.
     fn begin_row(&mut self, row: usize, read: usize) -> &mut [TrainingColumn] {
         let Some(requested) = self.views.get_mut(&read) else { return &mut [] };
-        requested.rows.get_or_insert_default().push(row as u32);
+        requested.evaluation_order.get_or_insert_default().push(row as u32);
         self.columns.get_mut(requested.columns.clone()).unwrap_or_default()
     }
 
@@ -265,7 +272,7 @@ impl TrainingResults {
     pub fn arrange(&mut self, reads: impl IntoIterator<Item = usize>) {
         for read in reads {
             let Some(requested) = self.views.get_mut(&read) else { continue };
-            let Some(order) = requested.rows.take() else { continue };
+            let Some(order) = requested.evaluation_order.take() else { continue };
             for column in self.columns.get_mut(requested.columns.clone()).unwrap_or_default() {
                 arrange(&mut column.marks, &order, vec![StatusAndFlags::ABSENT; self.rows]);
                 column.values.arrange(&order, self.rows);
@@ -277,8 +284,10 @@ impl TrainingResults {
     pub(crate) fn retain_outputs(&mut self) {
         let mut all: Vec<_> = self.columns.drain(..).map(Some).collect();
         self.columns = self.outputs.iter().filter_map(|column| all[*column].take()).collect();
-        // A view's range of columns is only still valid if none of them has moved.
-        self.views.retain(|_, view| view.columns.clone().all(|column| self.outputs.get(column) == Some(&column)));
+        // A view's range of columns is only still valid if none of them has moved. `outputs` maps each new index to the
+        // old one.
+        let has_stayed = |column: usize| self.outputs.get(column) == Some(&column);
+        self.views.retain(|_, view| view.columns.clone().all(has_stayed));
     }
 
     /// Fails with the first value that does not fit its column.

@@ -55,14 +55,14 @@ impl WatchError {
 /// # Errors
 /// A topic id cannot be recorded.
 pub async fn check_topic_ids(
-    known: &mut KnownTopics,
+    known_topics: &mut KnownTopics,
     found: Vec<TopicIdentity>,
     progress: &IngestProgress,
 ) -> Result<Vec<HaltedPartition>, RecordError> {
     let mut halted = Vec::new();
     for TopicIdentity { source, name, id, .. } in found {
         // `check_id` returns the recorded id if it differs.
-        let Some(was) = known.check_id(&name, id).await? else { continue };
+        let Some(was) = known_topics.check_id(&name, id).await? else { continue };
         for partition in progress.partitions().into_iter().filter(|partition| partition.source() == source) {
             progress.halt(partition, &LogError::recreated(&name, partition, was, id).to_string());
             halted.push(HaltedPartition(partition));
@@ -107,6 +107,7 @@ pub struct TopicWatcher {
     pub plans: Arc<PlanRegistry>,
     /// How many sources the log has.
     pub sources: usize,
+    /// The recorded id of each topic.
     pub known: KnownTopics,
     pub start_offsets: StartOffsets,
     pub progress: Arc<IngestProgress>,
@@ -124,7 +125,7 @@ impl TopicWatcher {
         }
 
         let at = clock::monotonic();
-        let known = self.progress.partitions();
+        let partitions_before = self.progress.partitions();
         // A failure is returned only at the end, because the topic ids may explain it. Report it now, since without
         // brokers the next request takes another timeout.
         let ends = self.log.ends(&self.progress.running_partitions());
@@ -133,7 +134,7 @@ impl TopicWatcher {
         }
 
         let found = self.log.identities()?;
-        let is_complete = is_discovery_complete(&plan, &known, &found);
+        let is_complete = is_discovery_complete(&plan, &partitions_before, &found);
 
         for HaltedPartition(partition) in check_topic_ids(&mut self.known, found, &self.progress).await? {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
@@ -145,7 +146,7 @@ impl TopicWatcher {
 
         let ends = ends?;
         // The sample is complete only if no partition was added meanwhile.
-        if self.progress.partitions() == known {
+        if self.progress.partitions() == partitions_before {
             for (partition, end) in &ends.0 {
                 self.progress.set_log_end(*partition, *end);
             }
@@ -188,7 +189,9 @@ impl TopicWatcher {
 
                     let earlier_ends = std::mem::replace(&mut ends, self.progress.log_ends());
                     let may_rest = earlier_ends == ends && last_active.elapsed() >= IDLE_AFTER;
-                    // Whether a sample was used since the last poll. If this thread rests, the next use wakes it.
+                    // Reads use the samples of the end offsets to bound their staleness. `take` returns whether a
+                    // sample was used since the last poll. With `may_rest`, the next use also wakes this thread, so the
+                    // long idle interval is safe.
                     let is_wanted = self.progress.demand.take(may_rest);
                     if is_wanted || earlier_ends != ends {
                         last_active = began;

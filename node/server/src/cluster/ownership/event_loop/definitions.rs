@@ -4,6 +4,9 @@
 //!
 //! A *plan* is a compiled version of the definitions. An entry is *activated* when it comes into force. An *owner* of
 //! definitions is the team responsible for them; with `--only`, a node's files contain the objects of just one owner.
+//!
+//! The *engine* is the state machine that runs the protocol. `controller.try_drive` passes it an input, which the
+//! engine may refuse, and `run_until` runs the event loop until a condition holds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +38,15 @@ use crate::state::plans::PlanRegistry;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The argument of `propose` that leaves its safety check on: every range must have reached the entry in force.
 const NO_OVERRIDE: bool = false;
+
+/// The result of an attempt to apply the definitions files while the node starts.
+enum FileOutcome {
+    Activated,
+    /// The files are applied later, when the node runs.
+    Deferred,
+    /// The node uses the cluster's definitions, for this reason.
+    Ignored(&'static str),
+}
 
 /// Where a node's definitions files appear in the control log.
 struct FileHistory {
@@ -88,7 +100,8 @@ impl OwnershipEventLoop {
         self.plans = Some(Arc::new(plans));
     }
 
-    /// Records in `v0` the offsets at which the entry's new partitions are first read.
+    /// Adds the offsets at which the entry's new partitions are first read to `v0`, the start offsets of all
+    /// partitions.
     fn add_start_offsets(&mut self, entry: &ControlEntry) {
         for (partition, begin) in &entry.change.start_offsets().0 {
             self.v0.0.entry(*partition).or_insert(*begin);
@@ -119,39 +132,33 @@ impl OwnershipEventLoop {
 
         // A cluster whose storage format is too old for backfills can add a source only while a node starts.
         let mut sources = requested.iter().flat_map(|plan| &plan.sources);
-        let adds_source = !can_backfill && sources.any(|source| active.sources.id_of(&source.name).is_none());
+        let needs_restart_for_source =
+            !can_backfill && sources.any(|source| active.sources.id_of(&source.name).is_none());
 
         let file = DifferingFile {
             text: files.text(),
             active: &self.definitions,
             was_active_before: last_in_force.is_some(),
             was_applied_since_start,
-            adds_source,
+            adds_source: needs_restart_for_source,
             has_serving_peer: self.cluster_view.has_serving_peer(),
             last_start: settings.last_start,
         };
 
-        let reason = match file.reason_to_ignore() {
-            Some(reason) => reason,
-            None if lacks_an_owner(files, &active) => "the files lack all objects of an owner, which --only would keep",
-            None if must_defer(settings, &active, can_backfill)? => {
+        let outcome = match file.reason_to_ignore() {
+            Some(reason) => FileOutcome::Ignored(reason),
+            None => self.apply_file(settings, &active, plans.format_level(), needs_restart_for_source)?,
+        };
+        let reason = match outcome {
+            FileOutcome::Activated => return Ok(()),
+            FileOutcome::Deferred => {
                 self.must_backfill_file = true;
                 return Ok(());
             }
-            None => match self.activate_file(settings, &active, plans.format_level()) {
-                Ok(()) if files.is_in(&self.definitions) => return Ok(()),
-                Ok(()) => "another node activated its file first",
-                Err(OwnershipTaskError::Timeout(_)) if can_backfill => {
-                    self.must_backfill_file = true;
-                    return Ok(());
-                }
-                // The last attempt may still succeed, and a running node could not read a new source.
-                Err(OwnershipTaskError::Timeout(_)) if !adds_source => "the file could not be activated in time",
-                Err(error) => return Err(error),
-            },
+            FileOutcome::Ignored(reason) => reason,
         };
 
-        let advice = match adds_source {
+        let advice = match needs_restart_for_source {
             true => format!(
                 "to add its source, stop all nodes, edit {} (a comment is enough), and start them",
                 settings.definitions.name()
@@ -167,6 +174,36 @@ impl OwnershipEventLoop {
             "the cluster has other definitions than this file; this node uses those of the cluster"
         );
         Ok(())
+    }
+
+    /// Activates the files if that is possible during startup.
+    fn apply_file(
+        &mut self,
+        settings: &OwnershipSettings,
+        active: &Plan,
+        level: FormatLevel,
+        needs_restart_for_source: bool,
+    ) -> Result<FileOutcome, OwnershipTaskError> {
+        let files = &settings.definitions;
+        let can_backfill = level >= FormatLevel::BACKFILLS;
+        if lacks_an_owner(files, active) {
+            return Ok(FileOutcome::Ignored("the files lack all objects of an owner, which --only would keep"));
+        }
+        if must_defer(settings, active, can_backfill)? {
+            return Ok(FileOutcome::Deferred);
+        }
+
+        match self.activate_file(settings, active, level) {
+            Ok(()) if files.is_in(&self.definitions) => Ok(FileOutcome::Activated),
+            Ok(()) => Ok(FileOutcome::Ignored("another node activated its file first")),
+            Err(OwnershipTaskError::Timeout(_)) if can_backfill => Ok(FileOutcome::Deferred),
+            // The attempt that has timed out may still succeed while the node runs. If it adds a source, the running
+            // node could not read that source, so the start must then fail instead.
+            Err(OwnershipTaskError::Timeout(_)) if !needs_restart_for_source => {
+                Ok(FileOutcome::Ignored("the file could not be activated in time"))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Activates the file before any record is read, with the same protocol as in a running cluster.
@@ -197,6 +234,7 @@ impl OwnershipEventLoop {
                 .try_drive(clock::monotonic(), |engine, now| engine.propose(now, change.clone(), NO_OVERRIDE))?;
             let waited =
                 self.run_until("activating definitions", |event_loop| !event_loop.controller.engine.is_proposing());
+            // Stop the engine's own retries, even if the wait has failed.
             self.controller.engine.withdraw();
             waited?;
             // Gives this node time to read the decision, or the winner's entry.
@@ -218,14 +256,17 @@ impl OwnershipEventLoop {
         }
 
         let now = clock::monotonic();
+        // If the definitions have changed since the request was checked, its entry may be invalid, and no node could
+        // read past an invalid entry.
+        if matches!(&pending.change, RequestedChange::Entry { after, .. } if *after != latest.plan.revision()) {
+            return pending.end(Err(ApplyError::Superseded));
+        }
+        // The engine is free as soon as it has decided, but the earlier caller may still wait for the activation.
+        if self.pending_apply.is_some() {
+            return pending.end(Err(ProposeError::Busy.into()));
+        }
+
         let proposed = match pending.change.clone() {
-            // The definitions have changed since the request was checked, so its entry may be invalid, and no node
-            // could read past an invalid entry.
-            RequestedChange::Entry { after, .. } if after != latest.plan.revision() => {
-                return pending.end(Err(ApplyError::Superseded));
-            }
-            // The engine is free once it has decided, but the earlier caller still waits for the activation.
-            _ if self.pending_apply.is_some() => Err(ProposeError::Busy),
             RequestedChange::Entry { change, upgraded_nodes, .. } => {
                 self.controller.engine.set_upgraded_nodes(upgraded_nodes);
                 self.controller.try_drive(now, |engine, now| engine.propose(now, change, NO_OVERRIDE))
@@ -322,8 +363,8 @@ fn lacks_an_owner(files: &DefinitionSet, active: &Plan) -> bool {
     loses_an_owner(active) || active.backfill().is_some_and(|backfill| loses_an_owner(&backfill.target))
 }
 
-/// Whether the files must go through the change planner of a running node: they add a source or a feature that needs a
-/// backfill, or they remove a protected object. The planner refuses the latter with a warning, so the node still
+/// Whether the files must go through the change planner of a running node: they need a backfill, have a source with
+/// `row_key`, or remove a protected object. The planner refuses such a removal with a warning, so the node still
 /// starts.
 fn needs_planner(files: &DefinitionSet, active: &Plan) -> Result<bool, OwnershipTaskError> {
     let request = BackfillRequest { definitions: files.text().into(), ..BackfillRequest::default() };

@@ -141,6 +141,7 @@ enum RankedPart<T> {
     Bad,
     Valid(T),
 }
+
 impl CompiledKeyPart {
     fn new(key: &JoinKey, inputs: &mut ExpressionInputs) -> Self {
         match key {
@@ -347,6 +348,7 @@ impl CompiledMeasure {
             other => other,
         })
     }
+
     /// Appends the measure's value, unless it is null or bad.
     #[inline(always)]
     fn append(&self, cell: ExpressionCell<'_>, row: &mut Vec<i64>, texts: &mut TextBuffer) -> MeasureOutcome {

@@ -203,6 +203,7 @@ impl PartitionLoader {
             (None, None) => None,
         }
     }
+
     /// Takes the records before `until`, up to the first that lacks a lookup. `None` if the derived log would not grow.
     pub(super) fn take_segment(
         &mut self,

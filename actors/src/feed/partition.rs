@@ -276,6 +276,7 @@ impl PartitionFeed {
             is_joined: are_all_ranges_at_frontier,
         })
     }
+
     /// Subscribes to frames from `reader`.
     fn subscribe_to(&mut self, now: Timestamp, reader: NodeId, actions: &mut Vec<FeedAction>) {
         self.with_receiver(now, actions, |receiver, out| receiver.on_reader(now, reader, out));

@@ -176,6 +176,7 @@ fn check_event_ids(range: RangeId, part: &RangeSnapshot, plan: &Plan) -> Result<
     }
     Ok(())
 }
+
 /// Validates a page, and returns it with its ladder in the layout.
 pub(super) fn decode_page(
     range: RangeId,

@@ -171,6 +171,7 @@ fn show_activation(control_index: u64, paused_ms: f64, offsets: &[ActivationOffs
     let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
     table(&["source", "partition", "from offset"], &offsets.iter().map(row).collect::<Vec<_>>());
 }
+
 /// Polls a backfill and shows its progress until it ends or `wait` expires. Returns the last status.
 async fn follow(
     client: &mut AdminClient<NodeChannel>,

@@ -168,6 +168,7 @@ fn print_next_steps(
         );
     }
 }
+
 fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
     let mut file = File::create_new(path).with_context(|| path.display().to_string())?;
     let written = file.write_all(text.as_bytes());

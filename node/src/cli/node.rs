@@ -280,6 +280,7 @@ fn log_opener(
     }
     Ok(log)
 }
+
 /// The files of a node, and the plan whose topics it waits for.
 struct StartDefinitions {
     files: DefinitionSet,

@@ -195,6 +195,7 @@ impl ClientServers {
             say!("{}", json!({"address": server.address(), "feast": feast, "console": console}));
         }
     }
+
     async fn stop(self) {
         if let Some(console) = self.console {
             console.stop().await;
@@ -284,6 +285,7 @@ async fn follow_leaving(node: &Node, servers: &ClientServers) {
         }
     }
 }
+
 /// Handles the result of starting an optional server. A failure is an error if the address was configured; with the
 /// default address, it only logs a warning and returns `None`.
 fn optional_server<S, E: std::fmt::Display>(listen: &ListenAddress, started: Result<S, E>) -> Result<Option<S>, E> {

@@ -430,6 +430,7 @@ fn read_tables(
     };
     section(node, "tables", "a table", errors, read_table).unwrap_or_default()
 }
+
 /// A function that parses an expression. The `&str` names the expression's context in error messages.
 type ExpressionParser = fn(&YamlNode, &str, &SourceText<'_>, &mut ErrorCollector) -> Option<SyntaxTree>;
 

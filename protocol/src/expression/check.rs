@@ -429,6 +429,7 @@ fn call_in_common_type(function: ExpressionFunction, left: Expression, right: Ex
     let common_type = sides.first()?.of;
     Some(Expression::call(function, sides, common_type))
 }
+
 /// A null literal of the given class.
 fn null(wanted: TypeClass) -> Expression {
     let of = match wanted {

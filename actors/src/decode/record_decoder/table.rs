@@ -179,6 +179,7 @@ impl TableClassifier<'_> {
     fn advance_to_load_time(&mut self, log_timestamp: Timestamp) {
         self.chunk.position.max = self.chunk.position.max.max(undated_time(log_timestamp));
     }
+
     fn dated_rows(&self) -> Option<DatedRows> {
         self.reader.source_plan().table()?.dated
     }

@@ -131,6 +131,7 @@ impl SnapshotCounters {
         let counter = if is_delta { &self.deltas } else { &self.bases };
         counter.fetch_add(1, Ordering::Relaxed);
     }
+
     #[must_use]
     pub fn stats(&self) -> SnapshotStats {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);

@@ -100,6 +100,7 @@ impl EmbeddedLog {
             }),
         })
     }
+
     /// The same log, extended to `sources` sources.
     ///
     /// # Errors

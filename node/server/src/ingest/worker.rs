@@ -769,6 +769,7 @@ fn warn_of_undated(partition: PartitionId, offset: Offset) {
     let advice = "let the producer set timestamps, or set `undated: reject` for the source";
     tracing::warn!(%partition, offset, advice, "`max_skew` cannot check a record without a timestamp");
 }
+
 /// Sends activations to a shard; idempotent. A stopped shard gets them after its restart.
 fn send_activations<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &'a PlanActivation>) {
     for PlanActivation { at, plan, .. } in activations {

@@ -555,6 +555,7 @@ fn scan_dead_letters(
     });
     listed.and(erasure_check).map_err(ClassifiedError::from)
 }
+
 fn lifetime_limit(node: &Node, limit: LifetimeLimit) -> v1::LifetimeLimitStatus {
     let usage = limit.usage(&node.router.plan(), node.plans.format_level());
     v1::LifetimeLimitStatus {

@@ -131,6 +131,7 @@ struct ReplayComparison {
     tiled_events: u64,
     replayed_events: u64,
 }
+
 impl Explainer<'_> {
     fn check_join_keys(&self, view: usize) -> Result<(), Status> {
         let request = self.request;

@@ -163,6 +163,7 @@ fn backfill_is_running(node: &Node, rights: &CallerRights<'_>, served: &Plan) ->
     let otherwise = if may_cancel { "or end it with `featuregrid apply --cancel`" } else { "and repeat the import" };
     ClassifiedError::refused(format!("a backfill is running; wait for it (`featuregrid status`), {otherwise}"))
 }
+
 fn proposal(node: &Node, request: &v1::ImportRequest, index: &ImportIndex) -> Result<ImportProposal, ClassifiedError> {
     if request.append || request.from_micros.is_some() {
         node.plans.format_level().require(FormatLevel::IMPORT_INTERVALS, "an import with --append or --from")?;

@@ -216,6 +216,7 @@ fn problem_of(decoder: &RecordDecoder, outcome: RecordOutcome, has_event: bool) 
         None
     }
 }
+
 impl SourceProblems {
     /// The problems of the decoder's source, or `None` if another decoder of the source already uses a newer plan.
     fn current<'s>(sources: &'s mut BTreeMap<SourceId, Self>, decoder: &RecordDecoder) -> Option<&'s mut Self> {
@@ -236,6 +237,7 @@ impl SourceProblems {
             tracing::warn!(source = decoder.source_plan().name, offset = record.offset, "{text}");
         }
     }
+
     /// Explains the fields that are missing from the first event, and removes each one as soon as an event contains it.
     fn update_unseen(&mut self, decoder: &RecordDecoder, record: &RawRecord<'_>) {
         let slots = decoder.unseen_slots();

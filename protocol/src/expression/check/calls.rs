@@ -275,6 +275,7 @@ fn weekend_test(arguments: Vec<Expression>, zone: String) -> Expression {
     let saturday = Expression::literal(ExpressionLiteral::Number(6), ValueType::Int);
     Expression::call(ExpressionFunction::Compare(CompareOp::Ge), vec![day, saturday], ValueType::Bool)
 }
+
 /// Converts a value to another type. A quotient of exact numbers is rounded directly, not through a float.
 fn convert(value: Expression, of: ValueType) -> Expression {
     if value.of == of {

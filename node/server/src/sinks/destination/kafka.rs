@@ -193,6 +193,7 @@ fn read_positions(cluster: &KafkaCluster, topic: &str, prefix: &str) -> anyhow::
     }
     Ok(positions)
 }
+
 fn cluster(context: &SinkContext, connection: Option<&str>) -> anyhow::Result<KafkaCluster> {
     let Some(name) = connection else {
         return context

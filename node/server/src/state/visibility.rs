@@ -41,12 +41,44 @@ impl VisibleState {
         let next = offsets.0.entry(*partition).or_default();
         let is_new = chunk.to > *next;
         if is_new {
+            let first_new = chunk.from.max(*next);
+            self.records.fetch_add(chunk.to - first_new, Ordering::Relaxed);
             *next = chunk.to;
-            self.records.fetch_add(chunk.to - chunk.from, Ordering::Relaxed);
         }
         drop(offsets);
 
         self.changed.notify_waiters();
         is_new
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use featuregrid_protocol::frame::DecodedChunk;
+    use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+    use featuregrid_protocol::position::PartitionCounters;
+    use featuregrid_protocol::row::RowBatch;
+    use featuregrid_protocol::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn offsets_of_overlapping_frames_are_counted_one_time() {
+        let visible = VisibleState::default();
+        for (from, to) in [(10, 20), (10, 15), (15, 25)] {
+            let chunk = DecodedChunk {
+                index: ControlIndex(0),
+                from,
+                to,
+                max_before: Timestamp::MIN,
+                max_after: Timestamp::MIN,
+                last_before: None,
+                last_after: None,
+                deltas: PartitionCounters::default(),
+                rows: RowBatch::default(),
+            };
+            visible.advance(&chunk.into_local_frame(PartitionId(0)));
+        }
+        assert_eq!(visible.records(), 15);
     }
 }

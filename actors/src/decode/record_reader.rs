@@ -32,6 +32,7 @@ impl RecordReader {
 
     pub(super) fn switch(&mut self, plan: Arc<Plan>) {
         self.extractor = FieldExtractor::new(source_of(&plan, self.partition), self.partition);
+        self.format_offsets = 0..0;
         self.plan = plan;
     }
 

@@ -6,8 +6,7 @@
 
 use std::io::{self, BufRead, Cursor, Read};
 
-/// If this much lookahead does not decide, standard CSV is assumed, and the parser rejects any row that needs Spark's
-/// dialect.
+/// After this much lookahead, `DialectTrial::finish` decides.
 const LOOKAHEAD_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,17 +1,18 @@
-//! Stores the versions of one table row in a *page*, the memory of one entity (`docs/internals/protocols.md`, section
-//! T, rules R7 and R8). A *version* is the row's values, or its deletion, with the time from which it is valid.
-//! Versions occupy the words `tiles_at()..tiles_end()`, which other pages use for aggregates.
+//! Stores the versions of one table row (`docs/internals/protocols.md`, section T, rules R7 and R8).
+//!
+//! A *version* is the row's values, or its deletion, with the time from which it is valid. In a *dated* table, that
+//! time comes from a field of the row, and otherwise from the load. Versions are sorted by time. Among versions with
+//! the same time, only the one with the highest offset is retained.
+//!
+//! The versions are in a *page*, the memory of one entity. A table has no aggregates (tiles), so the versions take
+//! their place, the words `tiles_at()..tiles_end()`.
 //!
 //! ```text
-//! version     time, offset, number of words, then the words of the row; a deletion has none
-//! canonical   2, count, then for each version: time (signed), offset, number of words, 8 bytes for each word
+//! in memory       for each version: time, offset, number of words, the words of the row (none for a deletion)
+//! in a snapshot   ENCODING, count, then for each version: time (signed), offset, number of words, 8 bytes per word
 //! ```
 //!
-//! Versions are sorted by time. Among versions with the same time, only the one with the highest offset is retained.
-//!
-//! In the diagram, `version` is the layout in memory, and `canonical` that in snapshots. In a *dated* table, the time
-//! comes from a field of the row rather than from its load. `Mutation` branches are deliberate bugs that only tests
-//! enable.
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::ROW_VERSIONS_MAX;
@@ -36,8 +37,10 @@ pub(crate) struct RowVersion<'a> {
 }
 
 impl RowVersion<'_> {
-    /// When a version is removed from its source file, a copy of the previous row takes its place, prefixed by
-    /// `RESTORED_ROW` and that row's time. Returns that earlier row for such a copy, and otherwise the version itself.
+    /// The version that this one is a copy of, or else this version itself.
+    ///
+    /// For example, a row has versions of Monday and Tuesday, and Tuesday's is removed from its file. The loader
+    /// overwrites it with a copy of Monday's values, prefixed by `RESTORED_ROW` and Monday's time.
     pub(crate) fn original(self) -> Self {
         match self.words {
             [RESTORED_ROW, time, words @ ..] => Self { time: Timestamp(*time as i64), words, ..self },

@@ -3,6 +3,9 @@
 //! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A range
 //! has one hash table of pages per ladder, keyed by `spread(hash)`. An entity is either *resident* in these tables or
 //! evicted to disk.
+//!
+//! A table entry has only the `slot` of its page. The page itself is in the *slab*, the shard's allocator, which lends
+//! it out for access.
 
 use std::ops::Range;
 
@@ -40,8 +43,8 @@ impl Shard {
         let mut pages = Vec::new();
         let Some(state) = self.ranges.find(hash).map(|at| &mut self.ranges[at]) else { return pages };
         let Self { slab, scratch, frontiers, .. } = self;
-        // Compute the time boundaries of each ladder from the newest event time (the clock) of its source. Compaction
-        // needs these boundaries to tell which tiles are old.
+        // Compaction needs the time boundaries of each ladder to tell which tiles are old. These follow from the newest
+        // event time (the clock) of each source, which is stored with the range's log positions (its frontier).
         state.layout.bounds(frontiers.clocks(state.frontier), &mut scratch.bounds);
 
         for (ladder, (table, bounds)) in state.tables.iter_mut().zip(&scratch.bounds).enumerate() {

@@ -32,6 +32,8 @@ impl Shard {
             return;
         }
         let parent = self.ranges.remove(at);
+        // A *frontier* holds the log positions that several ranges share. The children join the frontier of the
+        // parent's positions, and the parent then leaves it.
         let positions = self.frontiers.positions(parent.frontier).clone();
 
         // As after a restore, pages are marked as unchanged, and snapshots track changes only from these positions on.
@@ -47,11 +49,17 @@ impl Shard {
         children[0].set_rows(parent.rows_by_view());
 
         let count = children.len();
-        // Siblings have consecutive indexes that start at a multiple of `count`.
+        // The children have consecutive range indexes that start at a multiple of `count`. For example, range 3 splits
+        // into the four ranges 12 to 15, so a key of range 14 belongs to `children[2]`.
         let child_of = |hash: u64| RangeId::of(KeyHash(hash), child.bits).index() % count;
+
+        // Distribute the event ids that are remembered for deduplication.
         for (partition, view, known) in parent.known_ids(&positions) {
             children[child_of(known.key.0)].ids.insert(partition, view, known);
         }
+
+        // Distribute the entities in memory, and then those on disk. A range has one hash table of pages for each
+        // *ladder*, a series of a view's aggregates over time.
         for (ladder, table) in parent.tables.into_iter().enumerate() {
             let hasher = |entry: &PageEntry| spread(entry.hash);
             for state in &mut children {

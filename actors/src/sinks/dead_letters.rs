@@ -54,8 +54,8 @@ pub(super) struct DeadLetterQueue {
     writing: Option<(ConditionalWrite, u64)>,
     last_write: Option<MonotonicTime>,
     pub(super) bytes: usize,
-    /// The number of dead letters ever added. A sink position may be recorded once `stored` has reached the value that
-    /// `added` had at that position.
+    /// The number of dead letters ever added. A sink may record its progress only when the dead letters up to that
+    /// point are written. So the sink notes `added`, and waits until `stored` has reached that number.
     pub(super) added: u64,
     /// The number of added dead letters whose write has completed.
     pub(super) stored: u64,
@@ -87,33 +87,35 @@ impl DeadLetterQueue {
     pub(super) fn tick(&mut self, sink: &str, context: &mut TickContext<'_>) {
         let is_due = self.bytes >= OBJECT_BYTES || self.last_write.is_none_or(|last| context.now - last >= WRITE_EVERY);
         if self.writing.is_none() && !self.waiting.is_empty() && is_due {
-            // Take about `OBJECT_BYTES` from the front of the queue.
-            let mut object = SinkDeadLetters::default();
-            let bytes_to_leave = self.bytes.saturating_sub(OBJECT_BYTES);
-            while self.bytes > bytes_to_leave
-                && let Some(next) = self.waiting.pop_front()
-            {
-                self.bytes -= bytes(&next);
-                object.0.push(next);
-            }
-
-            // Erased dead letters are not written, but still count, so that `stored` can reach `added`.
-            let count = object.0.len() as u64;
-            object.0.retain(|dead| !is_erased_dead_letter(&context.history.latest().plan, context.history, sink, dead));
-            let Ok(body) = codec::encode(&object) else {
-                unreachable!("an encoding is smaller than the value in memory")
-            };
-
-            let id = context.tickets.next_id();
-            let name = format!("{:020}-{:016x}-{}", context.wall.max(Timestamp(0)).0, id.engine_id, id.count);
-            let key = ObjectKey::SinkDeadLetters(sink.to_owned(), name);
-            self.writing = Some((ConditionalWrite::new(key, body.into(), PutCondition::Absent), count));
-            self.last_write = Some(context.now);
+            self.begin_write(sink, context);
         }
 
         if let Some((write, _)) = &mut self.writing {
             context.commands.extend(write.poll(context.now, context.tickets).map(SinkCommand::Store));
         }
+    }
+
+    fn begin_write(&mut self, sink: &str, context: &mut TickContext<'_>) {
+        // Take about `OBJECT_BYTES` from the front of the queue.
+        let mut object = SinkDeadLetters::default();
+        let bytes_to_leave = self.bytes.saturating_sub(OBJECT_BYTES);
+        while self.bytes > bytes_to_leave
+            && let Some(next) = self.waiting.pop_front()
+        {
+            self.bytes -= bytes(&next);
+            object.0.push(next);
+        }
+
+        // Erased dead letters are not written, but still count, so that `stored` can reach `added`.
+        let count = object.0.len() as u64;
+        object.0.retain(|dead| !is_erased_dead_letter(&context.history.latest().plan, context.history, sink, dead));
+        let Ok(body) = codec::encode(&object) else { unreachable!("an encoding is smaller than the value in memory") };
+
+        let id = context.tickets.next_id();
+        let name = format!("{:020}-{:016x}-{}", context.wall.max(Timestamp(0)).0, id.engine_id, id.count);
+        let key = ObjectKey::SinkDeadLetters(sink.to_owned(), name);
+        self.writing = Some((ConditionalWrite::new(key, body.into(), PutCondition::Absent), count));
+        self.last_write = Some(context.now);
     }
 
     /// Handles a store reply. The object's name is unique, so even a conflict means that this write has stored it.

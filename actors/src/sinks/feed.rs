@@ -1,5 +1,10 @@
-//! The state that the log readers of a node share with its sinks: the offsets of each range, and a buffer of recent
-//! trigger rows. A trigger row has the key and the fields of an event that a sink must evaluate.
+//! Passes events from the log readers of a node to its sinks.
+//!
+//! A log reader hands decoded events to the shards in *frames*, each for some key ranges and an interval of offsets.
+//! For each event that a sink must evaluate, the frame has a *trigger row* with the event's key and fields.
+//!
+//! The feed buffers the trigger rows of recent frames, one *chunk* per frame. The feed also tracks how far each range
+//! has received the log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -41,7 +46,8 @@ pub struct TriggerChunk {
     partition: PartitionId,
     pub(super) from: Offset,
     pub(super) end: LogCursor,
-    /// The ranges whose rows the chunk contains, or `None` for all ranges.
+    /// The ranges whose rows the chunk contains. `None` means all ranges, and is used when a sink reads the log itself.
+    /// Such a chunk never passes through `SinkFeed::push`.
     ranges: Option<Arc<RangeSet>>,
     pub(super) rows: Vec<Arc<TriggerRow>>,
 }

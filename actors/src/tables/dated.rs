@@ -2,15 +2,14 @@
 //! end up with exactly the versions of its files, in whatever order these arrived (`docs/internals/protocols.md`,
 //! section T, rule R10).
 //!
-//! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
-//! shards drop old versions, so the files are compared with that log instead. `scope` finds the times that need
-//! comparing, and `merge` compares them. The loader's *ledger* records what was loaded from each file.
+//! All nodes build the table from the *table log*, the loader's copy of the source in the object store. The shards drop
+//! old versions, so the files are compared with that log instead of with the table.
 //!
-//! A version that no file has any more is either *withdrawn* by a further record, or stays as a *stale* row. A version
-//! is *unlisted* if its file is not in the ledger. A file's *obstacle* is the reason why it cannot be loaded.
+//! The log is written in segments. Each stores a *cursor*, the loader's state after that segment, and
+//! `self.head.cursor` is the latest. The cursor includes the *ledger*, which records what was loaded from each file.
 //!
-//! A *prune* is a load that withdraws all stale rows. The table log is written in *segments*, each with a *cursor*: the
-//! loader's state after that segment, including the ledger. `self.head.cursor` is the current one.
+//! A version that no file has any more is either *withdrawn* by a further record, or stays as a *stale* row. A *prune*
+//! is a load that withdraws all stale rows.
 
 mod merge;
 mod scope;
@@ -18,6 +17,7 @@ mod scope;
 use featuregrid_protocol::limits::TABLE_FILES_MAX;
 use featuregrid_protocol::plan::DatedRows;
 use featuregrid_protocol::table_log::{LoadedFile, SourcePosition, TableLedger, TableRecord};
+use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::ByteReader;
 
 use self::merge::VersionMerge;
@@ -25,7 +25,7 @@ use self::scope::LoadScope;
 use super::files::{count_rows, note_findings, position};
 use super::ports::{LoadError, LoaderPorts, RecordSort};
 use super::spool::{KeyVisitor as _, sort_by_key};
-use super::survey::FileSurvey;
+use super::survey::{FileSurvey, SurveyedFile};
 use super::writer::SegmentWriter;
 use super::{LoadMode, TableLoader, verdict};
 use crate::listing::SourceFile;
@@ -51,7 +51,8 @@ impl TableLoader {
         // Fail now if no file can be loaded, or if a waiting backfill or a prune needs all of them. Otherwise load the
         // good files, and return the error at the end.
         let needs_all = self.is_awaited() || mode == LoadMode::Prune;
-        if needs_all || survey.files.iter().all(|file| file.obstacle.is_some()) {
+        let are_all_refused = || survey.files.iter().all(|file| file.obstacle.is_some());
+        if needs_all || are_all_refused() {
             file_verdict.clone()?;
         }
 
@@ -80,9 +81,9 @@ impl TableLoader {
         let rows_before = if scope.is_whole { found.stored } else { version_count(&self.head.cursor.ledger) };
         self.check_missing(found.missing, rows_before.max(found.stored), mode)?;
 
-        let compared = files.iter().filter(|file| scope.compares(file));
+        let mut compared = files.iter().filter(|file| scope.compares(file));
         count_rows(&mut found.report, compared.clone());
-        let has_compared_file = compared.clone().next().is_some();
+        let has_compared_file = compared.next().is_some();
         let has_changes = found.report.changed + found.report.deleted > 0;
         // A load that has neither compared nor changed anything leaves the previous report in place.
         if scope.is_whole || has_compared_file || has_changes {
@@ -91,32 +92,40 @@ impl TableLoader {
         note_findings(&mut ledger, self.source_plan(), &files, &found.ties);
         self.count_stale_rows(&mut ledger, &scope, found.unwithdrawn);
 
-        // The newest timestamp in the changed files shows how late they arrived. The time of a version includes the
-        // table's `delay`, which is subtracted again.
-        let times = compared.map(|file| file.facts.times).filter(|times| !times.is_empty());
-        let newest_timestamp = if scope.is_whole { None } else { times.map(|range| range.newest - dated.delay).max() };
+        let newest_timestamp = newest_arrival(&files, &scope, dated);
+        let expired_until = self.expiry_after_load(found.expired_until, mode);
+        self.write_dated(ports, found.changes, CursorUpdate { files: &files, ledger, expired_until, newest_timestamp })
+            .and(file_verdict)
+    }
 
-        // `expired_until` is the latest expiry among the rows that loads have skipped as expired. A prune forgets
-        // removed files, so it replaces the value, unless the prune is part of a backfill that may be cancelled.
-        let expired_until = if mode == LoadMode::Prune && self.staging.is_none() {
-            found.expired_until
-        } else {
-            found.expired_until.max(self.head.cursor.expired_until)
-        };
+    /// The latest expiry among the rows that this load (`of_this_load`) or earlier loads have skipped as expired.
+    fn expiry_after_load(&self, of_this_load: Option<Timestamp>, mode: LoadMode) -> Option<Timestamp> {
+        // A prune forgets removed files, unless it is part of a backfill that may be cancelled.
+        let forgets_earlier_loads = mode == LoadMode::Prune && self.staging.is_none();
+        if forgets_earlier_loads { of_this_load } else { of_this_load.max(self.head.cursor.expired_until) }
+    }
 
+    /// Appends the records in `changes` to the table log, and stores `update` with the last segment.
+    fn write_dated(
+        &mut self,
+        ports: &impl LoaderPorts,
+        changes: impl RecordSort,
+        update: CursorUpdate<'_>,
+    ) -> Result<(), LoadError> {
+        let CursorUpdate { files, ledger, expired_until, newest_timestamp } = update;
         let mut writer = SegmentWriter::new(ports, self);
         // The position lists the files that are loaded. Only the last segment gets one, so an interrupted load is
         // followed by a full comparison.
         writer.cursor.position = SourcePosition::Unknown;
-        found.changes.finish(|_, item| writer.push(TableRecord::take(&mut ByteReader(item))?))?;
+        changes.finish(|_, item| writer.push(TableRecord::take(&mut ByteReader(item))?))?;
         let cursor = &mut writer.cursor;
-        cursor.position = position(&files);
+        cursor.position = position(files);
         cursor.ledger = ledger;
         cursor.expired_until = expired_until;
         if let Some(newest) = newest_timestamp {
             cursor.arrival_delay = Some(ports.now() - newest);
         }
-        writer.finish().and(file_verdict)
+        writer.finish()
     }
 
     /// Adds the unchanged files and the part of the table log that the scope needs.
@@ -151,7 +160,9 @@ impl TableLoader {
 
     /// Counts the stale rows, which the table retains although no file has them. Also drops removed files from the
     /// ledger if they have no rows or are too many.
-    /// `unwithdrawn` is the number of stale rows that this load could not withdraw.
+    ///
+    /// `unwithdrawn` is the number of stale rows that this load could not withdraw. A version is *unlisted* if its file
+    /// is not in the ledger.
     fn count_stale_rows(&self, ledger: &mut TableLedger, scope: &LoadScope, unwithdrawn: u64) {
         let TableLedger { files, versions, warnings, .. } = ledger;
         // Forget the removed files that have no versions left, but only if the counts can be trusted. In a staged load
@@ -190,6 +201,24 @@ impl TableLoader {
         // Below format level 4 no ledger is stored, so only this load's count is known.
         ledger.stale_rows = if self.has_ledger() { listed + versions.unlisted } else { unwithdrawn };
     }
+}
+
+/// What a completed load records in the cursor.
+struct CursorUpdate<'f> {
+    files: &'f [SurveyedFile],
+    ledger: TableLedger,
+    expired_until: Option<Timestamp>,
+    newest_timestamp: Option<Timestamp>,
+}
+
+/// The newest timestamp in the changed files, which shows how late they arrived. `None` if all files are compared.
+fn newest_arrival(files: &[SurveyedFile], scope: &LoadScope, dated: DatedRows) -> Option<Timestamp> {
+    if scope.is_whole {
+        return None;
+    }
+    let times = files.iter().filter(|file| scope.compares(file)).map(|file| file.facts.times);
+    // The time of a version is its timestamp plus the table's `delay`.
+    times.filter(|range| !range.is_empty()).map(|range| range.newest - dated.delay).max()
 }
 
 /// The number of versions in the table, according to the ledger.

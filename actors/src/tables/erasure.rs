@@ -1,15 +1,14 @@
 //! Prepares a table log for an erasure, and brings the loader up to date after one (`docs/internals/protocols.md`,
 //! section X, rules R4 and R7).
 //!
-//! The *table log* is the loader's copy of the source in the object store, from which all nodes build the table. The
-//! loader's `head` has the end offset of that log, and a cursor with the position in the source and the *ledger*: the
-//! loader's state, which is stored with each segment of the log.
+//! A *loader* copies a table's source to the *table log* in the object store, from which all nodes build the table.
+//! `head.end` is the end of that log, and the *ledger* is the loader's record of what it has loaded.
 //!
-//! A loader normally follows a topic record by record. A *comparison* instead reads the source anew, and writes
-//! whatever differs from the table.
-//!
-//! Before an erasure is activated, the loader is *held* (paused), so that the erasure takes effect at a known end of
-//! the log. A source with `row_key` first deletes the affected rows, and restores them if the erasure does not happen.
+//! 1. The loader is *held* (paused), so that the erasure takes effect at a known end of the log. For a source with
+//!    `row_key`, `prepare_erasure` first deletes the affected rows.
+//! 2. If the erasure is activated, `note_erasures` updates the ledger.
+//! 3. Otherwise `restore_unerased_rows` requests a *comparison*: a load that reads the whole source again, and writes
+//!    whatever differs from the table. This brings the deleted rows back.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -45,23 +44,29 @@ impl TableLoader {
         request: &ErasureRequest,
     ) -> Result<HeldTable, LoadError> {
         if self.plan.sources.has_row_key(self.source) && self.head.end > 0 && !enabled(Mutation::X8KeepsRows) {
-            let rows = self.rows_of_keys(ports, request)?;
-            let prepared = PreparedErasure { time: request.time, first: self.head.end, began: ports.now() };
-            let mut writer = SegmentWriter::new(ports, self);
-            writer.cursor.has_deletion = true;
-            // The ledger tracks the time of the newest row version. These deletions are now the newest versions, and
-            // take effect at the time of their load, which is written as `None`.
-            writer.cursor.ledger.versions.newest = None;
-            writer.cursor.ledger.prepared_erasures.push(prepared);
-            for key in &rows {
-                writer.push(deletion(key))?;
-            }
-            writer.flush()?;
+            self.delete_requested_rows(ports, request)?;
         }
 
         let reads_topic = self.source_plan().files().is_none();
         let topic = if reads_topic { ports.topic().ok() } else { None };
         Ok(HeldTable { log_end: self.head.end, topic: topic.map(|state| HeldTopic { id: state.id, ends: state.ends }) })
+    }
+
+    /// Appends a deletion for each row of the requested keys. The ledger notes this, in case the rows must be restored.
+    fn delete_requested_rows(&mut self, ports: &impl LoaderPorts, request: &ErasureRequest) -> Result<(), LoadError> {
+        let rows = self.rows_of_keys(ports, request)?;
+        let prepared = PreparedErasure { time: request.time, first: self.head.end, began: ports.now() };
+        let mut writer = SegmentWriter::new(ports, self);
+        writer.cursor.has_deletion = true;
+        // The ledger tracks the time of the newest row version. These deletions are now the newest versions, and take
+        // effect at the time of their load, which is written as `None`.
+        writer.cursor.ledger.versions.newest = None;
+        writer.cursor.ledger.prepared_erasures.push(prepared);
+        for key in &rows {
+            writer.push(deletion(key))?;
+        }
+        writer.flush()?;
+        Ok(())
     }
 
     /// The canonical row keys of the stored records that belong to a key of the request.

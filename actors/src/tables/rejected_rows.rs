@@ -61,6 +61,7 @@ impl NewlyRejectedRows {
 
         let row = self.new.decode_local(record, &mut get_schema)?;
         if row.effect != RowEffect::Nothing {
+            // This record supplies the row, so an earlier rejected record no longer matters.
             self.rows.remove(&(partition, row.key));
             return Ok(());
         }
@@ -77,6 +78,8 @@ impl NewlyRejectedRows {
         if !is_accepted_by_all(self.previous.as_mut_slice())? {
             return Ok(());
         }
+
+        // The row's earlier records may be gone if, under some plan, every table of the topic accepted this one.
         for tables in &mut self.compactions {
             if is_accepted_by_all(tables)? {
                 self.rows.insert((partition, row.key));

@@ -1,7 +1,7 @@
 //! Reads the files of a table: sorts their rows, and collects the statistics that decide whether a file is refused.
 //!
-//! A *dated* table takes the time of each row from a column. `RowEffect::Nothing` marks a rejected record, which leaves
-//! its row unchanged. A row has *returned* if its key was erased before its file was written.
+//! A file may contain keys that were erased. If the file was written before the erasure, their rows are left out. A
+//! file that was written afterwards brings the keys back, and such rows are counted as *returned*.
 
 use std::sync::Arc;
 
@@ -19,8 +19,9 @@ use super::trial::{VersionDecoder, skips_erased};
 pub(super) struct FileSurvey<S> {
     /// The files, in listing order.
     pub(super) files: Vec<SurveyedFile>,
-    /// The rows, sorted by time for a dated table and otherwise by key. Rows of refused files may be included.
+    /// The rows, sorted by time if `is_dated`, and otherwise by key. Rows of refused files may be included.
     pub(super) rows: S,
+    /// Whether the table takes the time of each row from a column.
     is_dated: bool,
     decoder: VersionDecoder,
 }

@@ -110,6 +110,8 @@ impl<'a> QueryRound<'a> {
                 }
                 fits
             };
+            // `with_key` passes the normalized part to the closure and returns its result, or `None` if the part is
+            // null.
             let Some(fits) = self.spine.with_key(plan, view, at, *column, row, append_if_fits)? else {
                 return Ok(false);
             };

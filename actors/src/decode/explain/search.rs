@@ -54,24 +54,7 @@ impl ExistingPath {
 
 /// Suggests a path for a field that `record` lacks. The result starts with `; `, or is empty.
 pub(super) fn advice(field: &FieldPlan, explode: Option<&[PathStep]>, record: &RawRecord<'_>) -> String {
-    let mut paths = Vec::new();
-    let document = match field.from {
-        RecordPart::Payload => record.payload,
-        RecordPart::Key => record.key,
-        RecordPart::Headers => {
-            let names = record.headers.to_vec().into_iter().take(PATHS_MAX).map(|(name, _)| excerpt(name.as_bytes()));
-            paths.extend(names.map(|name| ExistingPath { steps: vec![PathStep::Name(name)], text_at: None }));
-            None
-        }
-        RecordPart::Record | RecordPart::Schema | RecordPart::Lookups => None,
-    };
-    if let Some(bytes) = document
-        && bytes.len() <= DOCUMENT_BYTES_MAX
-        && let Ok(value) = serde_json::from_slice::<Value>(lenient::without_prefix(bytes))
-    {
-        collect(&value, ExistingPath::default(), &mut paths);
-    }
-
+    let mut paths = existing_paths(field, record);
     if let Some(explode) = explode
         && field.from == RecordPart::Payload
     {
@@ -83,6 +66,30 @@ pub(super) fn advice(field: &FieldPlan, explode: Option<&[PathStep]>, record: &R
     }
 
     compare(field, &paths).map_or_else(String::new, |advice| format!("; {}", one_line(&advice)))
+}
+
+/// The paths that exist in the part of `record` from which `field` is read.
+fn existing_paths(field: &FieldPlan, record: &RawRecord<'_>) -> Vec<ExistingPath> {
+    match field.from {
+        RecordPart::Payload => json_paths(record.payload),
+        RecordPart::Key => json_paths(record.key),
+        RecordPart::Headers => {
+            let names = record.headers.to_vec().into_iter().take(PATHS_MAX).map(|(name, _)| excerpt(name.as_bytes()));
+            names.map(|name| ExistingPath { steps: vec![PathStep::Name(name)], text_at: None }).collect()
+        }
+        RecordPart::Record | RecordPart::Schema | RecordPart::Lookups => Vec::new(),
+    }
+}
+
+fn json_paths(document: Option<&[u8]>) -> Vec<ExistingPath> {
+    let mut paths = Vec::new();
+    if let Some(bytes) = document
+        && bytes.len() <= DOCUMENT_BYTES_MAX
+        && let Ok(value) = serde_json::from_slice::<Value>(lenient::without_prefix(bytes))
+    {
+        collect(&value, ExistingPath::default(), &mut paths);
+    }
+    paths
 }
 
 /// Picks the best advice: the same path in another spelling, a path through a list, a similar path, or else a sample of

@@ -43,9 +43,9 @@ pub struct TransferSource {
     /// When the current phase began.
     since: MonotonicTime,
     /// When the message of the current phase is next sent.
-    resend: MonotonicTime,
+    next_send: MonotonicTime,
     /// The time from which other transfers may take their final snapshots without waiting for this one.
-    next_cut: MonotonicTime,
+    delays_cuts_until: MonotonicTime,
     /// The next offsets of the target's replica.
     target_offsets: Option<OffsetVector>,
 }
@@ -59,8 +59,8 @@ impl TransferSource {
             to,
             phase: TransferPhase::Preparing,
             since: now,
-            resend: now,
-            next_cut: MonotonicTime::MIN,
+            next_send: now,
+            delays_cuts_until: MonotonicTime::MIN,
             target_offsets: None,
         }
     }
@@ -84,9 +84,9 @@ impl TransferSource {
     pub fn enter(&mut self, now: MonotonicTime, phase: TransferPhase) {
         self.phase = phase;
         self.since = now;
-        self.resend = now;
+        self.next_send = now;
         if phase == TransferPhase::Cutting {
-            self.next_cut = now + CUT_SPACING;
+            self.delays_cuts_until = now + CUT_SPACING;
         }
     }
 
@@ -100,9 +100,9 @@ impl TransferSource {
     }
 
     /// Records the progress that the target reported.
-    pub fn catching_up(&mut self, from: Incarnation, epoch: Epoch, v: OffsetVector) {
+    pub fn catching_up(&mut self, from: Incarnation, epoch: Epoch, offsets: OffsetVector) {
         if from == self.to && epoch == self.epoch {
-            self.target_offsets = Some(v);
+            self.target_offsets = Some(offsets);
         }
     }
 
@@ -117,7 +117,7 @@ impl TransferSource {
     /// Whether other transfers must postpone their final snapshots (cuts), because this one has just begun its own.
     #[must_use]
     pub fn delays_other_cuts(&self, now: MonotonicTime) -> bool {
-        self.phase != TransferPhase::Moved && now < self.next_cut
+        self.phase != TransferPhase::Moved && now < self.delays_cuts_until
     }
 
     /// Whether the current phase has passed its deadline.
@@ -145,8 +145,8 @@ impl TransferSource {
                 return;
             }
         };
-        if self.resend <= now {
-            self.resend = now + MOVE_RESEND_EVERY;
+        if self.next_send <= now {
+            self.next_send = now + MOVE_RESEND_EVERY;
             out.push(OwnershipEffect::Send { to: self.to, message });
         }
     }

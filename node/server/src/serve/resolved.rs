@@ -51,13 +51,23 @@ pub(super) struct ResolvedRead {
 pub(super) struct ReplyColumn {
     /// The index of the column's view, where joined views are numbered after the stored ones.
     pub(super) view: usize,
+    /// The index of the column among all results of its view.
     pub(super) result: usize,
-    /// The index of the value in the readings of the view.
+    /// The index among only the results that are read. If a read selects the results 2 and 5, result 5 has place 1.
     pub(super) place: usize,
     /// Whether the values take memory beyond a fixed size, as texts and lists do.
     is_variable: bool,
     /// Whether the column counts towards [`REPLY_VECTOR_BYTES_MAX`]. Only the list types added at format level 4 do.
     is_bounded_list: bool,
+}
+
+impl ReplyColumn {
+    fn new(plan: &Plan, view: usize, result: usize, place: usize) -> Self {
+        let result_type = plan.reads().readable(view).result_type(result);
+        let is_bounded_list = matches!(result_type, ResultType::List(list) if list.needs_level_four());
+        let is_variable = variable_bytes_max(plan, view, result) > 0;
+        Self { view, result, place, is_variable, is_bounded_list }
+    }
 }
 
 /// The bytes that values take in one encoding.
@@ -87,14 +97,7 @@ impl ResolvedRead {
         let selections = || read.direct.iter().chain(read.joined.iter().map(|(selection, _)| selection));
         let column = |&ServiceResult { view, result }: &ServiceResult| {
             let place = selections().find(|selection| selection.view == view)?.index_of(result)?;
-            let is_bounded_list = matches!(plan.reads().readable(view).result_type(result), ResultType::List(list) if list.needs_level_four());
-            Some(ReplyColumn {
-                view,
-                result,
-                place,
-                is_bounded_list,
-                is_variable: variable_bytes_max(plan, view, result) > 0,
-            })
+            Some(ReplyColumn::new(plan, view, result, place))
         };
         let columns: Vec<ReplyColumn> = requested.results.iter().filter_map(column).collect();
 

@@ -1,13 +1,13 @@
 //! Computes the feature values of a sink's records.
 //!
-//! The views of the triggering entity are evaluated in its shard. Views of other entities, tables and joined views may
-//! be on other nodes, so they are read afterwards through the read router. All these views have `is_joined` set.
+//! Each trigger of a sink gets an *outcome*: a record to send, or the reason why there is none. This takes two steps:
 //!
-//! A *token* records the offsets at which a view was read, so that a training set can reproduce the record.
-//! `sink.tokens` is set only if the sink reads a table or a joined view. A *read index* identifies a view or a join
-//! within a read.
+//! 1. The shard of the triggering entity evaluates the views of that entity.
+//! 2. The read router reads the remaining views, which may be on other nodes. These are tables, joined views and the
+//!    views of other entities, and all have `is_joined` set.
 //!
-//! Each trigger of the sink has an *outcome*, such as a record to send or the reason why the trigger is skipped.
+//! If the sink reads a table or a joined view, its records also get *tokens*. A token has the offsets at which one view
+//! was read, so that a training set can reproduce the record.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -38,10 +38,18 @@ const JOINED_ENTITIES: usize = 512;
 /// One view of one record.
 struct JoinedReading {
     reading: ViewReading,
-    /// The read index, the evaluation time and the offsets of the view and of each of its joins.
-    reads: Vec<(usize, Timestamp, Arc<OffsetVector>)>,
-    /// The read index of the first of `reads` whose evaluation time is out of range.
+    /// One entry for each join of the view, and one for the view itself.
+    reads: Vec<CompletedRead>,
+    /// The `index` of the first of `reads` whose evaluation time is out of range.
     out_of_range: Option<usize>,
+}
+
+/// The time and the offsets at which one view or join was read.
+struct CompletedRead {
+    /// The number by which the plan identifies the view or the join.
+    index: usize,
+    time: Timestamp,
+    token: Arc<OffsetVector>,
 }
 
 /// Evaluates the tasks of a sink. Returns no evaluations if a read fails, and the tasks are then repeated.
@@ -194,33 +202,35 @@ async fn join(
     table_offsets: &OffsetVector,
     outcomes: &mut [&mut TriggerOutcome],
 ) -> Result<(), ReadError> {
-    let records = outcomes.iter().enumerate().filter_map(|(at, outcome)| Some((at, with_keys(view, outcome)?)));
-    let mut pending: Vec<_> = records.map(|(at, record)| (at, AsOf::At(evaluator.lookup_time(view, record)))).collect();
-    // A view may answer for an earlier time than requested, rounded down to a multiple of `EVALUATION_TIME_STEP`. Such
-    // an answer would lack the triggering event, so a second round asks for the next multiple (`including_time`).
+    let records = outcomes.iter().enumerate().filter_map(|(index, outcome)| Some((index, with_keys(view, outcome)?)));
+    let mut pending: Vec<_> =
+        records.map(|(index, record)| (index, AsOf::At(evaluator.lookup_time(view, record)))).collect();
+    // A view may answer for an earlier time than requested: a read for an event at 12:00:07 may be rounded down to
+    // 12:00:05, and then lacks that event. Such a record returns to `pending`, and the next round reads it at 12:00:10
+    // (`including_time`), which needs no rounding.
     while !pending.is_empty() {
         let (outcome_indexes, times): (Vec<_>, Vec<_>) = std::mem::take(&mut pending).into_iter().unzip();
-        let records = outcome_indexes
-            .iter()
-            .filter_map(|at| if let TriggerOutcome::Record(record) = &*outcomes[*at] { Some(record) } else { None });
+        let records = outcome_indexes.iter().filter_map(|index| {
+            if let TriggerOutcome::Record(record) = &*outcomes[*index] { Some(record) } else { None }
+        });
         let readings = read(router, evaluator, view, table_offsets, &records.collect::<Vec<_>>(), &times).await?;
 
-        for (at, JoinedReading { reading, reads, out_of_range }) in outcome_indexes.into_iter().zip(readings) {
-            let TriggerOutcome::Record(record) = &mut *outcomes[at] else { continue };
+        for (index, JoinedReading { reading, reads, out_of_range }) in outcome_indexes.into_iter().zip(readings) {
+            let TriggerOutcome::Record(record) = &mut *outcomes[index] else { continue };
             let wanted = evaluator.lookup_time(view, record);
-            if reads.iter().any(|(_, time, _)| *time < wanted) {
-                pending.push((at, AsOf::At(including_time(wanted))));
+            if reads.iter().any(|completed| completed.time < wanted) {
+                pending.push((index, AsOf::At(including_time(wanted))));
                 continue;
             }
 
             // `fill` fails if the evaluation time is outside the time that the state covers.
             let is_filled = evaluator.fill(record, &view.current, reading).is_some();
             if is_filled {
-                for (read, time, token) in &reads {
-                    evaluator.add_token(record, *read, *time, token);
+                for completed in &reads {
+                    evaluator.add_token(record, completed.index, completed.time, &completed.token);
                 }
             } else {
-                *outcomes[at] = evaluator.beyond_reach(record, out_of_range);
+                *outcomes[index] = evaluator.beyond_reach(record, out_of_range);
             }
         }
     }
@@ -250,12 +260,12 @@ async fn read(
         read.views().into_iter().map(|index| evaluator.request_values_of(view, index, records)).collect();
     // `read.direct` has the views that are read with the records' own join keys. Views with the same join keys form a
     // group, for which the closure lists the key of each record.
-    let Ok(groups) =
-        group_by_join_keys(plan, read.direct.iter().cloned().zip(request_values.iter().cloned()), |stored, _| {
-            Ok::<_, Infallible>(
-                records.iter().map(|record| evaluator.key_in(stored, record).unwrap_or_default().into()).collect(),
-            )
-        });
+    let direct_views = read.direct.iter().cloned().zip(request_values.iter().cloned());
+    let Ok(groups) = group_by_join_keys(plan, direct_views, |stored, _| {
+        Ok::<_, Infallible>(
+            records.iter().map(|record| evaluator.key_in(stored, record).unwrap_or_default().into()).collect(),
+        )
+    });
 
     let (mut at_least, accepts_backlog) = needed_offsets(router, evaluator, view, records);
     at_least.raise(table_offsets);
@@ -281,7 +291,11 @@ async fn read(
         let out_of_range = reads.clone().find_map(|(index, answer)| {
             answer.readings.iter().any(|reading| reading.status == ValueStatus::OutOfRange).then_some(index)
         });
-        let reads = reads.map(|(index, answer)| (index, answer.context.evaluation_time, Arc::clone(answer.token)));
+        let reads = reads.map(|(index, answer)| CompletedRead {
+            index,
+            time: answer.context.evaluation_time,
+            token: Arc::clone(answer.token),
+        });
         Some(JoinedReading { reading: view_answer.to_reading(), reads: reads.collect(), out_of_range })
     };
     Ok((0..records.len()).filter_map(of_row).collect())

@@ -1,14 +1,17 @@
 //! The steps of a distributed training set that run as a single task. These steps hold only metadata, never events.
 //!
-//! - `plan` and `lookups` list the groups of files, and send each to a `decode` task.
+//! A training set computes features for a *spine*, the table of requested keys and times. The spine determines the
+//! *scope*: the sources and times whose events are needed. The files with these events are divided into *groups*, which
+//! `decode` tasks read in parallel.
+//!
+//! - `plan` lists the groups, and sends each to a `decode` task.
+//! - `lookups` does the same for a *derived source*, which extends events with values looked up in other views.
 //! - `link` checks that each decoded group began where the previous one ended.
 //! - `finish` adds up the report.
 //!
-//! A message is addressed by step name and task number, where `None` means all tasks. The spine is the table of
-//! requested keys and times, and a scope lists the sources and times that are needed.
+//! The steps run in one *round*, or in two if the key of a join is itself a feature.
 //!
-//! The steps run in one *round*, or in two if the key of a join is itself a feature. A *derived source* extends the
-//! events of a parent source with values that it looks up in other views.
+//! A message is addressed by step and task: `("decode", Some(3))` is one task, and `("decode", None)` all of that step.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -184,11 +187,12 @@ struct LinkedGroups {
 /// For example, group 1 ends with a maximum of 10:05, but group 2 has assumed 10:00. Group 2 may then have accepted
 /// events that are late, and is decoded again from 10:05.
 fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow::Result<Option<LinkedGroups>> {
-    let mut all = EventTotals::default();
-    let mut progress = ProgressIndex::default();
-    // Where the groups so far have ended, and so where the next group of each partition must start.
-    let mut ends: BTreeMap<PartitionId, PartitionStart> = BTreeMap::new();
-    let mut is_linked = true;
+    let mut chain = GroupChain {
+        all: EventTotals::default(),
+        progress: ProgressIndex::default(),
+        ends: BTreeMap::new(),
+        is_linked: true,
+    };
     let mut spilled_bytes = 0;
     for message in inbox {
         let (group, decoded) = match message? {
@@ -202,45 +206,70 @@ fn link_groups(plan: &Plan, inbox: StepInbox, outbox: &mut StepOutbox) -> anyhow
 
         // A part of a data frame has no group, and is not chained.
         if let Some(group) = group {
-            let mut starts = BTreeMap::new();
-            let mut has_right_starts = true;
-            for (&partition, span) in &decoded.facts.partitions {
-                // The group's first record in the partition, and the time at which it became visible to reads.
-                let Some((offset, applied_at)) = span.first else { continue };
-                let partition_start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
-                let linked_end = ends.entry(partition).or_insert(partition_start);
-                starts.insert(partition, *linked_end);
-                let assumed_wrong_max = span.start.max != linked_end.cursor.max;
-                let overlaps_previous = span.start.next < linked_end.cursor.next;
-                if assumed_wrong_max || overlaps_previous {
-                    has_right_starts = false;
-                }
-
-                let previous_applied_at =
-                    all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |earlier| earlier.last_applied_at);
-                // Records must become visible in the order of their offsets. For records from before the cluster's
-                // first start, `applied_at` is derived from the maximum event time, so the order can only be checked if
-                // all starts were right.
-                let can_check_order = is_linked && has_right_starts;
-                if can_check_order && applied_at < previous_applied_at {
-                    return Err(out_of_order(plan, partition, offset, applied_at, previous_applied_at));
-                }
-
-                // If the group has not raised the maximum, the value is only its assumption and must be ignored.
-                let raised_max = if span.end.max > span.start.max { span.end.max } else { Timestamp::MIN };
-                linked_end.cursor = LogCursor { next: span.end.next, max: linked_end.cursor.max.max(raised_max) };
-                linked_end.first_offset.get_or_insert(offset);
-                progress.push(partition, group.number, span);
-            }
-
-            if !has_right_starts {
-                is_linked = false;
-                outbox.send(("decode", Some(group.number)), &StepMessage::Group(GroupTask { starts, ..group }))?;
-            }
+            chain.link_group(plan, group, &decoded, outbox)?;
         }
-        all.append(decoded);
+        chain.all.append(decoded);
     }
+    let GroupChain { all, progress, is_linked, .. } = chain;
     Ok(is_linked.then_some(LinkedGroups { all, progress, spilled_bytes }))
+}
+
+/// The decoded groups so far.
+struct GroupChain {
+    all: EventTotals,
+    progress: ProgressIndex,
+    /// Where the groups have ended, and so where the next group of each partition must start.
+    ends: BTreeMap<PartitionId, PartitionStart>,
+    /// Whether every group began where the previous one ended.
+    is_linked: bool,
+}
+
+impl GroupChain {
+    /// Advances `ends` past the next group, and sends that group back to `decode` if it has assumed a wrong start.
+    fn link_group(
+        &mut self,
+        plan: &Plan,
+        group: GroupTask,
+        decoded: &EventTotals,
+        outbox: &mut StepOutbox,
+    ) -> anyhow::Result<()> {
+        let mut starts = BTreeMap::new();
+        let mut has_right_starts = true;
+        for (&partition, span) in &decoded.facts.partitions {
+            // The group's first record in the partition, and the time at which it became visible to reads.
+            let Some((offset, applied_at)) = span.first else { continue };
+            let partition_start = PartitionStart { cursor: LogCursor::start(0), first_offset: None };
+            let linked_end = self.ends.entry(partition).or_insert(partition_start);
+            starts.insert(partition, *linked_end);
+            let assumed_wrong_max = span.start.max != linked_end.cursor.max;
+            let overlaps_previous = span.start.next < linked_end.cursor.next;
+            if assumed_wrong_max || overlaps_previous {
+                has_right_starts = false;
+            }
+
+            let previous_applied_at =
+                self.all.facts.partitions.get(&partition).map_or(Timestamp::MIN, |earlier| earlier.last_applied_at);
+            // Records must become visible in the order of their offsets. For records from before the cluster's first
+            // start, `applied_at` is derived from the maximum event time, so the order can only be checked if all
+            // starts were right.
+            let can_check_order = self.is_linked && has_right_starts;
+            if can_check_order && applied_at < previous_applied_at {
+                return Err(out_of_order(plan, partition, offset, applied_at, previous_applied_at));
+            }
+
+            // If the group has not raised the maximum, the value is only its assumption and must be ignored.
+            let raised_max = if span.end.max > span.start.max { span.end.max } else { Timestamp::MIN };
+            linked_end.cursor = LogCursor { next: span.end.next, max: linked_end.cursor.max.max(raised_max) };
+            linked_end.first_offset.get_or_insert(offset);
+            self.progress.push(partition, group.number, span);
+        }
+
+        if !has_right_starts {
+            self.is_linked = false;
+            outbox.send(("decode", Some(group.number)), &StepMessage::Group(GroupTask { starts, ..group }))?;
+        }
+        Ok(())
+    }
 }
 
 /// The error for a group whose first record became visible at `applied_at`, earlier than the preceding record

@@ -62,14 +62,7 @@ pub(super) fn parse_query<'a>(
 ) -> Result<FeastQuery<'a>, FeastError> {
     // The features stay unparsed, as part of the cache key. Only a cache miss parses them.
     let body = parse_body::<&RawValue>(bytes)?;
-    let service = body.feature_service.as_deref().unwrap_or_default();
-    // In the cache key, the flag also separates the features from the service, because JSON contains no byte 0 or 1.
-    let key =
-        [body.features.map_or("", RawValue::get).as_bytes(), &[body.full_feature_names.into()], service.as_bytes()];
-    let names = cache.get(plan, caller, &key.concat(), || {
-        let features = parse_body::<Vec<String>>(bytes)?.features.unwrap_or_default();
-        FeastNames::new(plan, caller, service, &features, body.full_feature_names)
-    })?;
+    let names = resolve_names(plan, caller, cache, &body, bytes)?;
 
     // Views without join keys need no entities, and then have one row.
     let rows = match body.entities.is_empty() && !names.resolved.has_join_keys {
@@ -92,6 +85,24 @@ pub(super) fn parse_query<'a>(
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
     Ok(FeastQuery { entities, rows, names, groups, read, sent })
+}
+
+/// Resolves the requested features or service, from the cache if possible. `bytes` is the text of `body`.
+fn resolve_names(
+    plan: &Plan,
+    caller: &CallerIdentity,
+    cache: &NameCache<FeastNames>,
+    body: &Body<'_, &RawValue>,
+    bytes: &[u8],
+) -> Result<Arc<FeastNames>, FeastError> {
+    let features_json = body.features.map_or("", RawValue::get);
+    let service = body.feature_service.as_deref().unwrap_or_default();
+    // The flag also separates the features from the service, because JSON contains no byte 0 or 1.
+    let cache_key = [features_json.as_bytes(), &[body.full_feature_names.into()], service.as_bytes()].concat();
+    cache.get(plan, caller, &cache_key, || {
+        let features = parse_body::<Vec<String>>(bytes)?.features.unwrap_or_default();
+        FeastNames::new(plan, caller, service, &features, body.full_feature_names)
+    })
 }
 
 /// The number of rows, which must be the same in all columns.

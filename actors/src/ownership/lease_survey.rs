@@ -129,8 +129,10 @@ impl LeaseSurvey {
         Self { listing: LeaseListing::all(), reads: None }
     }
 
-    /// Returns the listing once the survey is complete, and updates `ended`. A listed lease that is still not in
-    /// `ended` was open.
+    /// Advances the survey. Call this repeatedly, until it returns the listing:
+    ///
+    /// 1. When the listing has arrived, this creates the reads of the leases that are not in `ended`.
+    /// 2. When these reads are done, this updates `ended`. A listed lease that is still not in `ended` was open.
     pub(super) fn finish(
         &mut self,
         now: MonotonicTime,

@@ -1,20 +1,15 @@
 //! Reads the features of one view of one entity.
 //!
-//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A
-//! *group* is a set of windows that are evaluated in one pass. The *results* of a view are its aggregates (`features`),
-//! followed by formulas over them.
+//! An entity's events are aggregated in *tiles*, each for one slice of time. A view has one or more series of tiles,
+//! called *ladders*. A *page* is the state of one entity in one ladder.
 //!
-//! A read first *folds* the entity's pages, which merges old rows into tiles according to T (`t_max`), the maximum
-//! event time of the source. The read then resolves the evaluation time, evaluates the groups that are needed, and
-//! computes each result from them. The steps pass their data through the shard's scratch buffers.
+//! `ShardReader::read_into` has four steps, which pass their data through scratch buffers:
 //!
-//! An evaluation time is *rounded* down if it would split a tile, and is *out of range* if it is more than the source's
-//! `slack` before T. A parameter `at` is the index of the entity's range, and `sent` has the values sent with the
-//! request.
-//!
-//! Besides its `own` window, a feature may read a `baseline` window, with which an anomaly feature compares it, and the
-//! windows of its `marks`, which reveal rows with approximate lookups. Before the time `whole_from`, a feature lacks
-//! events, and is flagged with *partial coverage*.
+//! 1. *Fold* the pages: merge old rows into tiles. Age is measured from T (`t_max`), the source's newest event time.
+//! 2. Resolve the evaluation time. A time that would split a tile is *rounded* down. A time that is more than the
+//!    source's `slack` before T is *out of range*.
+//! 3. Evaluate the windows. A *group* is a set of windows that are evaluated in one pass over a page.
+//! 4. Compute the *results*. A view lists its aggregates (`features`) first, and then the formulas over them.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -161,7 +156,9 @@ pub(crate) struct HashedKey<'k> {
 #[derive(Debug)]
 pub struct ShardReader<'s> {
     pub(super) ranges: &'s mut ShardRanges,
+    /// The log positions and the newest event times (clocks) that the ranges have reached.
     pub(super) frontiers: &'s FrontierTable,
+    /// The memory of all pages. `lend` borrows one page, and updates its slot if the page moves.
     pub(super) slab: &'s mut PageSlab,
     pub(super) scratch: &'s mut ReadBuffers,
     is_caching: bool,
@@ -203,7 +200,7 @@ impl Shard {
 }
 
 impl ShardReader<'_> {
-    /// Like [`Shard::read`], with request values.
+    /// Like [`Shard::read`], with the values that were `sent` in the request.
     pub fn read_with(
         &mut self,
         view: usize,
@@ -211,8 +208,8 @@ impl ShardReader<'_> {
         as_of: AsOf,
         sent: TypedRequestRow<'_>,
     ) -> Option<ViewReading> {
-        let at = self.ranges.find(KeyHash::of(key))?;
-        let all = Arc::clone(&self.ranges[at].layout.views.get(view)?.all);
+        let range_index = self.ranges.find(KeyHash::of(key))?;
+        let all = Arc::clone(&self.ranges[range_index].layout.views.get(view)?.all);
         self.read_results(view, &all, key, as_of, sent)
     }
 
@@ -242,23 +239,24 @@ impl ShardReader<'_> {
         sent: TypedRequestRow<'_>,
         readings: &mut impl ReadingList,
     ) -> Option<ReadingContext> {
+        // Set by `repeat_read`, if the buffers still have this entity's windows.
         let is_repeat = std::mem::take(&mut self.scratch.is_repeat);
-        let at = self.ranges.find(hash)?;
-        let layout = Arc::clone(&self.ranges[at].layout);
+        let range_index = self.ranges.find(hash)?;
+        let layout = Arc::clone(&self.ranges[range_index].layout);
         let view_layout = layout.views.get(view)?;
         let t_max = match as_of {
             AsOf::Now { clock } if mutations::enabled(Mutation::TFromWallClock) => clock,
-            _ => view_layout.t_max(self.frontiers.clocks(self.ranges[at].frontier)),
+            _ => view_layout.t_max(self.frontiers.clocks(self.ranges[range_index].frontier)),
         };
         // An empty key encodes a null join key.
         if key.is_empty() || (mutations::enabled(Mutation::Q9KeylessIsNull) && key == KEYLESS) {
-            return Some(self.read_null_key(at, results, as_of, readings));
+            return Some(self.read_null_key(range_index, results, as_of, readings));
         }
 
-        let newest_events = self.fold_entity(at, &layout, view_layout, t_max, hash, key);
+        let newest_events = self.fold_entity(range_index, &layout, view_layout, t_max, hash, key);
         // A table stores versions of a row instead of aggregates.
         if let Some(table) = &layout.shapes[view_layout.ladders.start].table {
-            let read = VersionRead { range: at, ladder: view_layout.ladders.start, table, as_of, t_max };
+            let read = VersionRead { range: range_index, ladder: view_layout.ladders.start, table, as_of, t_max };
             return Some(self.read_version(read, results, readings));
         }
 
@@ -267,12 +265,12 @@ impl ShardReader<'_> {
         // Both times are `None` if they are out of range.
         let evaluation_time = resolve(requested, newest_events, t_max, source.slack);
         // A feature that excludes the current event is evaluated one tick earlier.
-        let before = resolve(requested - Span::TICK, newest_events, t_max, source.slack);
+        let tick_before = resolve(requested - Span::TICK, newest_events, t_max, source.slack);
 
         if !is_repeat {
             self.scratch.mark_needed_groups(&layout, view_layout, results);
             self.scratch.has_rows = match evaluation_time {
-                Some(time) => self.evaluate(at, &layout, view_layout, time.at, before),
+                Some(time) => self.evaluate(range_index, &layout, view_layout, time.at, tick_before),
                 None => false,
             };
         }
@@ -290,17 +288,18 @@ impl ShardReader<'_> {
             Some(resolved) => (resolved.at, ValueStatus::NotFound),
             None => (nominal_time(as_of), ValueStatus::OutOfRange),
         };
+        // The time of the entity's newest event, but only if that event is older than the view's `max_age`.
         let outdated_newest = match evaluation_time {
-            Some(resolved) if is_found => self.newest_outside_max_age(at, &layout, view_layout, resolved),
+            Some(resolved) if is_found => self.newest_outside_max_age(range_index, &layout, view_layout, resolved),
             _ => None,
         };
 
-        let positions = self.frontiers.positions(self.ranges[at].frontier);
+        let positions = self.frontiers.positions(self.ranges[range_index].frontier);
         // Doubts are events that an approximate lookup may have assigned to the wrong entity.
         let doubts = RangeDoubts::new(&layout.plan, view_layout.source, positions);
         let aggregate_reading = |reader: &Self, feature: &FeatureLayout| {
             let mut reading = if has_values {
-                reader.scratch.reading(&layout, view_layout, feature, reported_time, before)
+                reader.scratch.reading(&layout, view_layout, feature, reported_time, tick_before)
             } else {
                 feature.null_with_status(null_status, reported_time)
             };
@@ -330,10 +329,10 @@ impl ShardReader<'_> {
 
         Some(ReadingContext {
             evaluation_time: reported_time,
-            edge: evaluation_time.map_or(EdgePrecision::Exact, |resolved| view_layout.edge(resolved, before)),
+            edge: evaluation_time.map_or(EdgePrecision::Exact, |resolved| view_layout.edge(resolved, tick_before)),
             index: layout.plan.index,
             newest_event: newest_events.newest,
-            range: self.ranges[at].range,
+            range: self.ranges[range_index].range,
         })
     }
 
@@ -345,7 +344,7 @@ impl ShardReader<'_> {
 
     fn read_null_key(
         &self,
-        at: usize,
+        range_index: usize,
         results: &[usize],
         as_of: AsOf,
         readings: &mut impl ReadingList,
@@ -353,7 +352,7 @@ impl ShardReader<'_> {
         for _ in results {
             readings.append_reading(FeatureReading::NOT_FOUND);
         }
-        let state = &self.ranges[at];
+        let state = &self.ranges[range_index];
         ReadingContext {
             evaluation_time: nominal_time(as_of),
             edge: EdgePrecision::Exact,
@@ -363,10 +362,13 @@ impl ShardReader<'_> {
         }
     }
 
-    /// Folds the entity's pages to T, stores their buckets in the scratch buffer and returns their newest event times.
+    /// Folds the entity's pages to T, and returns their newest event times.
+    ///
+    /// Each ladder has a hash table of pages. `scratch.buckets` receives the entity's index in each table, or `None` if
+    /// it has no page there, so that the later steps need not search again.
     pub(super) fn fold_entity(
         &mut self,
-        at: usize,
+        range_index: usize,
         layout: &PlanLayout,
         view: &ViewLayout,
         t_max: Timestamp,
@@ -377,7 +379,7 @@ impl ShardReader<'_> {
         self.scratch.buckets.clear();
         for (ladder, bounds) in view.ladders.clone().zip(self.scratch.view_bounds.get(layout, view, t_max)) {
             let shape = &layout.shapes[ladder];
-            let state = &mut self.ranges[at];
+            let state = &mut self.ranges[range_index];
             let table = &mut state.tables[ladder];
             let bucket = find(table, shape, self.slab, hash, key);
             self.scratch.buckets.push(bucket);
@@ -399,22 +401,23 @@ impl ShardReader<'_> {
         newest_events
     }
 
-    /// Evaluates the marked groups of the entity folded last. Groups that exclude the current event use `before`.
-    /// Returns whether any ladder has a row in its longest window.
+    /// Evaluates the marked groups of the entity folded last. Groups that exclude the current event use `tick_before`.
+    ///
+    /// Returns whether the entity is *found*, which means that some ladder has a row in its longest window.
     fn evaluate(
         &mut self,
-        at: usize,
+        range_index: usize,
         layout: &PlanLayout,
         view: &ViewLayout,
         evaluation_time: Timestamp,
-        before: Option<EvaluationTime>,
+        tick_before: Option<EvaluationTime>,
     ) -> bool {
         let shapes = &layout.shapes[view.ladders.clone()];
         // The buffers list the groups of all ladders in a row, so each ladder continues where the previous one stopped.
         let mut group_buffers = self.scratch.window_results.iter_mut().zip(&self.scratch.wanted);
         let mut found = false;
         for ((ladder, shape), bucket) in view.ladders.clone().zip(shapes).zip(&self.scratch.buckets) {
-            let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
+            let entry = bucket.and_then(|bucket| self.ranges[range_index].tables[ladder].get_bucket_mut(bucket));
             let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
             for (nth, (group, (out, is_wanted))) in shape.groups.iter().zip(group_buffers.by_ref()).enumerate() {
                 // The first group has the longest window, and so determines whether the entity is found. If no result
@@ -429,7 +432,7 @@ impl ShardReader<'_> {
                     continue;
                 }
 
-                let group_time = match (group.anchor.is_before, before) {
+                let group_time = match (group.anchor.is_before, tick_before) {
                     (false, _) => evaluation_time,
                     _ if mutations::enabled(Mutation::CurrentIncluded) => evaluation_time,
                     (true, Some(before)) => before.at,
@@ -454,7 +457,7 @@ impl ShardReader<'_> {
     /// evaluation time, where exact row times are unavailable.
     fn newest_outside_max_age(
         &mut self,
-        at: usize,
+        range_index: usize,
         layout: &PlanLayout,
         view: &ViewLayout,
         evaluation_time: EvaluationTime,
@@ -466,7 +469,7 @@ impl ShardReader<'_> {
 
         let newest_per_ladder = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
             let shape = &layout.shapes[ladder];
-            let entry = self.ranges[at].tables[ladder].get_bucket_mut((*bucket)?)?;
+            let entry = self.ranges[range_index].tables[ladder].get_bucket_mut((*bucket)?)?;
             let mut memory = self.slab.lend(&mut entry.slot);
             let page = EntityPage::open(shape, &mut memory);
             let newest = page.newest_before(evaluation_time.at);
@@ -478,7 +481,11 @@ impl ShardReader<'_> {
 }
 
 impl ReadBuffers {
-    /// Marks the window groups that these results need.
+    /// Marks the window groups that these results need. A feature reads up to three kinds of windows:
+    ///
+    /// - `own` is the window that the feature aggregates.
+    /// - `marks` has windows that reveal rows with approximate lookups.
+    /// - `baseline` is the window with which an anomaly feature compares its own.
     fn mark_needed_groups(&mut self, layout: &PlanLayout, view: &ViewLayout, results: &[usize]) {
         let groups = layout.shapes[view.ladders.clone()].iter().map(|shape| shape.groups.len()).sum::<usize>();
         let Self { wanted, window_results, .. } = self;
@@ -518,8 +525,10 @@ impl ReadBuffers {
         ))
     }
 
-    /// Computes a feature from the evaluated windows. Coverage is partial if a session was truncated at its lookback
-    /// limit, or before `whole_from`.
+    /// Computes a feature from the evaluated windows.
+    ///
+    /// The flag `partial_coverage` means that events are missing: either a session was truncated at its lookback limit,
+    /// or the time is before `whole_from`, from which the feature has all events of its window.
     #[inline(never)]
     fn reading(
         &self,
@@ -527,9 +536,9 @@ impl ReadBuffers {
         view: &ViewLayout,
         feature: &FeatureLayout,
         evaluation_time: Timestamp,
-        before: Option<EvaluationTime>,
+        tick_before: Option<EvaluationTime>,
     ) -> FeatureReading {
-        if feature.shift == WindowShift::Current && before.is_none() {
+        if feature.shift == WindowShift::Current && tick_before.is_none() {
             return feature.null_with_status(ValueStatus::OutOfRange, evaluation_time);
         }
 

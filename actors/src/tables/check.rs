@@ -77,17 +77,23 @@ impl<'p, S: RecordSort> SourceCheck<'p, S> {
         let mut search = WinnerSearch { ties: TieBreaker::new(source), earlier_winners: sort()? };
         search.visit(rows)?;
 
-        let name = |place: &u32| files[*place as usize].name.as_str();
-        // `by_order` has the pairs of files whose tie only their order has resolved.
-        let found = search.ties.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
-        let tied = found.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser)));
-        // Each of these warnings names only one file, and the reversed order makes that the last affected one.
-        let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
-        // A *spilled* cell lies beyond the last named column of a CSV row. There are no warnings of earlier loads.
-        warnings.extend(verdict::spill_warnings("", &files, &[]));
-        warnings.extend(tied);
+        let warnings = file_warnings(source, &files, &search.ties);
         Ok(CheckedSource { warnings, earlier_winners: search.earlier_winners })
     }
+}
+
+/// The warnings that a first load of these files would report.
+fn file_warnings(source: &SourcePlan, files: &[SurveyedFile], tie_breaker: &TieBreaker) -> Vec<String> {
+    // Each of these warnings names only one file, and the reversed order makes that the last affected one.
+    let mut warnings = verdict::warnings("", files.iter().rev().map(|file| (&file.name, &file.facts)));
+    // A *spilled* cell lies beyond the last named column of a CSV row. There are no warnings of earlier loads.
+    warnings.extend(verdict::spill_warnings("", files, &[]));
+
+    // `by_order` has the pairs of files whose tie only their order has resolved.
+    let tied_files = tie_breaker.by_order.iter().take(super::files::TIE_WARNINGS_MAX);
+    let name = |place: &u32| files[*place as usize].name.as_str();
+    warnings.extend(tied_files.map(|(winner, loser)| ties::warning(source, "", name(winner), name(loser))));
+    warnings
 }
 
 struct WinnerSearch<S> {

@@ -78,14 +78,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let loaded = if cancel { None } else { Some(owner.input(definitions).load_and_warn()?) };
 
     let mut client = client::admin(&address, Duration::ZERO).await?;
-    let reported_level = client
-        .get_definitions(GetDefinitionsRequest::LATEST)
-        .await
-        .map_err(ClassifiedError::from)?
-        .into_inner()
-        .format_level;
-    // The format level tells which operations all nodes support. Nodes that only know level 1 report 0.
-    let level = FormatLevel(reported_level).max(FormatLevel::ONE);
+    let level = format_level(&mut client).await?;
     let request = match &loaded {
         Some(loaded) => change.request(loaded, level)?,
         None => {
@@ -108,16 +101,7 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
     let mut needs_backfill = false;
     let mut shown_warnings = Vec::new();
     if needs_dry_run {
-        let planned = client
-            .apply(ApplyRequest { dry_run: true, ..request.clone() })
-            .await
-            .map_err(ClassifiedError::from)?
-            .into_inner();
-        if output == OutputFormat::Table && (planned.backfills || !planned.changes.is_empty()) {
-            show_changes(&planned);
-        } else if planned.needs_confirmation {
-            print_warnings(&planned.warnings);
-        }
+        let planned = preview(&mut client, &request, output).await?;
         if planned.needs_confirmation {
             confirm.ask()?;
         }
@@ -136,6 +120,28 @@ pub(super) async fn run(arguments: ApplyArguments) -> anyhow::Result<ExitCode> {
         say!("the backfill is cancelled");
     }
     waiting.finish(&mut client, &address, begun, output, json!({})).await
+}
+
+/// The cluster's format level, which tells which operations all nodes support.
+async fn format_level(client: &mut AdminClient<NodeChannel>) -> Result<FormatLevel, ClassifiedError> {
+    let reply = client.get_definitions(GetDefinitionsRequest::LATEST).await?.into_inner();
+    // Nodes that only know level 1 report 0.
+    Ok(FormatLevel(reply.format_level).max(FormatLevel::ONE))
+}
+
+/// Submits the change as a dry run, and prints what the user needs to know before confirming it.
+async fn preview(
+    client: &mut AdminClient<NodeChannel>,
+    request: &ApplyRequest,
+    output: OutputFormat,
+) -> Result<ApplyResponse, ClassifiedError> {
+    let planned = client.apply(ApplyRequest { dry_run: true, ..request.clone() }).await?.into_inner();
+    if output == OutputFormat::Table && (planned.backfills || !planned.changes.is_empty()) {
+        show_changes(&planned);
+    } else if planned.needs_confirmation {
+        print_warnings(&planned.warnings);
+    }
+    Ok(planned)
 }
 
 /// Submits the change. With `--only`, retries while a change by another owning team is in progress.

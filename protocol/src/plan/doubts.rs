@@ -5,8 +5,11 @@
 //! may be added to the wrong entity, or to none. Such an event is a "doubt". The right entity is unknown, so reads of
 //! every entity must be flagged as inexact while their windows could contain the event.
 //!
-//! Doubts are therefore counted per partition, in the map of per-view counters that is stored with the partition's
-//! offset. That map is keyed by `ViewId`, so this file builds synthetic view ids:
+//! A *repair* is an automatic backfill that recomputes approximate lookups. The repair builds a new *ladder*, the
+//! structure that holds the aggregates of a view.
+//!
+//! Doubts are counted per partition, in the map of per-view counters that is stored with the partition's offset. The
+//! map is keyed by `ViewId`, so this file builds synthetic view ids:
 //!
 //! ```text
 //! high 42 bits: hash of the view's name and of the control index at which the ladder began
@@ -16,8 +19,7 @@
 //! prefix | 0x3fffff  doubts that need a repair; reads are flagged until the ladder is rebuilt
 //! ```
 //!
-//! A ladder holds the aggregates of a view, and a repair is an automatic backfill that recomputes approximate lookups.
-//! A repair builds a new ladder, whose ids have another prefix, and so effectively resets the counters.
+//! The ids of a new ladder have another prefix, so a repair effectively resets the counters.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

@@ -1,10 +1,19 @@
 //! Merges the cells of consecutive tiles. Each small group of words gets its own pass over the tiles, so that the
 //! running result stays in registers.
 //!
-//! A *tile* aggregates one time slice, and its *cells* are its statistics, packed into 64-bit words. The words form
-//! sections, whose start offsets are the fields of `CellLayout`: counts and one-word sums (from 0), two-word sums
-//! (`pairs`), three-word sums (`triples`), decay `weights`, `extremes`, and first or last `rows`. Minima and first rows
-//! are encoded in reverse order, so the larger encoding always wins.
+//! A *tile* aggregates one time slice, and its *cells* are its statistics, packed into 64-bit words. The fields of
+//! `CellLayout` divide these words into sections:
+//!
+//! ```text
+//! 0        .. pairs      counts and one-word sums   added
+//! pairs    .. triples    two-word sums              added
+//! triples  .. weights    three-word sums            added
+//! weights  .. extremes   decay weights              added
+//! extremes .. rows       minima and maxima          the larger wins
+//! rows     ..            first and last rows        the larger wins
+//! ```
+//!
+//! Minima and first rows are encoded in reverse order, so the larger encoding wins for them too.
 
 use std::ops::Range;
 

@@ -88,7 +88,8 @@ impl ViewProjector {
         ProjectionOutcome::Row
     }
 
-    /// Writes the key to `self.key` and the packed values to `self.row`, which stays empty for a deletion.
+    /// Writes the key to `self.key` and the packed values to `self.row`, which stays empty for a deletion. The error
+    /// `WrongType` stands for any reason to reject the record; `cells.faults` has the actual reason.
     fn pack_version<'r>(
         &mut self,
         cells: &mut RecordCells<'r>,
@@ -140,6 +141,7 @@ impl ViewProjector {
                 match field.value(cells, &self.inputs, event) {
                     Ok(value) => value,
                     Err(fault) => {
+                        // A fault belongs to one slot, so a computed field reports it at its first input.
                         if let Some(slot) = slots.first() {
                             cells.faults.add(*slot, fault, event.fields);
                         }

@@ -1,18 +1,21 @@
-//! Classifies the records of a source with `row_key` (change data capture, `docs/internals/protocols.md`, section U,
-//! rule R3). A change retracts the old version of a row from the aggregates and adds the new one. A hidden *row view*
-//! stores the newest record of each key.
+//! Decodes the records of a source with `row_key`, each of which changes one row of a database
+//! (`docs/internals/protocols.md`, section U, rule R3).
 //!
-//! A *row* is a row of the source database, such as one order. The *rows of the chunk* are the decoder's output: the
-//! additions and retractions, which one *projector* per view computes. If an order's amount changes from 10 to 12, a
-//! view gets a retraction of 10 and an addition of 12.
+//! If an order's amount changes from 10 to 12, each view gets a *retraction* of 10 and an *addition* of 12. One
+//! *projector* per view computes these, and appends them to the *chunk*, the decoder's output.
 //!
-//! A record of the table log is *linked*: its headers name its row and the version that it replaces. That version is
-//! decoded again as it was at its own load, so it is retracted exactly where it was added. A record of a topic or a
-//! file is not linked, and yields only its additions.
+//! A retraction needs the old version, so a hidden *row view* stores the newest record of each key. A loader copies the
+//! source to the *table log* in the object store, and *links* each record: it adds headers with the row's key and the
+//! replaced version. The header `ROW_KEY` thus tells three kinds of records apart:
 //!
-//! The *table log* is the copy of the source that a loader writes to the object store. There, a record's log timestamp
-//! is its *load time*. `Timestamp::MAX` marks a missing log timestamp, which `undated_time` maps to the Unix epoch.
-//! `Mutation` branches are deliberate bugs that only tests enable.
+//! ```text
+//! a key    linked by the loader              retracts the old version, and adds the new one
+//! empty    refused by the loader             changes nothing
+//! absent   straight from a topic or a file   only adds
+//! ```
+//!
+//! In the table log, a record's log timestamp is its *load time*. `Mutation` branches are deliberate bugs that only
+//! tests enable.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
@@ -165,6 +168,7 @@ impl ChangeClassifier<'_> {
     /// Raises the partition's maximum event time to the record's load time, and to its event time unless that is too
     /// far in the future.
     fn advance_clock(&mut self, event: &ParsedRecord<'_>) {
+        // A missing log timestamp is `Timestamp::MAX`, which `undated_time` maps to the Unix epoch.
         self.chunk.position.max = self.chunk.position.max.max(undated_time(event.log_timestamp));
         if let Some(time) = event.event_time
             && !is_in_future(self.reader.source_plan(), time, event.log_timestamp)
@@ -232,8 +236,8 @@ impl ChangeClassifier<'_> {
         self.chunk.project(event, time, self.chunk.position.max, Some(RowPlace::ADDITION))
     }
 
-    /// Appends the retractions of the `old` version. Faults are discarded, because they were reported when that version
-    /// was added.
+    /// Appends the retractions of the `old` version. The version is decoded as at its own load, so it is retracted
+    /// exactly where it was added. Faults are discarded, because they were reported then.
     fn retract(&mut self, old: &RecordVersion, new: &ParsedRecord<'_>) {
         let source = self.reader.source_plan();
         let mut fields = Vec::new();

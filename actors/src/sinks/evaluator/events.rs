@@ -89,9 +89,9 @@ impl SinkEvaluator {
         };
         for (at, _) in &self.sink.inputs {
             let slot = &self.sink.slots[*at];
-            let mut carried = row.sink.inputs.iter().zip(texts);
-            let Some((_, text)) = carried.find(|((carried_at, _), _)| is_same(&row.sink.slots[*carried_at], slot))
-            else {
+            // `texts` is `Copy`, so each search starts at the row's first input.
+            let mut carried = row.sink.inputs.iter().map(|(index, _)| &row.sink.slots[*index]).zip(texts);
+            let Some((_, text)) = carried.find(|(carried_slot, _)| is_same(carried_slot, slot)) else {
                 return Err((
                     SinkFailure::Redefined,
                     format!("the event was decoded before the sink needed `{}`", slot.name),

@@ -102,6 +102,21 @@ impl SinkEvaluator {
             None => IntervalProgress { closed: end, closing: None },
         });
 
+        self.evaluate_interval(context, scan, keys, start..end, end + interval.every, out);
+    }
+
+    /// Adds a record for each of `keys` that the interval includes, and notes the expiring ones. `next_end` is the end
+    /// of the following interval.
+    fn evaluate_interval(
+        &self,
+        context: &mut RangeContext<'_>,
+        scan: &EntityScan,
+        keys: BTreeSet<(KeyHash, Vec<u8>)>,
+        interval: Range<Timestamp>,
+        next_end: Timestamp,
+        out: &mut RangeEvaluation,
+    ) {
+        let Range { start, end } = interval;
         // For each view, the times from the start of its longest window at `at`, up to `until`.
         let windows = |at, until| {
             self.sink.own_views().map(|view| (view.view, self.window_start(view, at)..until)).collect::<Vec<_>>()
@@ -110,7 +125,7 @@ impl SinkEvaluator {
         let previous_windows = windows(start, if self.sink.is_cache() { Timestamp::MAX } else { start });
         // The events that are in this interval's record, and those that will be in a later one.
         let current_windows = windows(end, end);
-        let later_windows = windows(end + interval.every, Timestamp::MAX);
+        let later_windows = windows(next_end, Timestamp::MAX);
 
         for entity in keys {
             let (_, key) = &entity;

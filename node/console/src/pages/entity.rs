@@ -49,11 +49,7 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         Some(compiled) if !reply.is_replayed => compiled.other_windows(),
         _ => Vec::new(),
     };
-    let sibling_windows =
-        siblings.into_iter().take(WINDOWS_MAX - 1).map(|sibling| fetch_window(calls, &request, sibling));
-    let mut windows = Vec::from_iter(reply.window.clone().map(|window| (feature, window)));
-    windows.extend(join_all(sibling_windows).await.into_iter().flatten());
-    windows.sort_by_key(|(_, window)| window.start_micros);
+    let windows = chart_windows(calls, &request, &reply, feature, siblings).await;
 
     let state = state(query, view, &reply, owner(calls, &reply.range).await, &windows);
     if request.as_of_micros.is_some() {
@@ -70,6 +66,22 @@ pub(super) async fn page(calls: &NodeCalls, query: &PageQuery) -> PageResult {
         // One more second for each batch of calls.
         false => page.refreshed_every(2 + (other_views.len() / CALLS_AT_A_TIME) as u32),
     })
+}
+
+/// The window of `feature`, which `reply` has, and those of its `siblings`, in the order of their starts.
+async fn chart_windows<'f>(
+    calls: &NodeCalls,
+    request: &ExplainRequest,
+    reply: &ExplainResponse,
+    feature: &'f str,
+    siblings: Vec<&'f str>,
+) -> Vec<(&'f str, ExplainedWindow)> {
+    let sibling_windows =
+        siblings.into_iter().take(WINDOWS_MAX - 1).map(|sibling| fetch_window(calls, request, sibling));
+    let mut windows = Vec::from_iter(reply.window.clone().map(|window| (feature, window)));
+    windows.extend(join_all(sibling_windows).await.into_iter().flatten());
+    windows.sort_by_key(|(_, window)| window.start_micros);
+    windows
 }
 
 async fn fetch_window<'f>(

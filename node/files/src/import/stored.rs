@@ -1,11 +1,16 @@
 //! Writes and reads the files of imports in the object store.
 //!
-//! Each upload stores files of rows in time order, and an index of these files. A source's imported past consists of
-//! *intervals* of time, each with a range of rows from one upload. `StoredImport` joins them into one sequence.
+//! An *upload* stores past events as files of rows in time order, with an index of these files. The checksum of the
+//! index is the upload's id.
 //!
-//! So a row has two numbers: one in its upload, where an interval covers `stored`, and one in the sequence, where the
-//! interval begins at `first_row`. An upload's id is the checksum of its index. The object key of a file ends with
-//! `Some(first row)`, and the key of the index with `None`.
+//! ```text
+//! ObjectKey::Import(source, id, None)        the index
+//! ObjectKey::Import(source, id, Some(100))   the file that begins with row 100 of the upload
+//! ```
+//!
+//! A source's *import* may combine several uploads. Each *interval* of time takes the rows `interval.stored` from one
+//! upload. `StoredImport` joins the intervals into one sequence, and numbers their rows anew: an interval begins at
+//! `interval.first_row` of that sequence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,10 +2,14 @@
 //! passes each state to the steps of this node and of the coordinator. While all erasures are complete, it only waits
 //! for the next control entry.
 //!
-//! An erasure deletes all data of some keys, and is identified by its index in the control log. The *coordinator* is
-//! the one node that cleans the object store. Each of its steps stores the index of the last erasure that completed it:
-//! `rebased` (new snapshots exist), `collected` (old ones are deleted), `archived` (no earlier log record is needed)
-//! and `rewritten` (the other objects are clean).
+//! An erasure deletes all data of some keys, and is identified by its index in the control log. Every node cleans its
+//! own disk, and one node, the *coordinator*, cleans the object store. For each of the coordinator's steps, the stored
+//! progress has the index of the last erasure that has passed it:
+//!
+//! - `rebased`: new snapshots exist.
+//! - `collected`: the old snapshots are deleted.
+//! - `archived`: no log record from before the erasure is needed.
+//! - `rewritten`: the other objects are clean.
 
 use std::sync::Arc;
 
@@ -26,7 +30,8 @@ impl ErasureService {
         tasks::spawn(TaskKind::Erasure, Arc::clone(self), Self::run)
     }
 
-    /// The age of the oldest erasure that is not complete, or 0.
+    /// The age of the oldest erasure that is not complete. 0 if there is none, or if the progress has not been read
+    /// yet.
     pub(crate) fn pending_for(&self) -> Span {
         let Some(complete) = *self.complete.lock() else { return Span(0) };
         let plan = self.services.plans.latest();

@@ -91,7 +91,7 @@ impl BackfillStretch {
     /// the offset at which the cluster began to read the partition; the log may have older records, which never count.
     #[must_use]
     pub fn decoder(&self, history: &ActivationHistory, backfill: &BackfillPlan, begin: Offset) -> BackfillDecoder {
-        let Self { partition, origin, from, until } = *self;
+        let Self { partition, origin, from, .. } = *self;
         // Files hold only accepted events, which go straight to the views being built (the prepared views). Log records
         // are first checked under the plan that was in force at their offset.
         let records = match origin {
@@ -104,26 +104,30 @@ impl BackfillStretch {
                 partition,
                 from.into(),
             ),
-            StretchOrigin::Log => {
-                let log_start = backfill.partitions.get(&partition).map_or(0, |bounds| bounds.log_start);
-                // Skip the offsets that the log has deleted, or that precede the cluster's first offset.
-                let first = from.next.max(log_start).max(begin.min(until));
-                let in_force = Arc::clone(history.plan_at(partition, first));
-                let mut records = RecordDecoder::without_views(in_force, partition, from.into()).of_log();
-                records.enable_backfill(backfill);
-
-                // The event times of skipped records are unknown, so `from.max` may be too low. `backfill.at` has the
-                // offset and the true maximum from when the backfill was requested. If reading starts at or after that
-                // offset, use that maximum instead.
-                let max = match backfill.at.maxima.get(&partition) {
-                    Some(recorded_max) if first >= backfill.at.offsets.get(partition) => *recorded_max,
-                    _ => from.max,
-                };
-                records.skip_to(LogCursor { next: first, max });
-                records
-            }
+            StretchOrigin::Log => self.log_decoder(history, backfill, begin),
         };
         BackfillDecoder { records, index: backfill.index, rejected_rows: 0 }
+    }
+
+    /// A decoder for the log, positioned at the first record of the stretch that can be read.
+    fn log_decoder(&self, history: &ActivationHistory, backfill: &BackfillPlan, begin: Offset) -> RecordDecoder {
+        let Self { partition, from, until, .. } = *self;
+        let log_start = backfill.partitions.get(&partition).map_or(0, |bounds| bounds.log_start);
+        // Skip the offsets that the log has deleted, or that precede the cluster's first offset.
+        let first = from.next.max(log_start).max(begin.min(until));
+        let in_force = Arc::clone(history.plan_at(partition, first));
+        let mut records = RecordDecoder::without_views(in_force, partition, from.into()).of_log();
+        records.enable_backfill(backfill);
+
+        // The event times of skipped records are unknown, so `from.max` may be too low. `backfill.at` has the
+        // offset and the true maximum from when the backfill was requested. If reading starts at or after that
+        // offset, use that maximum instead.
+        let max = match backfill.at.maxima.get(&partition) {
+            Some(recorded_max) if first >= backfill.at.offsets.get(partition) => *recorded_max,
+            _ => from.max,
+        };
+        records.skip_to(LogCursor { next: first, max });
+        records
     }
 }
 

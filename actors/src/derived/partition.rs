@@ -1,15 +1,17 @@
 //! Carries the records of one partition from the parent source's log to the derived log (`docs/internals/protocols.md`,
 //! section L, rules R2 and R3).
 //!
-//! Accepted records wait in a queue until their lookups are complete. The records then leave in order as a *segment*,
-//! with their original offsets and with the looked-up values in a header.
+//! A derived source adds looked-up values to the events of its parent. A record passes through three calls:
 //!
-//! There is one *evaluator* of lookups for the definitions in force, and a second if a running backfill has other
-//! lookups. An approximate value has a *mark*, so that a later backfill can repair it. The *remains* of an erased
-//! record are its offset and times. `Mutation` branches are deliberate bugs that only tests enable.
+//! 1. `prepare` sets up the decoders for the record's offset.
+//! 2. `record` decodes the record. If it is accepted, its lookups start, and it waits in a queue.
+//! 3. `take_segment` takes the records whose lookups are complete, in order, as one *segment* of the derived log. Each
+//!    has its original offset, and the looked-up values in a header.
 //!
-//! Up to three kinds of decoders see a record: `parent` decides whether it is accepted, `decoders` extract the fields
-//! that `parent` lacks, and `eraser` checks it against later erasures.
+//! An *evaluator* computes the lookups of one version of the definitions. There is one for the definitions in force,
+//! and a second if a running backfill has other lookups.
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -165,12 +167,24 @@ impl PartitionLoader {
             });
         }
 
+        self.enqueue(record, events, arrived, max_before);
+    }
+
+    /// Queues a copy of the record that `parent` has just accepted. Of an erased record, only the *remains* are queued:
+    /// its offset and times.
+    fn enqueue(
+        &mut self,
+        record: &RawRecord<'_>,
+        mut events: Vec<Vec<EventLookups>>,
+        arrived: MonotonicTime,
+        max_before: Timestamp,
+    ) {
         let RawRecord { offset, log_timestamp, admit, .. } = *record;
         let copy = copy_without_internal_headers(record);
         let remains = self.remains_if_erased(record, &copy);
         let is_erased = remains.is_some();
         if is_erased {
-            // Only the remains are queued, and these need no lookups.
+            // The remains need no lookups.
             for lookups in &mut events {
                 lookups.clear();
             }
@@ -254,7 +268,8 @@ impl PartitionLoader {
         self.cursor.counts.refused = refused;
     }
 
-    /// Counts a record and its marks, and returns the values of all evaluators.
+    /// Counts a record and its marks, and returns the values of all evaluators. A *mark* flags a value as approximate,
+    /// so that a later backfill can repair it.
     fn finish_record(
         &mut self,
         evaluators: &[LookupEvaluator],
@@ -270,13 +285,7 @@ impl PartitionLoader {
             }
         }
 
-        // Merge the values of each event. If both evaluators have a value, the first one wins.
-        let mut rows: Vec<Vec<LookupValue>> = vec![Vec::new(); events.iter().map(Vec::len).max().unwrap_or(0)];
-        for (row, event) in events.into_iter().flat_map(|of_evaluator| of_evaluator.into_iter().enumerate()) {
-            let mut values = event.into_values();
-            values.retain(|value| rows[row].iter().all(|known| known.id != value.id));
-            rows[row].append(&mut values);
-        }
+        let rows = merge_values(events);
 
         // Record how far repairs are needed. `Unfilled` means that the looked-up view was not ready.
         for value in rows.iter().flatten().filter(|value| value.needs_repair()) {
@@ -287,6 +296,19 @@ impl PartitionLoader {
         }
         RecordLookups(rows)
     }
+}
+
+/// Combines the values of all evaluators into one list for each event. If two have the same lookup, the first one wins.
+fn merge_values(by_evaluator: Vec<Vec<EventLookups>>) -> Vec<Vec<LookupValue>> {
+    let mut rows: Vec<Vec<LookupValue>> = vec![Vec::new(); by_evaluator.iter().map(Vec::len).max().unwrap_or(0)];
+    for events in by_evaluator {
+        for (row, event) in rows.iter_mut().zip(events) {
+            let mut values = event.into_values();
+            values.retain(|value| row.iter().all(|known| known.id != value.id));
+            row.append(&mut values);
+        }
+    }
+    rows
 }
 
 /// The content of a record, without the internal headers, which a producer must not be able to set.

@@ -9,6 +9,9 @@
 //! change of the definitions), and begins with a *fill*, which replaces all marked values from before that entry. So a
 //! view needs a repair only if a value was marked after the entry at which the view's state was built.
 //!
+//! For example, a view was built at entry 5. A value that was marked under entry 4 has been replaced by that fill. A
+//! value that was marked under entry 5 or 6 has not, so the view needs a repair.
+//!
 //! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,8 +35,9 @@ const RETRY_PAUSE: Span = Span::seconds(60);
 pub struct DueRepair {
     /// The views that may contain marked values. Training sets need the repair even if this is empty.
     pub views: BTreeSet<String>,
-    /// The control entry of the last fill, if events arrived while its backfill was changing what they look up. The
-    /// repair then completes that change.
+    /// Set if the repair *completes a change* of the definitions. Events that arrive while a backfill is changing what
+    /// they look up get unfilled values, so the change is complete only after a repair. Holds the control entry of the
+    /// last fill.
     pub completes: Option<ControlIndex>,
 }
 

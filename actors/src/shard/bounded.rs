@@ -172,9 +172,11 @@ impl BoundedShard {
         self.scanned_evicted
     }
 
-    /// The current rows of a table that have these hashes, in ascending order. The table must be undated (without a
-    /// time column). Evicted rows stay evicted. Returns `None` unless the shard has `section.range`, and that range has
-    /// reached the offset `section.end`.
+    /// The current rows with these hashes, in ascending order, of a table without a time column. Evicted rows stay
+    /// evicted.
+    ///
+    /// `section` names a range and an offset of the table's log. Returns `None` if the shard lacks that range, or if
+    /// the range has not reached that offset.
     ///
     /// # Errors
     /// As [`BoundedShard::with_entities`].
@@ -335,28 +337,28 @@ impl BoundedShard {
     ///
     /// # Errors
     /// As [`BoundedShard::enforce_limit`].
-    pub fn switch(&mut self, plan: &Arc<Plan>, at: &OffsetVector) -> io::Result<Vec<RangeId>> {
-        self.switch_in_slices(plan, at, &|slice| slice())
+    pub fn switch(&mut self, plan: &Arc<Plan>, offsets: &OffsetVector) -> io::Result<Vec<RangeId>> {
+        self.switch_in_slices(plan, offsets, &|slice| slice())
     }
 
     /// Like [`Self::switch`], but passes the conversion of each range as a closure to `run`, which must call it.
     pub(crate) fn switch_in_slices(
         &mut self,
         plan: &Arc<Plan>,
-        at: &OffsetVector,
+        offsets: &OffsetVector,
         run: &dyn Fn(&mut dyn FnMut()),
     ) -> io::Result<Vec<RangeId>> {
-        let removed = self.shard.begin_switch(Arc::clone(plan), at);
+        let removed = self.shard.begin_switch(Arc::clone(plan), offsets);
         let is_older = |range: &RangeId| self.shard.index(*range).is_some_and(|index| index < plan.index);
         let ranges: Vec<RangeId> = self.shard.ranges().filter(is_older).collect();
 
         for range in ranges {
             // If the served views keep their pages, only the pages that a backfill has prepared need converting.
-            let changing = match self.shard.keeps_pages(range, plan) {
+            let records_to_convert = match self.shard.keeps_pages(range, plan) {
                 true => self.shard.records.prepared_records_in(&self.shard.ranges, range),
                 false => self.shard.ranges.evicted_records_in(range),
             };
-            self.reload(&changing)?;
+            self.reload(&records_to_convert)?;
             run(&mut || self.shard.switch_range(range, Arc::clone(plan)));
             self.enforce_limit()?;
         }

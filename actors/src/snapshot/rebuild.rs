@@ -55,17 +55,17 @@ impl PartCursor {
         Ok(Self { name, bytes: Arc::clone(bytes), index, range, blocks, pages: vec::IntoIter::default(), last: None })
     }
 
-    /// The part's header, restricted to this range if the part belongs to its ancestor `stored`. Only the first child
-    /// inherits the row counts.
-    fn take_head(&mut self, stored: RangeId) -> RangeHead {
+    /// The part's head. `written_for` is the range for which the part was written: this range or, after a split, an
+    /// ancestor. An ancestor's head is restricted to this range, and only the first child inherits its row counts.
+    fn take_head(&mut self, written_for: RangeId) -> RangeHead {
         let ids = std::mem::take(&mut self.index.head.ids);
         let mut head = RangeHead { ids, ..self.index.head.clone() };
-        if head.range == stored && stored != self.range {
+        if head.range == written_for && written_for != self.range {
             head.range = self.range;
             for list in &mut head.ids {
                 list.known.retain(|known| self.range.contains(known.key));
             }
-            let is_first_child = stored.prefix == self.range.prefix;
+            let is_first_child = written_for.prefix == self.range.prefix;
             if !is_first_child {
                 head.rows.clear();
             }
@@ -135,6 +135,8 @@ impl RangeLoader {
 
         // Install only the heads. The pages follow in slices.
         scratch.install(&heads, &plan_at)?;
+        // The pages must later pass through the same plans as the heads. So `plans` lists the plan of each part, and
+        // then each plan to which the range is switched below.
         let mut plans: Vec<Arc<Plan>> = heads.iter().filter_map(|part| plan_at(part.head.index)).collect();
         // The manifest of an idle range may be ahead of its parts. So advance first to the manifest's plan and
         // positions, and then to the requested ones.

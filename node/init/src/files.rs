@@ -1,6 +1,7 @@
 //! Samples the first rows of files, with the readers of training sets. A row is either an event, or a *log record*,
 //! which wraps a payload with its offset and other metadata.
 
+use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
@@ -11,7 +12,7 @@ use featuregrid_actors::decode::quote_non_finite;
 use featuregrid_files::event_files::{FileRecord, LogColumn};
 use featuregrid_files::input::cell::TableCell;
 use featuregrid_files::input::{
-    self, CsvTable, ExpectedRows, FileRows, InputFile, JsonLayout, JsonRows, ParquetTypes, RowLocation,
+    self, CsvTable, ExpectedRows, FileRows, InputFile, JsonLayout, JsonRows, ParquetTable, ParquetTypes, RowLocation,
 };
 use featuregrid_files::input::{DateOrder, DecimalMark, TableNotation};
 use featuregrid_protocol::plan::RecordPart;
@@ -60,30 +61,32 @@ impl FileSampler<'_> {
         )? {
             FileRows::Json(rows) => self.read_json(file, rows),
             FileRows::Csv(table) => self.read_csv(file, *table),
-            FileRows::Parquet(table) => {
-                let schema = table.schema();
-                let is_local = |kind: &DataType| matches!(kind, DataType::Timestamp(_, None));
-                if let Some(field) = schema.fields().iter().find(|field| is_local(field.data_type()))
-                    && let Some(zone) = self.options.notation.zone.as_ref().filter(|zone| *zone != "UTC")
-                {
-                    bail!(
-                        "{}, column `{}`: timestamps of Parquet are read as UTC, not as {zone}; save them with their zone",
-                        file.path.display(),
-                        field.name()
-                    );
-                }
+            FileRows::Parquet(table) => self.read_parquet(file, *table),
+        }
+    }
 
-                let names: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
-                for batch in table.batches(&file.path, (0..names.len()).collect())? {
-                    let batch = batch?;
-                    self.add_columns(file, &names, &batch.columns, batch.numbers.len())?;
-                    if self.rows_left() == 0 {
-                        break;
-                    }
-                }
-                Ok(())
+    fn read_parquet(&mut self, file: &InputFile, table: ParquetTable<File>) -> anyhow::Result<()> {
+        let schema = table.schema();
+        let is_local = |kind: &DataType| matches!(kind, DataType::Timestamp(_, None));
+        if let Some(field) = schema.fields().iter().find(|field| is_local(field.data_type()))
+            && let Some(zone) = self.options.notation.zone.as_ref().filter(|zone| *zone != "UTC")
+        {
+            bail!(
+                "{}, column `{}`: timestamps of Parquet are read as UTC, not as {zone}; save them with their zone",
+                file.path.display(),
+                field.name()
+            );
+        }
+
+        let names: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
+        for batch in table.batches(&file.path, (0..names.len()).collect())? {
+            let batch = batch?;
+            self.add_columns(file, &names, &batch.columns, batch.numbers.len())?;
+            if self.rows_left() == 0 {
+                break;
             }
         }
+        Ok(())
     }
 
     fn read_json(&mut self, file: &InputFile, rows: JsonRows) -> anyhow::Result<()> {
@@ -125,8 +128,9 @@ impl FileSampler<'_> {
         let columns = self.rewrite(&table, &written, &lines)?;
         self.events.warnings.extend(table.warning());
 
-        if let Some(twice) = table.names.iter().enumerate().find(|(at, name)| table.names[..*at].contains(name)) {
-            bail!("{}: the header has two columns `{}`; rename one", file.path.display(), twice.1);
+        if let Some((_, repeated)) = table.names.iter().enumerate().find(|(at, name)| table.names[..*at].contains(name))
+        {
+            bail!("{}: the header has two columns `{}`; rename one", file.path.display(), repeated);
         }
         let columns: Vec<ArrayRef> =
             columns.into_iter().map(|column| std::sync::Arc::new(column) as ArrayRef).collect();
@@ -142,7 +146,7 @@ impl FileSampler<'_> {
         lines: &[usize],
     ) -> anyhow::Result<Vec<StringArray>> {
         let given = &self.options.notation;
-        let read = |mark: Option<DecimalMark>, order: Option<DateOrder>| {
+        let read_assuming = |mark: Option<DecimalMark>, order: Option<DateOrder>| {
             let notation = TableNotation {
                 decimal_mark: given.decimal_mark.or(mark),
                 date_order: given.date_order.or(order),
@@ -152,7 +156,7 @@ impl FileSampler<'_> {
             table.rewrite_sample(&mut columns, lines, &notation).map(|()| columns)
         };
 
-        let first_error = match read(None, None) {
+        let first_error = match read_assuming(None, None) {
             Ok(columns) => return Ok(columns),
             Err(error) => error,
         };
@@ -161,10 +165,11 @@ impl FileSampler<'_> {
         // is about the numbers, and vice versa.
         let mark = Some(DecimalMark::Point);
         let order = Some(DateOrder::DayFirst);
-        let (columns, questions) = match (read(None, order), read(mark, None)) {
+        let (columns, questions) = match (read_assuming(None, order), read_assuming(mark, None)) {
+            // One assumption is enough, so the first error is the only question.
             (Ok(columns), _) | (_, Ok(columns)) => (columns, vec![format!("{first_error:#}")]),
             (Err(of_numbers), Err(of_dates)) => {
-                let Ok(columns) = read(mark, order) else { return Err(first_error) };
+                let Ok(columns) = read_assuming(mark, order) else { return Err(first_error) };
                 (columns, vec![format!("{of_numbers:#}"), format!("{of_dates:#}")])
             }
         };

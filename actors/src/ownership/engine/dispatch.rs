@@ -1,21 +1,16 @@
-//! Dispatches one input of the ownership engine, then advances its state machines in dependency order: boot, lease,
-//! control log, restores, takeovers, proposals, ranges and garbage collection.
+//! Dispatches one input of the ownership engine, and then advances its state machines. The state machines do no I/O:
+//! each appends effects, such as store requests and messages, to `out`.
 //!
-//! The state machines do no I/O. Each appends effects, such as store requests and messages, to `out`.
+//! `advance` runs them in dependency order:
 //!
-//! An *incarnation* is one run of a node's process, and its *lease* is its time-limited right to write. A *takeover*
-//! *fences* (ends) the lease of a failed incarnation. The `participant` follows the control log, and the `coordinator`
-//! tries to add this node's proposal to it. A range is *reconciling* while it is being claimed, or its manifest is
-//! being updated to the active control index.
-//!
-//! A *sweep* advances the state machines of all ranges. If a sweep finds them all idle, it sets `ranges_at_rest`, and
-//! further sweeps are skipped until a range is accessed mutably or the control index changes. Each range gets a context
-//! with the node-wide facts, in which `v0` is the cluster's start offsets.
-//!
-//! Each store request carries the *machine id* of the state machine that sent it. Ranges have the ids in
-//! `RANGE_MACHINE_IDS..OTHER_MACHINE_IDS`, in range order from `first_range_machine_id` on.
-//!
-//! A *trace* is a failure scenario listed in `docs/internals/protocols.md`.
+//! 1. The boot sequence numbers this *incarnation*, one run of a node's process.
+//! 2. `lease` renews the incarnation's time-limited right to write.
+//! 3. `participant` follows the control log.
+//! 4. `restores` read snapshots.
+//! 5. `takeovers` end (*fence*) the leases of failed incarnations.
+//! 6. `coordinator` tries to add this node's proposal to the control log.
+//! 7. `ownerships` has one state machine for each range. A pass over all of them is a *sweep*.
+//! 8. The collectors delete unused objects and old leases.
 
 use std::collections::BTreeSet;
 
@@ -128,7 +123,7 @@ impl OwnershipEngine {
         if is_current_layout { self.ownerships.get_mut(range.index()) } else { None }
     }
 
-    /// Calls `act` with the state of a range and the node-wide context.
+    /// Calls `act` with the state of a range and the node-wide context, in which `v0` is the cluster's start offsets.
     pub(super) fn with_range<T>(
         &mut self,
         now: MonotonicTime,
@@ -217,7 +212,8 @@ impl OwnershipEngine {
         active.map(|(index, _)| *index).unwrap_or_default()
     }
 
-    /// Routes a reply to the state machine that sent the request.
+    /// Routes a reply to the state machine that sent the request, whose *machine id* is part of the request's id. The
+    /// ranges have consecutive machine ids from `first_range_machine_id` on.
     pub(super) fn route(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) {
         let machine_id = reply.id().machine_id;
         if (RANGE_MACHINE_IDS..OTHER_MACHINE_IDS).contains(&machine_id) {
@@ -290,16 +286,7 @@ impl OwnershipEngine {
 
     fn advance(&mut self, now: MonotonicTime, sweep: RangeSweep, out: &mut Vec<OwnershipEffect>) {
         self.advance_boot(now, out);
-        if let Some(lease) = &mut self.lease {
-            // From this format level on, a read of the lease renews it. The level is known when an entry is active.
-            if let Some(participant) = &self.participant
-                && participant.active().is_some()
-                && participant.level() >= FormatLevel::NODE_RECORDS
-            {
-                lease.renew_by_reading();
-            }
-            lease.advance(now, out);
-        }
+        self.advance_lease(now, out);
 
         // The lease also stores the positions of idle ranges. Report if such a write has just completed.
         self.confirm_record(out);
@@ -326,17 +313,33 @@ impl OwnershipEngine {
             self.collect_leases(now, out);
         }
 
-        // Stop if a manifest has shown that a second process runs as this incarnation. The check visits every range, so
-        // it runs only with a sweep.
-        if sweep == RangeSweep::Now
-            && !self.are_ranges_at_rest()
-            && self.ownerships.iter().any(RangeOwnership::has_duplicate_process)
-            && let Some(lease) = &mut self.lease
-        {
-            lease.end(LeaseLoss::DuplicateProcess);
+        // This check visits every range, so it runs only with a sweep.
+        if sweep == RangeSweep::Now && !self.are_ranges_at_rest() {
+            self.check_duplicate_process();
         }
         if let Some(loss) = self.lease.as_ref().and_then(LeaseHolder::loss) {
             self.on_lease_loss(now, loss, out);
+        }
+    }
+
+    fn advance_lease(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
+        let Some(lease) = &mut self.lease else { return };
+        // From this format level on, a read of the lease renews it. The level is known when an entry is active.
+        if let Some(participant) = &self.participant
+            && participant.active().is_some()
+            && participant.level() >= FormatLevel::NODE_RECORDS
+        {
+            lease.renew_by_reading();
+        }
+        lease.advance(now, out);
+    }
+
+    /// Ends the lease if a manifest has shown that a second process runs as this incarnation.
+    fn check_duplicate_process(&mut self) {
+        if self.ownerships.iter().any(RangeOwnership::has_duplicate_process)
+            && let Some(lease) = &mut self.lease
+        {
+            lease.end(LeaseLoss::DuplicateProcess);
         }
     }
 
@@ -404,8 +407,8 @@ impl OwnershipEngine {
         self.later_leases = Some((LeaseListing::of_node(me.node), self.new_request_ids()));
     }
 
-    /// Ends this process's lease if the node has a newer one.
-    /// A delayed start can create the lease of an incarnation that has ended and was deleted (trace C14).
+    /// Ends this process's lease if the node has a newer one. A delayed start can create the lease of an incarnation
+    /// that has ended and was deleted (trace C14 in `docs/internals/protocols.md`).
     fn check_later_leases(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let (Some((listing, requests)), Some(lease)) = (&mut self.later_leases, &mut self.lease) else { return };
         out.extend(listing.poll(now, requests).map(OwnershipEffect::Store));
@@ -453,7 +456,7 @@ impl OwnershipEngine {
         if let (Some(proposed), None) = (&self.proposal, &self.coordinator)
             && proposed.due <= now
         {
-            self.prepare(proposed.clone());
+            self.begin_attempt(proposed.clone());
         }
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.advance(now, out);
@@ -498,7 +501,7 @@ impl OwnershipEngine {
     }
 
     /// Creates the coordinator for one attempt to activate a proposal.
-    fn prepare(&mut self, proposed: PendingProposal) {
+    fn begin_attempt(&mut self, proposed: PendingProposal) {
         let Some(participant) = &self.participant else { return };
         let (Some(index), Some(active), Some(me)) =
             (participant.free_index(), participant.active().cloned(), self.incarnation())
@@ -530,8 +533,11 @@ impl OwnershipEngine {
         ));
     }
 
-    /// Advances every range, with limits on how many take the final snapshot of a transfer (the *cut*) or reconcile at
-    /// the same time. Then starts the takeovers of the owners that block claims.
+    /// Runs a sweep, and then starts the takeovers of the owners that block claims. Only a limited number of ranges may
+    /// do each of these at the same time:
+    ///
+    /// - *Cut*: take the final snapshot of a transfer.
+    /// - *Reconcile*: claim the range, or update its manifest to the active control index.
     fn advance_ranges(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let leased = self.may_write(now);
         let index = self.index();
@@ -555,6 +561,7 @@ impl OwnershipEngine {
         // Sweep again when about half of the reconciling ranges have had a reply.
         self.replies_until_sweep = reconciling / 2;
         let Some(me) = self.incarnation() else { return };
+        // If all ranges are idle, sweeps are skipped until one is accessed mutably or the control index changes.
         self.ranges_at_rest = self.ownerships.iter().all(|ownership| ownership.is_at_rest(index)).then_some(index);
 
         let blocking: BTreeSet<Incarnation> = self.ownerships.iter().filter_map(RangeOwnership::blocked_by).collect();

@@ -29,7 +29,8 @@ const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// Bounds of the margin (5 % of the timeout) by which the server gives up before the client. With a long timeout the
 /// error arrives in time even from a busy node; a short timeout loses little.
-const DEADLINE_MARGIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+const DEADLINE_MARGIN_MIN: Duration = Duration::from_millis(5);
+const DEADLINE_MARGIN_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct FeatureGridService {
     node: Arc<Node>,
@@ -80,8 +81,8 @@ impl FeatureGrid for FeatureGridService {
         let plan = self.node.router.plan();
         let caller = CallerIdentity::of(request.extensions());
 
-        // `SEEING` lists the roles that show definitions, and omits `push`. So the right to push reveals further
-        // sources, but no further views, unless the caller has none of the `SEEING` roles.
+        // A caller sees the sources that any of its roles covers, including `push`. For views, only the roles in
+        // `SEEING` count, which omits `push`. A caller without any of these roles falls back to all of its roles.
         let has_seeing_role = SEEING.iter().any(|role| caller.roles.contains(*role));
         let roles = if has_seeing_role { SEEING } else { &AccessRole::ALL };
         let rights = CallerRights::new(caller, &plan, roles);
@@ -198,5 +199,5 @@ pub(super) fn call_timeout(headers: &HeaderMap) -> Duration {
 }
 
 pub(super) fn deadline_margin(timeout: Duration) -> Duration {
-    (timeout / 20).clamp(DEADLINE_MARGIN.0, DEADLINE_MARGIN.1).min(timeout)
+    (timeout / 20).clamp(DEADLINE_MARGIN_MIN, DEADLINE_MARGIN_MAX).min(timeout)
 }

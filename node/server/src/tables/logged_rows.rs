@@ -40,6 +40,7 @@ impl LoggedRows<'_> {
         while start < end {
             let segments = background::handle().block_on(self.log.segments_from(start)).map_err(waiting)?;
             if segments.is_empty() {
+                // The segment at `start` is deleted, so the history supplies the records up to the next segment.
                 let until = self.log.segment_after(start).min(end);
                 self.read_history(start..until).map_err(waiting)?;
                 start = until;

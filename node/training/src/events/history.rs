@@ -105,15 +105,25 @@ impl HistoryGroup {
             file.send(partition.source(), feed)?;
         }
 
+        self.check_gap_after_group(reader, previous_end.as_ref(), feed)
+    }
+
+    /// Reports the records that are missing between `group_end` and whatever follows the group.
+    fn check_gap_after_group(
+        &self,
+        reader: &HistoryReader,
+        group_end: Option<&HistoryLink>,
+        feed: &mut EventFeed<'_, '_>,
+    ) -> anyhow::Result<()> {
         // A file name contains the first offset, so the next group's file is only fetched if there is a gap to
         // describe.
         let next_start = match &self.end {
-            GroupEnd::NextFile(file) if previous_end.is_some_and(|end| end.next == file.name.from) => return Ok(()),
+            GroupEnd::NextFile(file) if group_end.is_some_and(|end| end.next == file.name.from) => return Ok(()),
             GroupEnd::NextFile(file) => Some(reader.footer(file)?.from),
             GroupEnd::EndOfHistory => None,
             GroupEnd::InvisibleFiles => return Ok(()),
         };
-        self.check_gap(reader, previous_end.as_ref(), next_start.as_ref(), feed)
+        self.check_gap(reader, group_end, next_start.as_ref(), feed)
     }
 
     /// Reports the records that are missing between two links. `None` stands for the start or the end of the history.

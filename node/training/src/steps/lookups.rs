@@ -1,7 +1,9 @@
 //! Computes the lookups of derived sources in a distributed training set, if no cluster has recorded them.
 //!
-//! A derived source extends events with values that it reads from other views. Keys are divided into buckets, and the
-//! engine (Spark) runs the tasks and moves their messages.
+//! A derived source extends events with values that it looks up in other views. A lookup makes one or more *reads*,
+//! each for one key, and waits for the answer to each before it makes the next.
+//!
+//! Keys are divided into *buckets* by their hash. The engine (Spark) runs the tasks and moves their messages.
 //!
 //! The looked-up rows may be in any group of files or data frame, so a `decode` task cannot answer its own lookups:
 //!

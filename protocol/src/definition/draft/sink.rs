@@ -104,16 +104,7 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
         section.choice("trigger", &triggers, errors)
     };
 
-    let every = section.span("every", EVALUATION_TIME_STEP..=EVERY_MAX, errors).and_then(|every| {
-        let mut refuse = |why: &str| reject(errors, every.at, format!("{}: {why}", section.label("every")));
-        if matches!(trigger, SinkTrigger::Read) {
-            return refuse("reads have no intervals; remove it");
-        }
-        if every.value.0 % EVALUATION_TIME_STEP.0 != 0 {
-            return refuse("intervals close at multiples of 5s; write one");
-        }
-        Some(every)
-    });
+    let every = interval_length(section, trigger, errors);
     let wait = section.span("wait", Span(0)..=limits::DURATION_MAX, errors);
     if wait.is_some() {
         section.require("every", "every: 1m", errors);
@@ -125,4 +116,21 @@ fn record(section: &YamlSection<'_>, name: &LocatedText, errors: &mut ErrorColle
     let features = list("features", "[user_spend, card:count_1h]", limits::SERVICE_ENTRIES_MAX);
     let model = section.get("model").and_then(|node| model::read(node, section.label("model"), name, errors));
     Some(RecordDraft { trigger, every, wait, fields, features: features?, model })
+}
+
+/// Parses `every`. Returns `None` if the key is omitted or invalid.
+fn interval_length(
+    section: &YamlSection<'_>,
+    trigger: SinkTrigger,
+    errors: &mut ErrorCollector,
+) -> Option<LocatedValue<Span>> {
+    let every = section.span("every", EVALUATION_TIME_STEP..=EVERY_MAX, errors)?;
+    let mut refuse = |why: &str| reject(errors, every.at, format!("{}: {why}", section.label("every")));
+    if matches!(trigger, SinkTrigger::Read) {
+        return refuse("reads have no intervals; remove it");
+    }
+    if every.value.0 % EVALUATION_TIME_STEP.0 != 0 {
+        return refuse("intervals close at multiples of 5s; write one");
+    }
+    Some(every)
 }

@@ -1,10 +1,13 @@
 //! Deduplication: the recent event ids of a range of keys. `list` stores those of one partition and view.
 //!
-//! Per view, key and partition, only the first occurrence of an id is applied. An id's retention is measured from its
-//! [anchor](IdAnchor): its event time, or the partition's maximum event time at its arrival. The id expires when that
-//! maximum is more than `id_retention` past the anchor, or after [`ID_OFFSETS_MAX`] offsets, which bounds memory if
-//! event time does not advance. So whether an event is a duplicate depends only on the earlier records of its
-//! partition.
+//! Per view, key and partition, only the first occurrence of an id is applied.
+//!
+//! Each id has an [anchor](IdAnchor): its event time, or the partition's maximum event time at its arrival. The id
+//! expires when that maximum is more than `id_retention` past the anchor. With a retention of one hour, an id anchored
+//! at 10:00 expires when the partition gets an event after 11:00.
+//!
+//! An id also expires after [`ID_OFFSETS_MAX`] offsets, which bounds memory if event time does not advance. Neither
+//! rule uses the wall clock, so whether an event is a duplicate depends only on the earlier records of its partition.
 //!
 //! Ids are stored apart from the state of entities, for two reasons. A duplicate applies to all features of a view,
 //! which are added and removed independently. And the ids of an idle key must expire as its partition advances. An id

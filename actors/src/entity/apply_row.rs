@@ -1,13 +1,13 @@
-//! Applies a row to a page: stores it as a raw row and periodically aggregates the oldest raw rows into tiles.
+//! Applies a row to a *page*, the state of one entity. As a row ages, it passes through three forms:
 //!
-//! A page is the state of one entity, and a tile is the aggregate of one time slice. Level 0 has the finest and newest
-//! tiles. `LadderBounds` has the times at which the raw rows and each level begin, for a maximum event time T.
+//! 1. The row is first stored individually, as a *raw* row.
+//! 2. A flush adds the row to a *tile*, the aggregate of one time slice. Level 0 has the shortest slices (`hop`).
+//! 3. *Folding* merges old tiles into the longer ones of higher levels. Rows that leave level 0 are also added to the
+//!    *lifetime* aggregate, if the page has one.
 //!
-//! A *raw* row is stored individually. Raw rows lie at the end of the page's words, newest first. A *hop* is the length
-//! of a tile, and *folding* merges old tiles into coarser ones. The *lifetime* aggregate covers the rows that have left
-//! level 0. `Mutation` branches are deliberate bugs that only tests enable.
+//! `LadderBounds` has the times at which the raw rows and each level begin.
 //!
-//! A new row takes free words at the front of the raw rows, and `raw(index)` counts from the back. With three rows:
+//! The raw rows lie at the end of the page's words, and grow towards the front:
 //!
 //! ```text
 //! ... free words | raw(2), the newest | raw(1) | raw(0), the oldest |
@@ -16,6 +16,8 @@
 //!
 //! `tile(index).0` is the start time of a tile. Texts and *collections* (sketches and lists) vary in size, so they are
 //! not in the words but in the page's `heap`.
+//!
+//! `Mutation` branches are deliberate bugs that only tests enable.
 
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
 use featuregrid_protocol::mutations;

@@ -4,16 +4,20 @@
 //! An erasure removes all data of some keys, and is identified by its control index, an increasing number. For each
 //! milestone, the store records the latest erasure to reach it:
 //!
-//! - `rebased`: every range has a new base snapshot. `collected`: the older snapshots are deleted.
-//! - `archived`: snapshots, history and sinks are past the erasure. `rewritten`: the stored objects are rewritten.
-//! - `passed`: a node has read its logs up to the erasure. `cleaned`: the node has cleaned its data folder.
+//! - `rebased`: every range has a new base snapshot.
+//! - `collected`: the older snapshots are deleted.
+//! - `archived`: snapshots, history and sinks are past the erasure.
+//! - `rewritten`: the stored objects are rewritten.
+//! - `passed`, for each node: the node has read its logs up to the erasure.
+//! - `cleaned`, for each node: the node has cleaned its data folder.
 //!
-//! An erasure is complete when these three steps are done. The last column is the name that users see.
+//! An erasure is complete when these three steps, which users see by name, are done:
 //!
 //! ```text
-//! rebased                             -> collected    `snapshots`
-//! archived, all live nodes passed     -> rewritten    `objects`
-//! archived, rebased, the node passed  -> cleaned      `nodes`
+//! step        waits for                              reaches
+//! snapshots   rebased                                collected
+//! objects     archived, passed by all live nodes     rewritten
+//! nodes       archived, rebased, passed by the node  cleaned
 //! ```
 
 use featuregrid_protocol::erasure::{ErasureProgress, NodeErasureProgress};

@@ -272,6 +272,22 @@ impl ManifestCommit {
     }
 }
 
+/// Refuses a snapshot whose `offsets` or control `index` would move the manifest backward.
+fn check_not_behind(manifest: &Manifest, offsets: &OffsetVector, index: ControlIndex) -> Result<(), CommitError> {
+    let range = manifest.range;
+    let committed_offsets = all_offsets(&manifest.positions);
+    let behind = committed_offsets.0.into_iter().find(|(partition, want)| offsets.get(*partition) < *want);
+    if let Some((partition, want)) = behind
+        && !enabled(Mutation::C7VRegresses)
+    {
+        return Err(CommitError::Behind { range, partition, have: offsets.get(partition), want });
+    }
+    if index < manifest.index {
+        return Err(CommitError::OldIndex { range, have: index, want: manifest.index });
+    }
+    Ok(())
+}
+
 /// Adds a snapshot to the manifest and prepares the upload of its part.
 fn add_snapshot(
     next: &mut Manifest,
@@ -284,20 +300,10 @@ fn add_snapshot(
         next.parts.truncate(1);
     }
 
-    // The parts can end before the committed offsets. A delta must continue the parts without a gap, and no snapshot
-    // may be behind the committed offsets.
+    // A delta must continue the parts without a gap. The parts can end before the manifest's positions.
     let parts_end = next.parts_offsets();
     let snapshot_offsets = all_offsets(&snapshot.positions);
-    let committed_offsets = all_offsets(&next.positions);
-    let behind = committed_offsets.0.into_iter().find(|(partition, want)| snapshot_offsets.get(*partition) < *want);
-    if let Some((partition, want)) = behind
-        && !enabled(Mutation::C7VRegresses)
-    {
-        return Err(CommitError::Behind { range, partition, have: snapshot_offsets.get(partition), want });
-    }
-    if snapshot.index < next.index {
-        return Err(CommitError::OldIndex { range, have: snapshot.index, want: next.index });
-    }
+    check_not_behind(next, &snapshot_offsets, snapshot.index)?;
 
     next.positions = snapshot.positions;
     next.index = snapshot.index;

@@ -107,16 +107,20 @@ impl RangeState {
 
         let cursor = if catches_up { None } else { Some(LogCursor { next: chunk.to, max: chunk.max_after }) };
         let mut position = backfill.position(cursor);
-        // A *doubt* is an event that an approximate lookup may have assigned to the wrong entity. The position of a
-        // backfill partition reuses the map `counters.views` to record doubts, one entry for each doubt counter. Carry
-        // over the earlier entries, and add those of this chunk. Frames may overlap, so a sum could count an event
-        // twice. Each entry is therefore only a flag, with the value 1.
-        let earlier_doubts =
-            positions.get(&partition.backfill()).into_iter().flat_map(|previous| previous.counters.views.keys());
-        for doubt in earlier_doubts.chain(chunk.deltas.views.keys()) {
-            position.counters.views.entry(*doubt).or_default().rows = 1;
-        }
+        flag_doubts(&mut position, positions.get(&partition.backfill()), chunk);
         Some(BackfillStep { offsets: next..until, catches_up, position })
+    }
+}
+
+/// Records in a new backfill `position` the doubts of the `previous` one and those of `chunk`.
+///
+/// A *doubt* is an event that an approximate lookup may have assigned to the wrong entity. Doubts have entries in the
+/// map `counters.views`. Frames may overlap, so a sum could count an event twice. Each entry is therefore only a flag,
+/// with the value 1.
+fn flag_doubts(position: &mut PartitionPosition, previous: Option<&PartitionPosition>, chunk: &DecodedChunk) {
+    let earlier_doubts = previous.into_iter().flat_map(|previous| previous.counters.views.keys());
+    for doubt in earlier_doubts.chain(chunk.deltas.views.keys()) {
+        position.counters.views.entry(*doubt).or_default().rows = 1;
     }
 }
 

@@ -1,14 +1,19 @@
-//! Decides which stored objects an erasure pass must read, and finds the records of the keys in each.
+//! Finds the records of some keys in the objects of the store. `must_read` tells from an object's name whether it can
+//! have such records, and `examine` looks at its content.
 //!
-//! A pass either rewrites objects without the erased records, or only searches. A search also counts *mentions*:
-//! occurrences of a key's text in the data of other keys.
+//! A *pass* over the store is of one of two kinds. A *rewrite* replaces objects by copies without the records of erased
+//! keys. A *search* changes nothing, and also counts *mentions*: occurrences of a key's text in the data of other keys.
+//! In this file, "the keys" are those that are erased or searched for.
+//!
+//! Records are stored in three kinds of objects:
+//!
+//! - History files.
+//! - *Segments* of the logs of tables and derived sources.
+//! - Files of *imports*, which are past events that a user has uploaded. The imported rows form a partition of their
+//!   own. The object key of such a file ends with `Some(first row)`, and that of the import's index with `None`.
 //!
 //! A derived source *inherits* the records that its parent had before the derived source started. The values looked up
 //! for them are stored separately, in *fills*. So a parent's file is also examined for each such source.
-//!
-//! Records are stored in history files, in the *segments* of the logs of tables and derived sources, and in *imports*
-//! (past events uploaded from files). The imported rows of a source form a partition of their own. The key of an import
-//! file ends with `Some(first row)`, and the key of the import's index with `None`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -329,14 +334,9 @@ impl<'a> ObjectExaminer<'a> {
         };
         let import_plan = plan_of_import(self.history, source, id);
 
-        let index_key = ObjectKey::Import(name.to_owned(), id, None);
-        if self.import_index.as_ref().is_none_or(|(key, _)| *key != index_key) {
-            self.import_index = self.store.get(&index_key, None)?.map(|index| (index_key.clone(), index));
-        }
-        let Some((_, index_bytes)) = &self.import_index else {
+        let Some(index) = self.read_import_index(name, id)? else {
             return self.without_index(object, import_plan.is_some());
         };
-        let index: ImportIndex = codec::decode(index_bytes).map_err(|error| self.store.damaged(&index_key, error))?;
         let listed = index.files.iter().find(|file| file.first_row == first).context("its index lacks it")?;
 
         let plan = &Arc::new(self.plan.as_under(import_plan.unwrap_or(self.plan)));
@@ -361,6 +361,17 @@ impl<'a> ObjectExaminer<'a> {
                 others.filter(|row| block.cells(*row).into_iter().any(|cell| search.is_in_cell(cell))).count() as u64;
         }
         self.report(found, |replacements| import_file::encode(content, &block, &replacements))
+    }
+
+    /// The index of an import, or `None` if the store lacks it. Consecutive calls for one index fetch it a single time.
+    fn read_import_index(&mut self, name: &str, id: ImportId) -> anyhow::Result<Option<ImportIndex>> {
+        let index_key = ObjectKey::Import(name.to_owned(), id, None);
+        if self.import_index.as_ref().is_none_or(|(key, _)| *key != index_key) {
+            self.import_index = self.store.get(&index_key, None)?.map(|index| (index_key.clone(), index));
+        }
+        let Some((_, index_bytes)) = &self.import_index else { return Ok(None) };
+        let index: ImportIndex = codec::decode(index_bytes).map_err(|error| self.store.damaged(&index_key, error))?;
+        Ok(Some(index))
     }
 
     /// Handles an import file that is unreadable because its index, which has the column names, is missing.

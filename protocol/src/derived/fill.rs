@@ -2,13 +2,14 @@
 //! view with which a derived source enriches an event. Readers use a fill's values instead of the values stored in the
 //! records (`docs/internals/protocols.md`, section L, rule R12).
 //!
+//! A fill stores *blocks* and one *index*. A block holds the values of a fixed interval of records, its *place*.
+//!
 //! ```text
 //! index   all blocks that are in force after one fill, including those of earlier fills
 //! block   zstd of (offset, length, encoded lookups) per record | skippable zstd frame with the block's place
 //! ```
 //!
-//! A block holds the values of a fixed interval of records, which is called its place. A block is named by its hash,
-//! and an index is created only if absent, so all readers of a fill get the same values.
+//! A block is named by its hash, and an index is created only if absent, so all readers of a fill get the same values.
 //!
 //! Each block includes its place, so that two places with equal values still get different hashes and separate objects.
 //! An erasure rewrites a block to empty the entries of erased records, and in a shared object that would also empty the

@@ -55,13 +55,7 @@ impl PathTree {
     ) -> Self {
         let mut root = Self::default();
         if let Some(explode) = explode {
-            // Every prefix of the path may be a list to explode, unless the next step selects one item.
-            for length in 0..=explode.len() {
-                if !matches!(explode.get(length), Some(PathStep::Index(_))) {
-                    root.node_at(&explode[..length]).element_slots = Some(Vec::new());
-                }
-            }
-            root.node_at(explode).is_row = true;
+            root.mark_exploded(explode);
         }
 
         for (slot, FieldPlan { from, path, kind, .. }) in fields {
@@ -89,6 +83,18 @@ impl PathTree {
         root
     }
 
+    /// Marks the nodes whose lists are split into elements. For `orders.items`, these are the root, `orders` and
+    /// `orders.items`, and only the elements of the last are rows.
+    fn mark_exploded(&mut self, explode: &[PathStep]) {
+        for length in 0..=explode.len() {
+            let selects_one_item = matches!(explode.get(length), Some(PathStep::Index(_)));
+            if !selects_one_item {
+                self.node_at(&explode[..length]).element_slots = Some(Vec::new());
+            }
+        }
+        self.node_at(explode).is_row = true;
+    }
+
     /// Returns the node at `path`, and creates missing nodes on the way.
     fn node_at(&mut self, path: &[PathStep]) -> &mut Self {
         path.iter().fold(self, |node, step| {
@@ -100,7 +106,8 @@ impl PathTree {
         })
     }
 
-    /// Prepares [`Self::child_of_field`] for a schema with these fields.
+    /// Prepares [`Self::child_of_field`] for a schema. `field_names` numbers the fields of the whole schema, including
+    /// nested ones, so every node gets the same list.
     pub(super) fn bind(&mut self, field_names: &[String]) {
         if !self.children.is_empty() {
             self.by_field = field_names.iter().map(|name| self.position(name.as_bytes())?.try_into().ok()).collect();

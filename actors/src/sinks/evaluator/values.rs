@@ -1,5 +1,7 @@
-//! Fills the slots of a sink record, and checks the sink's conditions on them. The first slots are the columns that are
-//! sent, ending with the time. A `read` is a read index: the number of a view or of a joined view.
+//! Fills in the values of a sink record, and checks the sink's conditions on them.
+//!
+//! Each value has a *slot*, its index in `record.values`. Only the first `sink.columns` slots are sent. A parameter
+//! named `read` is the number of a view in `plan.reads()`.
 //!
 //! A *joined view* is computed from several *stored views*. A *derived source* repeats the events of its *parent* with
 //! looked-up fields. A *cache* is a destination (Redis) that stores only the newest record of each key.
@@ -30,11 +32,16 @@ impl SinkEvaluator {
         let mut values = vec![Value::Null; self.sink.slots.len()];
         // The first view belongs to the sink's own entity.
         Self::fill_keys(&mut values, &self.sink.views[0], &key);
-        values[self.sink.columns - 1] = Value::Int(time.0.into());
+        values[self.time_slot()] = Value::Int(time.0.into());
         if let Some(slot) = self.sink.inexact_input {
             values[slot] = Value::Bool(false);
         }
         SinkRecord { id, key, values, at: time, index: self.plan.index, ..SinkRecord::default() }
+    }
+
+    /// The record's time is the last column that is sent.
+    fn time_slot(&self) -> usize {
+        self.sink.columns - 1
     }
 
     /// The offsets that the view `read` must have reached to include the triggering events before `ends`. A parent and
@@ -77,7 +84,7 @@ impl SinkEvaluator {
             || self.plan.reads().stored_views(view.view).any(|stored| self.plan.sources.has_table_log(stored.source));
         // Intervals, their corrections and caches are not evaluated at the time of an event.
         let is_at_event = record.event.is_some() && !record.is_correction && !self.sink.is_cache();
-        match record.values[self.sink.columns - 1] {
+        match record.values[self.time_slot()] {
             Value::Int(event_time) if is_at_event && has_table() => Timestamp(event_time as i64) + Span::TICK,
             _ => record.at,
         }

@@ -70,10 +70,16 @@ impl SinkOutbox {
                 last_erasure: ControlIndex(0),
             });
         }
-        // A batch with a ticket is in flight already.
-        let Some(open) = self.batch.as_mut().filter(|open| open.ticket.is_none()) else { return };
+        let is_in_flight = self.batch.as_ref().is_some_and(|open| open.ticket.is_some());
+        if !is_in_flight {
+            self.remove_erased_from_batch(evaluator);
+            self.send_batch_if_due(sink, context);
+        }
+    }
 
-        // After a new erasure, remove the erased records from the batch.
+    /// Removes the erased records from the batch, if there has been a new erasure.
+    fn remove_erased_from_batch(&mut self, evaluator: &SinkEvaluator) {
+        let Some(open) = &mut self.batch else { return };
         if open.last_erasure < evaluator.plan.erasures.last_index() {
             open.last_erasure = evaluator.plan.erasures.last_index();
             open.entries.retain(|entry| {
@@ -87,7 +93,10 @@ impl SinkOutbox {
                 !is_erased
             });
         }
+    }
 
+    fn send_batch_if_due(&mut self, sink: &Arc<SinkPlan>, context: &mut TickContext<'_>) {
+        let Some(open) = &mut self.batch else { return };
         let records: Vec<_> = open.entries.iter().filter_map(Entry::record).cloned().collect();
         // Checkpoints alone need no request, unless a transaction has to commit their positions.
         if records.is_empty() && !sink.is_transactional() {
@@ -130,8 +139,8 @@ impl SinkOutbox {
                 None => http.batch * http.in_flight * HTTP_ROUNDS,
             },
             SinkDestination::Kafka(_) | SinkDestination::Redis(_) => {
-                // Collect more records before the next transaction. A limit of 0 would not suffice, because a
-                // transaction is extended to its first checkpoint below.
+                // Collect more records before the next transaction. A limit of 0 would not suffice, because
+                // `transaction_length` extends a batch to its first checkpoint.
                 if sink.is_transactional() && idle < TRANSACTION_EVERY && self.ready.len() < BATCH_RECORDS {
                     return 0;
                 }
@@ -142,12 +151,12 @@ impl SinkOutbox {
         // Stop before the first record over the limit. Checkpoints do not count, so they pass even with a limit of 0.
         let mut records = self.ready.iter().enumerate().filter(|(_, entry)| entry.record().is_some());
         let length = records.nth(records_max).map_or(self.ready.len(), |(at, _)| at);
-        if !sink.is_transactional() {
-            return length;
-        }
+        if sink.is_transactional() { self.transaction_length(length) } else { length }
+    }
 
-        // A transaction ends at a checkpoint, so that its positions cover exactly its records. Use the last checkpoint
-        // within the limit, or else the first one beyond it.
+    /// A transaction ends at a checkpoint, so that its positions cover exactly its records. Returns the number of ready
+    /// entries up to the last checkpoint within `length`, or else up to the first one beyond it.
+    fn transaction_length(&self, length: usize) -> usize {
         let is_checkpoint = |entry: &Entry| entry.checkpoint().is_some();
         let end =
             self.ready.range(..length).rposition(is_checkpoint).or_else(|| self.ready.iter().position(is_checkpoint));

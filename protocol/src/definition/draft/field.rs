@@ -51,14 +51,7 @@ pub(super) fn declared(
         field.path = path_of(node, &owner, errors).map(|path| path.value).unwrap_or_default();
     } else if let Some(section) = YamlSection::with_keys(node, name.at, owner.clone(), &FIELD, errors) {
         if let Some(node) = section.get("expr") {
-            let is_metadata = |key: &LocatedText| METADATA_KEYS.contains(&key.value.as_str());
-            if let Some((key, _)) = section.entries.iter().find(|(key, _)| is_metadata(key)) {
-                errors.require_level(FormatLevel::FIVE, key.at, format!("{} of a computed field", quoted(&key.value)));
-            }
-            if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr" && !is_metadata(key)) {
-                let advice = "which gives its type and replaces its path; remove this key";
-                errors.add(key.at, format!("{owner} has `expr`, {advice}"));
-            }
+            check_computed_keys(&section, &owner, errors);
             let tree = expression(node, &section.label("expr"), text, errors);
             return FieldDraft { name, origin: FieldOrigin::Computed(tree), declared };
         }
@@ -69,6 +62,18 @@ pub(super) fn declared(
         }
     }
     FieldDraft { name, origin: FieldOrigin::Path(field), declared }
+}
+
+/// Checks that a field with `expr` has no other keys, apart from metadata. `owner` names the field in messages.
+fn check_computed_keys(section: &YamlSection<'_>, owner: &str, errors: &mut ErrorCollector) {
+    let is_metadata = |key: &LocatedText| METADATA_KEYS.contains(&key.value.as_str());
+    if let Some((key, _)) = section.entries.iter().find(|(key, _)| is_metadata(key)) {
+        errors.require_level(FormatLevel::FIVE, key.at, format!("{} of a computed field", quoted(&key.value)));
+    }
+    if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr" && !is_metadata(key)) {
+        let advice = "which gives its type and replaces its path; remove this key";
+        errors.add(key.at, format!("{owner} has `expr`, {advice}"));
+    }
 }
 
 /// Parses the key `event_timestamp` or `event_id` of a source, or the `timestamp` of a table.

@@ -45,25 +45,26 @@ pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize,
         '"' | '\'' => (at, format!("this text is not closed; end it with {found}")),
         ')' | ']' | '}' => (at, format!("unexpected `{found}`; remove it")),
         c if OPERATOR_CHARS.contains(*c) => sign(text, at),
-        c if is_token_char(*c) => {
-            let (start, whole) = run(text, at, is_token_char);
-            // `start < at` means that the parser stopped inside the token, as in `12abc`.
-            if whole.starts_with(|c: char| c.is_ascii_digit()) && start < at {
-                let advice = "write digits and at most one `.`, for example -12.50";
-                return (start, format!("{} is not a number; {advice}", quoted(&whole)));
-            }
-            if start < at && whole.contains('.') {
-                return (start, format!("unexpected {}; {NO_PATHS}", quoted(&whole)));
-            }
-            match before {
-                // After an invalid operator, report the operator and not the value.
-                Some(last) if OPERATOR_CHARS.contains(text[last]) => sign(text, last),
-                _ => {
-                    (at, format!("unexpected {}; combine values with an operator, for example && or +", quoted(&whole)))
-                }
-            }
-        }
+        c if is_token_char(*c) => unexpected_token(text, at, before),
         _ => (at, format!("unexpected {}", quoted(&found.to_string()))),
+    }
+}
+
+/// Explains the name, number or path at `at`. `before` is the position of the preceding non-blank character.
+fn unexpected_token(text: &[char], at: usize, before: Option<usize>) -> (usize, String) {
+    let (start, whole) = run(text, at, is_token_char);
+    // `start < at` means that the parser stopped inside the token, as in `12abc`.
+    if whole.starts_with(|c: char| c.is_ascii_digit()) && start < at {
+        let advice = "write digits and at most one `.`, for example -12.50";
+        return (start, format!("{} is not a number; {advice}", quoted(&whole)));
+    }
+    if start < at && whole.contains('.') {
+        return (start, format!("unexpected {}; {NO_PATHS}", quoted(&whole)));
+    }
+    match before {
+        // After an invalid operator, report the operator and not the value.
+        Some(last) if OPERATOR_CHARS.contains(text[last]) => sign(text, last),
+        _ => (at, format!("unexpected {}; combine values with an operator, for example && or +", quoted(&whole))),
     }
 }
 

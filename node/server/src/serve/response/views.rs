@@ -42,10 +42,7 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
     for (ResultSelection { view, .. }, answers) in all.selections.iter().zip(all.answers) {
         let contexts = || answers.iter().map(|answer| answer.context);
         // The views of one entity mostly have the same range and token, so those of the previous view are reused.
-        let is_same = |(one, other): (&ViewAnswer<'_>, &ViewAnswer<'_>)| {
-            one.context.range == other.context.range && Arc::ptr_eq(one.token, other.token)
-        };
-        let can_reuse = !previous.is_empty() && previous.iter().zip(answers).all(is_same);
+        let can_reuse = !previous.is_empty() && have_same_ranges_and_tokens(previous, answers);
         if !can_reuse {
             epochs = node.epochs(contexts().map(|context| context.range));
             token_indexes.clear();
@@ -54,14 +51,7 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
         previous = answers;
 
         match plan.reads().readable(*view) {
-            // A joined view is as stale as its stalest join. Joins come first, so their staleness is already known.
-            ReadableView::Joined(joined) => {
-                let selection = |join: &JoinPlan| all.selections.iter().position(|selected| selected.view == join.read);
-                let joins: Vec<usize> = joined.joins.iter().filter_map(selection).collect();
-                for row in 0..rows {
-                    staleness.push(joins.iter().map(|join| staleness[join * rows + row]).max().unwrap_or_default());
-                }
-            }
+            ReadableView::Joined(joined) => append_joined_staleness(&mut staleness, &joined.joins, all),
             ReadableView::Stored(stored) => {
                 staleness_by_token.clear();
                 staleness_by_token.resize(tokens.distinct.len(), None);
@@ -94,6 +84,27 @@ pub(super) fn write(out: &mut Vec<u8>, node: &Node, plan: &Plan, all: AnswerColu
     }
 
     tokens.write(out);
+}
+
+#[inline]
+fn have_same_ranges_and_tokens(previous: &[ViewAnswer<'_>], answers: &[ViewAnswer<'_>]) -> bool {
+    previous
+        .iter()
+        .zip(answers)
+        .all(|(one, other)| one.context.range == other.context.range && Arc::ptr_eq(one.token, other.token))
+}
+
+/// Appends the staleness of each row of a joined view, which is as stale as its stalest join. Joins come first among
+/// the selections, so `staleness` already has theirs.
+#[inline]
+fn append_joined_staleness(staleness: &mut Vec<i64>, joins: &[JoinPlan], all: AnswerColumns<'_>) {
+    let rows = all.rows();
+    let selection_of = |join: &JoinPlan| all.selections.iter().position(|selected| selected.view == join.read);
+    let selections: Vec<usize> = joins.iter().filter_map(selection_of).collect();
+    for row in 0..rows {
+        let stalest = selections.iter().map(|selection| staleness[selection * rows + row]).max();
+        staleness.push(stalest.unwrap_or_default());
+    }
 }
 
 /// The tokens of a reply. Ranges at the same offsets share one.

@@ -1,20 +1,22 @@
 //! Training sets: computes the results of past reads from logged events, with the same shard code as serving.
 //!
-//! The *spine* lists the keys and times of a training set, and `queries` has the reads that it requests. The work has
-//! two steps, which may run on different machines.
+//! The *spine* lists the keys and times of a training set. Each read that it requests is a *query*. The work has two
+//! steps, which may run on different machines.
 //!
-//! 1. `history` decodes the records of each partition in offset order, and `drafts` does most of that in parallel. The
-//!    rows that pass the `filter` go into the buckets of `rows`, and the rest is summed up in `facts` and a
-//!    `timeline`.
-//! 2. `replay` takes one bucket. It drops the `duplicates`, orders the rows by the `schedule` of their queries, and
-//!    passes one entity at a time through a shard. `in_memory` joins both steps for small inputs.
+//! 1. Decode the records of each partition in offset order (`history`; `drafts` does most of this in parallel). Select
+//!    the rows of the requested keys (`filter`), and distribute them over buckets (`rows`). Summarize what else is
+//!    needed from the log (`facts`, `timeline`).
+//! 2. Replay each bucket (`replay`). Drop repeated events (`duplicates`), order the rows by the queries that must see
+//!    them (`schedule`), and pass one entity at a time through a shard.
 //!
-//! A read depends on T, the maximum event time of its source. In the mode *as known*, the shard gets the rows that were
-//! visible to each query, and the T that `clocks` finds for it. So tiling, rounding and rejections match those of the
-//! serving node. In the mode *as happened*, the shard gets all events before the evaluation time, regardless of
-//! arrival, and T is just before that time, so no read is out of range or rounded.
+//! A read depends on its rows, and also on T, the maximum event time of its source. The mode determines both:
 //!
-//! `import_stages` tells which imported rows a reply has seen.
+//! - *As known*: the rows that were visible to the query, and the T of that moment (`clocks`). So tiling, rounding and
+//!   rejections match those of the serving node.
+//! - *As happened*: all events before the evaluation time, regardless of arrival. T is just before that time, so no
+//!   read is out of range or rounded.
+//!
+//! `in_memory` runs both steps for small inputs. `import_stages` tells which imported rows a served reply has seen.
 
 mod clocks;
 mod drafts;

@@ -142,8 +142,8 @@ pub const SHARD_READ_BATCHES_MAX: usize = 64;
 pub const IDLE_FRAME_EVERY: Span = Span::millis(100);
 /// An up-to-date subscription gets an empty frame after this long, to show that both sides still exist.
 pub const KEEPALIVE_EVERY: Span = Span::seconds(5);
-/// Minimum interval between NACKs per group. After a gap, every frame in flight arrives out of order, and each NACK
-/// would resend all of them.
+/// Minimum interval between two NACKs (reports of a lost frame) for the ranges that share a subscription. After a gap,
+/// every frame in flight arrives out of order, and each NACK would resend all of them.
 pub const NACK_EVERY: Span = Span::millis(50);
 /// A receiver resubscribes after waiting this long for a frame: three idle frames were lost, or the log reader
 /// restarted and lost the subscription.

@@ -232,8 +232,8 @@ impl RowBatch {
             ids: sparse.map_or(&[], |sparse| &sparse.ids),
             text_ends: sparse.map_or(&[], |sparse| &sparse.text_ends),
             texts: sparse.map_or("", |sparse| &sparse.texts),
-            from: 0,
-            at: 0,
+            texts_start: 0,
+            next_row: 0,
         }
     }
 
@@ -290,10 +290,9 @@ pub struct RowIter<'a> {
     ids: &'a [(u32, EventId)],
     text_ends: &'a [(u32, u32)],
     texts: &'a str,
-    /// Where the texts of the next row that has some begin.
-    from: u32,
-    /// The index of the next row.
-    at: u32,
+    /// Where the unread part of `texts` begins.
+    texts_start: u32,
+    next_row: u32,
 }
 
 impl<'a> Iterator for RowIter<'a> {
@@ -307,24 +306,25 @@ impl<'a> Iterator for RowIter<'a> {
         self.keys = keys;
         self.numbers = numbers;
 
+        // The sparse arrays are sorted by row, so only their first entries can belong to this row.
         let id = match self.ids.split_first() {
-            Some(((row, id), rest)) if *row == self.at => {
+            Some(((row, id), rest)) if *row == self.next_row => {
                 self.ids = rest;
                 Some(id)
             }
             _ => None,
         };
         let texts = match self.text_ends.split_first() {
-            Some(((row, to), rest)) if *row == self.at => {
-                let texts = self.texts.get(self.from as usize..*to as usize);
+            Some(((row, texts_end), rest)) if *row == self.next_row => {
+                let texts = self.texts.get(self.texts_start as usize..*texts_end as usize);
                 self.text_ends = rest;
-                self.from = *to;
+                self.texts_start = *texts_end;
                 texts
             }
             _ => None,
         };
 
-        self.at += 1;
+        self.next_row += 1;
         Some(Row { head, key, numbers: row_numbers, texts: PackedTexts(texts.unwrap_or_default()), id })
     }
 }

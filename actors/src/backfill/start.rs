@@ -111,8 +111,10 @@ impl PartitionPast {
             newest_missing: log.newest_deleted_from(log.begin),
         };
 
-        let first_needed = files.iter().rposition(|file| file.from.max < skip_before);
-        let files = &files[first_needed.unwrap_or(0)..];
+        // A file is a safe start if all events before it may be skipped. Without such a file, read all files.
+        let latest_safe_start = files.iter().rposition(|file| file.from.max < skip_before);
+        let history_reaches_back = latest_safe_start.is_some();
+        let files = &files[latest_safe_start.unwrap_or(0)..];
         let (Some(first_file), Some(last_file)) = (files.first(), files.last()) else { return log_only };
 
         // Events can be missing before the first file, in gaps of the history, and between the history and the log.
@@ -122,7 +124,7 @@ impl PartitionPast {
 
         // If the history does not reach back far enough, the log alone may cover more.
         let log_covers_more = log_start < first_file.from.next && log_only.newest_missing <= newest_missing;
-        if first_needed.is_none() && log_covers_more {
+        if !history_reaches_back && log_covers_more {
             return log_only;
         }
 

@@ -156,17 +156,7 @@ impl DerivedLoader {
         let mut batches: Vec<LookupBatch> = Vec::new();
         for (evaluator_index, evaluator) in self.evaluators.iter().enumerate() {
             for lookup in evaluator.lookups() {
-                let mut due = Vec::new();
-                for (&partition, loader) in &mut self.partitions {
-                    for (record, pending) in loader.pending.iter_mut().enumerate() {
-                        let age = now - pending.arrived;
-                        for (row, event) in pending.events[evaluator_index].iter_mut().enumerate() {
-                            if let Some(read) = evaluator.next_read(event, lookup, age) {
-                                due.push((read, PendingEvent { partition, record, row }));
-                            }
-                        }
-                    }
-                }
+                let due = due_reads_of_lookup(&mut self.partitions, evaluator, evaluator_index, lookup, now);
 
                 // Split the reads into batches of limited size.
                 let Some(selection) = evaluator.selection(lookup) else { continue };
@@ -199,4 +189,27 @@ impl DerivedLoader {
     pub fn take_segment(&mut self, partition: PartitionId, visible: Offset, now: Timestamp) -> Option<TableSegment> {
         self.partitions.get_mut(&partition)?.take_segment(&self.evaluators, visible, now)
     }
+}
+
+/// Collects the reads that are due for one lookup, over all pending events of all partitions.
+fn due_reads_of_lookup(
+    partitions: &mut BTreeMap<PartitionId, PartitionLoader>,
+    evaluator: &LookupEvaluator,
+    evaluator_index: usize,
+    lookup: usize,
+    now: MonotonicTime,
+) -> Vec<(LookupRead, PendingEvent)> {
+    let mut due = Vec::new();
+    for (&partition, loader) in partitions {
+        for (record, pending) in loader.pending.iter_mut().enumerate() {
+            let age = now - pending.arrived;
+            // A record has a separate list of its events for each evaluator.
+            for (row, event) in pending.events[evaluator_index].iter_mut().enumerate() {
+                if let Some(read) = evaluator.next_read(event, lookup, age) {
+                    due.push((read, PendingEvent { partition, record, row }));
+                }
+            }
+        }
+    }
+    due
 }

@@ -188,15 +188,8 @@ pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<St
     };
     page.set_newest_tiled(newest);
 
-    let mut previous_partition = None;
-    for _ in 0..input.count()? {
-        let partition: u32 = input.small()?;
-        if previous_partition.is_some_and(|previous_partition| previous_partition >= partition) {
-            return Err(CorruptState("positions are not sorted"));
-        }
-        previous_partition = Some(partition);
-        page.record_position(partition, input.small()?, Timestamp(input.word()?));
-    }
+    take_positions(&mut input, &mut page)?;
+    // The reserved field.
     if input.unsigned()? != 0 {
         return Err(CorruptState("a page has data of a newer release; upgrade first"));
     }
@@ -234,6 +227,22 @@ impl PageWeight {
             page.widen();
         }
     }
+}
+
+fn take_positions(input: &mut ByteReader<'_>, page: &mut EntityPage<'_, StandalonePage>) -> Result<(), CorruptState> {
+    let mut previous_partition = None;
+    for _ in 0..input.count()? {
+        let partition: u32 = input.small()?;
+        if previous_partition.is_some_and(|previous_partition| previous_partition >= partition) {
+            return Err(CorruptState("positions are not sorted"));
+        }
+        previous_partition = Some(partition);
+
+        let last_offset = input.small()?;
+        let newest = Timestamp(input.word()?);
+        page.record_position(partition, last_offset, newest);
+    }
+    Ok(())
 }
 
 fn take_levels(
@@ -305,7 +314,11 @@ fn take_cells(
         }
 
         total.magnitude |= cell::magnitude(spec.keeps, &cell);
-        total.weight = total.weight.saturating_add(if column == 0 { rows } else { 0 });
+        if column == 0 {
+            total.weight = total.weight.saturating_add(rows);
+        }
+
+        // Widen before storing a cell that is too large. `PageWeight::apply_to` later checks the page as a whole.
         let counts_fit = u32::try_from(cell.n.max(cell.bad)).is_ok();
         // `squares.high` has the bits beyond 128.
         let fits_narrow = counts_fit && i64::try_from(cell.sum).is_ok() && cell.squares.high == 0;

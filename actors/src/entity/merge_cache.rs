@@ -1,4 +1,5 @@
-//! Caches the merged collections of closed tiles, so that the reads of a busy entity do not merge them again.
+//! Caches the merged *collections* (variable-size statistics, such as sketches) of closed tiles, so that the reads of a
+//! busy entity do not merge them again.
 //!
 //! A tile is the aggregate of one time slice, and is closed when a newer one exists. A *segment* is the n consecutive
 //! tiles that a read merges for one window, and a *run* is a cached merge of consecutive tiles.
@@ -19,9 +20,9 @@
 //! ```
 //!
 //! Invariant: a run equals the merge of all tiles whose start times lie in its interval `starts`. A run is dropped when
-//! one of these tiles gets a new row or leaves the interval. A fold within the interval changes nothing.
+//! one of these tiles gets a new row or leaves the interval. A *fold* merges an old tile into a coarser one, which
+//! changes nothing if both lie within the interval.
 //!
-//! *Collections* are variable-size statistics, such as sketches. A *fold* merges an old tile into a coarser one.
 //! `Mutation` branches are deliberate bugs that only tests enable.
 
 use std::ops::{Range, RangeInclusive};
@@ -156,27 +157,36 @@ impl CachedSegment {
 
     /// Rebuilds the whole run for `range`. Returns the number of tiles that had to be merged or cloned.
     fn update(&mut self, tiles: TileSlice<'_>, collections: &[TileCollections], range: Range<usize>) -> usize {
-        let mut tiles_read = 0;
-        let mut whole = if let Some(old_whole) = GrowingRun::reuse(self.whole.take(), tiles, &range) {
-            old_whole
-        } else {
-            // Bring the core up to date, and start from a copy of the core.
-            let mut core = if let Some(old_core) = GrowingRun::reuse(self.core.take(), tiles, &range) {
-                old_core
-            } else {
-                let first = range.start + range.len().isqrt();
-                tiles_read += 1;
-                GrowingRun { covered: first..first + 1, collections: collections[first].clone() }
-            };
-            tiles_read += core.extend_to(core.covered.start..range.end, collections);
-            let copy = core.clone();
-            self.core = Some(core.finish(tiles));
-            copy
+        let (mut whole, read_for_core) = match GrowingRun::reuse(self.whole.take(), tiles, &range) {
+            Some(old_whole) => (old_whole, 0),
+            None => self.update_core(tiles, collections, &range),
         };
-
-        tiles_read += whole.extend_to(range, collections);
+        let read_for_whole = whole.extend_to(range, collections);
         self.whole = Some(whole.finish(tiles));
-        tiles_read
+        read_for_core + read_for_whole
+    }
+
+    /// Extends the core to the end of `range`, or builds a new one. Returns a copy of the core, and the number of tiles
+    /// that were read.
+    fn update_core(
+        &mut self,
+        tiles: TileSlice<'_>,
+        collections: &[TileCollections],
+        range: &Range<usize>,
+    ) -> (GrowingRun, usize) {
+        let mut tiles_read = 0;
+        let mut core = if let Some(old_core) = GrowingRun::reuse(self.core.take(), tiles, range) {
+            old_core
+        } else {
+            let first = range.start + range.len().isqrt();
+            tiles_read += 1;
+            GrowingRun { covered: first..first + 1, collections: collections[first].clone() }
+        };
+        tiles_read += core.extend_to(core.covered.start..range.end, collections);
+
+        let copy = core.clone();
+        self.core = Some(core.finish(tiles));
+        (copy, tiles_read)
     }
 }
 

@@ -46,50 +46,23 @@ enum FormulaProgram {
 impl DerivedEvaluators {
     #[must_use]
     pub fn new(view: &ViewPlan) -> Self {
-        let Self(mut all) = Self::of_formulas(&view.derived, |input| view.formula_input(input));
+        let Self(mut evaluators) = Self::of_formulas(&view.derived, |input| view.formula_input(input));
         // Propagate `uses_lists` from the derived features that each formula reads.
         let first_derived = view.features.len();
-        for at in 0..all.len() {
-            let inherited =
-                all[at].results().any(|result| result >= first_derived && all[result - first_derived].uses_lists);
-            all[at].uses_lists |= inherited;
-            all[at].text_bytes_max = COMPUTED_TEXT_BYTES_MAX;
+        for at in 0..evaluators.len() {
+            let inherited = evaluators[at]
+                .results()
+                .any(|result| result >= first_derived && evaluators[result - first_derived].uses_lists);
+            evaluators[at].uses_lists |= inherited;
+            evaluators[at].text_bytes_max = COMPUTED_TEXT_BYTES_MAX;
         }
-        Self(all)
+        Self(evaluators)
     }
 
     /// Compiles formulas on their own, as joined views need them. For a feature view, `new` then also limits the length
     /// of texts. `resolve` tells what an input number of a formula refers to.
     pub(crate) fn of_formulas(formulas: &[DerivedFeature], resolve: impl Fn(usize) -> FormulaInput) -> Self {
-        let compiled = formulas.iter().map(|derived| {
-            let mut inputs = ExpressionInputs::default();
-            let program = match derived.formula.kind {
-                ExpressionKind::Input(input) => {
-                    // Register the input as cell 0, which `run` copies.
-                    inputs.cell(input, derived.formula.of);
-                    FormulaProgram::Copy
-                }
-                // Only a list has a maximum length.
-                _ if derived.formula.length_max().is_some() => {
-                    FormulaProgram::List(CompiledList::new(&derived.formula, &mut inputs))
-                }
-                _ => FormulaProgram::Single(CompiledExpression::new(&derived.formula, &mut inputs)),
-            };
-
-            let mut uses_lists = false;
-            derived.formula.visit(&mut |part| uses_lists |= part.list_function().is_some());
-            let inputs = inputs.cells().iter().map(|(input, _)| resolve(*input)).collect();
-            let of = derived.formula.of;
-            DerivedEvaluator {
-                program,
-                inputs,
-                uses_lists,
-                text_bytes_max: usize::MAX,
-                of,
-                default: derived.default.as_ref().map(|constant| aggregate::default(of, constant)),
-            }
-        });
-        Self(compiled.collect())
+        Self(formulas.iter().map(|derived| DerivedEvaluator::compile(derived, &resolve)).collect())
     }
 
     /// Evaluates one derived feature from the preceding results and the request values.
@@ -114,6 +87,33 @@ impl DerivedEvaluators {
 }
 
 impl DerivedEvaluator {
+    fn compile(derived: &DerivedFeature, resolve: &impl Fn(usize) -> FormulaInput) -> Self {
+        let formula = &derived.formula;
+        // Compiling assigns a cell to each input that the formula uses.
+        let mut inputs = ExpressionInputs::default();
+        let program = match formula.kind {
+            ExpressionKind::Input(input) => {
+                // Register the input as cell 0, which `run` copies.
+                inputs.cell(input, formula.of);
+                FormulaProgram::Copy
+            }
+            // Only a list has a maximum length.
+            _ if formula.length_max().is_some() => FormulaProgram::List(CompiledList::new(formula, &mut inputs)),
+            _ => FormulaProgram::Single(CompiledExpression::new(formula, &mut inputs)),
+        };
+
+        let mut uses_lists = false;
+        formula.visit(&mut |part| uses_lists |= part.list_function().is_some());
+        Self {
+            program,
+            inputs: inputs.cells().iter().map(|(input, _)| resolve(*input)).collect(),
+            uses_lists,
+            text_bytes_max: usize::MAX,
+            of: formula.of,
+            default: derived.default.as_ref().map(|constant| aggregate::default(formula.of, constant)),
+        }
+    }
+
     /// The indexes of the results that the formula uses.
     pub(crate) fn results(&self) -> impl Iterator<Item = usize> {
         self.inputs

@@ -21,6 +21,7 @@ use crate::schemas::NeededSchema;
 pub struct PartitionDecoder {
     history: Arc<ActivationHistory>,
     partition: PartitionId,
+    /// Decodes single records under the current plan, and collects their rows in the open chunk.
     interpreter: RecordDecoder,
     /// The activation offset and the number of the next plan, if there is one.
     next_switch: Option<(Offset, ControlIndex)>,

@@ -1,5 +1,10 @@
-//! Measures the drift of text features. Texts are counted by hash in bounded memory, in two ways: a summary of the
-//! frequent texts detects shifts among them, and a sample of the rare ones detects texts that the reference never had.
+//! Measures the drift of a text feature: how much its served values differ from a *reference* set of values.
+//!
+//! Both sets are divided into the same *bins*. The population stability *index* then sums up how the shares of the bins
+//! differ.
+//!
+//! Texts are counted by hash in bounded memory, in two ways. A summary of the frequent texts detects shifts among them.
+//! A sample of the rare ones detects texts that the reference never had.
 
 use std::collections::BTreeMap;
 
@@ -119,22 +124,32 @@ impl TextProfile {
     fn unseen_shares(&self, reference: &Self, frequent: &[u32]) -> Option<[f64; 2]> {
         // Only up to this hash are both samples complete, so that a text's absence from one means something.
         let last_hash = self.sampled_up_to().min(reference.sampled_up_to());
-        let has_all_texts = last_hash == u32::MAX;
-        // A confidence bound on the share of a profile's rare rows whose text satisfies `is_counted`.
-        let share = |profile: &Self, margin: f64, is_counted: &dyn Fn(u32) -> bool| {
-            let rare = profile.sample.range(..=last_hash).filter(|(hash, _)| !frequent.contains(hash));
-            let rows: u64 = rare.clone().map(|(_, count)| count).sum();
-            let counted: u64 = rare.clone().filter(|(hash, _)| is_counted(**hash)).map(|(_, count)| count).sum();
-            // All rows of a text enter the sample together, so a truncated sample has only one independent draw per
-            // text.
-            let draws = if has_all_texts { rows } else { rare.count() as u64 };
-            (rows > 0).then(|| wilson_bound(counted as f64 / rows as f64, draws as f64, margin))
-        };
+        let is_new = |hash: u32| !reference.sample.contains_key(&hash);
+        let is_in_one_row = |hash: u32| reference.sample[&hash] == 1;
 
         // Compare a lower confidence bound of the observed share with an upper bound of the expected one.
-        let unseen = share(self, -MARGIN, &|hash| !reference.sample.contains_key(&hash))?;
-        let expected = share(reference, MARGIN, &|hash| reference.sample[&hash] == 1)?;
+        let unseen = self.rare_share_bound(frequent, last_hash, -MARGIN, is_new)?;
+        let expected = reference.rare_share_bound(frequent, last_hash, MARGIN, is_in_one_row)?;
         (unseen > expected).then_some([unseen, expected])
+    }
+
+    /// Among the sampled rows with a rare text up to `last_hash`, the share whose text satisfies `is_counted`, shifted
+    /// by `margin` standard deviations. Returns `None` if no row has such a rare text.
+    fn rare_share_bound(
+        &self,
+        frequent: &[u32],
+        last_hash: u32,
+        margin: f64,
+        is_counted: impl Fn(u32) -> bool,
+    ) -> Option<f64> {
+        let rare = self.sample.range(..=last_hash).filter(|(hash, _)| !frequent.contains(hash));
+        let rows: u64 = rare.clone().map(|(_, count)| count).sum();
+        let counted: u64 = rare.clone().filter(|(hash, _)| is_counted(**hash)).map(|(_, count)| count).sum();
+
+        // All rows of a text enter the sample together, so a truncated sample has only one independent draw per text.
+        let has_all_texts = last_hash == u32::MAX;
+        let draws = if has_all_texts { rows } else { rare.count() as u64 };
+        (rows > 0).then(|| wilson_bound(counted as f64 / rows as f64, draws as f64, margin))
     }
 }
 

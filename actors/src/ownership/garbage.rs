@@ -199,12 +199,7 @@ impl GarbageCollector {
                         continue;
                     }
 
-                    let refers = |name: &str| {
-                        manifests.iter().any(|manifest| {
-                            manifest.parts.iter().any(|part| manifest.location_of(part) == (*range, name))
-                        })
-                    };
-                    let unused = names.iter().filter(|name| !refers(name));
+                    let unused = names.iter().filter(|name| !is_referenced(&manifests, *range, name));
                     garbage.extend(unused.map(|name| ObjectKey::Part(*range, name.clone())));
                 }
                 Some(CollectorPhase::Removing { garbage, removing: BTreeSet::new() })
@@ -214,6 +209,11 @@ impl GarbageCollector {
                 .then_some(CollectorPhase::Idle { until: now + self.settings.every }),
         }
     }
+}
+
+/// Whether any of the manifests names the part `name` that is stored under `range`.
+fn is_referenced(manifests: &[Manifest], range: RangeId, name: &str) -> bool {
+    manifests.iter().any(|manifest| manifest.parts.iter().any(|part| manifest.location_of(part) == (range, name)))
 }
 
 /// Decodes the manifest of `range`, or those of its children if it was split. Returns `None` if one is missing or

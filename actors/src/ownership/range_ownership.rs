@@ -1,12 +1,16 @@
-//! The ownership state machine of one range on one incarnation: claims, commits and transfers. The caller applies rows
-//! and supplies snapshots.
+//! Decides when this node owns one key range, and writes the range's manifest. The caller applies rows and supplies
+//! snapshots.
 //!
-//! The range's manifest in the object store names its owner. A *claim* writes this incarnation into the manifest, a
-//! *commit* adds a snapshot, and a transfer ends with a final snapshot (the *cut*) and a *release*. An idle range
-//! stores its positions in the *node record*, which is part of the node's lease.
+//! The *manifest* in the object store names the range's owner, which is an *incarnation*: one run of a node's process.
+//! Only the owner may have *effects* outside the node, such as sending sink records. The manifest changes in three
+//! ways:
 //!
-//! An *incarnation* is one run of a node's process. The *epoch* rises with each claim. The *control index* numbers the
-//! definitions in force. An owner's *effects* are its actions outside the node, such as sending sink records.
+//! - A *claim* makes this incarnation the owner, and raises the manifest's *epoch*.
+//! - A *commit* adds a snapshot, or a new *control index* (the number of the definitions in force).
+//! - A *release* adds a final snapshot, the *cut*, and names the next owner.
+//!
+//! A range without new rows needs no commit. The positions of such a range advance in the *node record*, which is part
+//! of the node's lease.
 //!
 //! A transfer moves the range from its owner, the *source*, to a *target*. The source passes through these phases:
 //!
@@ -540,21 +544,31 @@ impl RangeOwnership {
                     // The former owner may have crashed before notifying the target.
                     out.push(OwnershipEffect::Send { to, message: OwnershipMessage::Released { range, epoch } });
                 }
-
-                // If this node was handing the range over, a new owner completes the transfer. Without one, wait again.
-                match &mut self.active_transfer {
-                    Some(ActiveTransfer::Outgoing(source)) => match owner {
-                        Some(owner) => source.moved(context.now, owner, out),
-                        None if source.phase() == TransferPhase::Reclaiming => {
-                            source.enter(context.now, TransferPhase::Released);
-                        }
-                        None => {}
-                    },
-                    // The range was claimed again since this transfer began, so the transfer is obsolete.
-                    Some(ActiveTransfer::Incoming(target)) if epoch > target.epoch() => self.leave_standby(out),
-                    _ => {}
-                }
+                self.update_transfer_after_refusal(context.now, epoch, owner, out);
             }
+        }
+    }
+
+    /// Adjusts a running transfer to the `epoch` and `owner` that a refused claim has found in the manifest.
+    fn update_transfer_after_refusal(
+        &mut self,
+        now: MonotonicTime,
+        epoch: Epoch,
+        owner: Option<Incarnation>,
+        out: &mut Vec<OwnershipEffect>,
+    ) {
+        match &mut self.active_transfer {
+            // If this node was handing the range over, a new owner completes the transfer. Without one, wait again.
+            Some(ActiveTransfer::Outgoing(source)) => match owner {
+                Some(owner) => source.moved(now, owner, out),
+                None if source.phase() == TransferPhase::Reclaiming => {
+                    source.enter(now, TransferPhase::Released);
+                }
+                None => {}
+            },
+            // The range was claimed again since this transfer began, so the transfer is obsolete.
+            Some(ActiveTransfer::Incoming(target)) if epoch > target.epoch() => self.leave_standby(out),
+            _ => {}
         }
     }
 
@@ -606,60 +620,68 @@ impl RangeOwnership {
         self.recorded = false;
     }
 
+    fn advance_transfer(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+        match self.active_transfer {
+            Some(ActiveTransfer::Outgoing(_)) => self.advance_outgoing(context, out),
+            Some(ActiveTransfer::Incoming(_)) => self.advance_incoming(context, out),
+            None => {}
+        }
+    }
+
     /// Moves a transfer to its next phase when the current one has reached its goal. Otherwise, handles an expired
     /// deadline: before the release the transfer is cancelled, and after the release the range is reclaimed.
-    fn advance_transfer(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+    fn advance_outgoing(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+        let Some(ActiveTransfer::Outgoing(source)) = &mut self.active_transfer else { return };
         let now = context.now;
         let range = self.range;
         let is_uploaded =
             matches!(&self.pending_write, Some(PendingManifestWrite::Commit(commit)) if commit.is_uploaded());
 
-        match &mut self.active_transfer {
-            Some(ActiveTransfer::Outgoing(source)) => {
-                source.resend_if_due(now, out);
-                let overdue = source.is_overdue(now);
-                match source.phase() {
-                    // A pending write would block the commit of the final snapshot.
-                    TransferPhase::Preparing
-                        if self.pending_write.is_none()
-                            && context.leased
-                            && context.may_cut
-                            && self.applied.as_ref().is_some_and(|v| source.is_caught_up(v)) =>
-                    {
-                        source.enter(now, TransferPhase::Cutting);
-                        out.push(OwnershipEffect::Cut { range });
-                    }
-                    TransferPhase::Preparing if overdue => {
-                        source.cancel(out);
-                        self.active_transfer = None;
-                    }
-                    TransferPhase::Cutting if is_uploaded && context.leased => {
-                        source.enter(now, TransferPhase::Releasing);
-                        out.push(OwnershipEffect::StopEffects { range });
-                    }
-                    TransferPhase::Cutting if overdue => self.resume(out),
-                    TransferPhase::Released if overdue => {
-                        let released = source.epoch();
-                        source.enter(now, TransferPhase::Reclaiming);
-                        self.claim(context, Some(released));
-                    }
-                    TransferPhase::Moved if overdue => {
-                        self.active_transfer = None;
-                        out.push(OwnershipEffect::Forget { range });
-                    }
-                    _ => {}
-                }
+        source.resend_if_due(now, out);
+        let overdue = source.is_overdue(now);
+        match source.phase() {
+            // A pending write would block the commit of the final snapshot.
+            TransferPhase::Preparing
+                if self.pending_write.is_none()
+                    && context.leased
+                    && context.may_cut
+                    && self.applied.as_ref().is_some_and(|v| source.is_caught_up(v)) =>
+            {
+                source.enter(now, TransferPhase::Cutting);
+                out.push(OwnershipEffect::Cut { range });
             }
-            Some(ActiveTransfer::Incoming(target)) => {
-                target.report(&mut self.applied, out);
-                if target.is_overdue(now) && self.pending_write.is_none() {
-                    self.leave_standby(out);
-                } else if target.should_poll_manifest(now) && self.claim_due <= now {
-                    // The `Released` message may have been lost. The claim reads the manifest to find out.
-                    self.claim(context, None);
-                }
+            TransferPhase::Preparing if overdue => {
+                source.cancel(out);
+                self.active_transfer = None;
             }
-            None => {}
+            TransferPhase::Cutting if is_uploaded && context.leased => {
+                source.enter(now, TransferPhase::Releasing);
+                out.push(OwnershipEffect::StopEffects { range });
+            }
+            TransferPhase::Cutting if overdue => self.resume(out),
+            TransferPhase::Released if overdue => {
+                let released = source.epoch();
+                source.enter(now, TransferPhase::Reclaiming);
+                self.claim(context, Some(released));
+            }
+            TransferPhase::Moved if overdue => {
+                self.active_transfer = None;
+                out.push(OwnershipEffect::Forget { range });
+            }
+            _ => {}
+        }
+    }
+
+    /// Reports the replica's offsets to the source, and abandons the transfer when it is overdue.
+    fn advance_incoming(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+        let Some(ActiveTransfer::Incoming(target)) = &mut self.active_transfer else { return };
+        let now = context.now;
+        target.report(&mut self.applied, out);
+        if target.is_overdue(now) && self.pending_write.is_none() {
+            self.leave_standby(out);
+        } else if target.should_poll_manifest(now) && self.claim_due <= now {
+            // The `Released` message may have been lost. The claim reads the manifest to find out.
+            self.claim(context, None);
         }
     }
 

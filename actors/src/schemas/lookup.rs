@@ -1,11 +1,11 @@
 //! The state machine that resolves one schema id for one source.
 //!
-//! ```text
-//! read the store -> ask the registry -> create if absent -> result -> note that the source uses the id
-//!                        | not found           ^
-//!                        v                     |
-//!                   does it still have the source's latest schema (the witness)? -> ask again
-//! ```
+//! The usual steps are:
+//!
+//! 1. Read the stored answer for the id.
+//! 2. If there is none, ask the registry, store its answer unless another node was faster, and read again.
+//! 3. Note in the store that the source uses the id.
+//!
 //! Every failure leads back to the first step, because another node may have stored an answer meanwhile.
 //!
 //! "Not found" (a `KnownSchema` without a `document`) is stored permanently too, so that answer must not come from an
@@ -224,14 +224,17 @@ impl SchemaLookup {
     }
 
     fn advance(&mut self, now: MonotonicTime, next: Result<LookupStep, LookupDelay>) {
-        self.due = Some(if next.is_ok() { now } else { now + SCHEMA_RETRY_AFTER });
-        self.step = match next {
-            Ok(step) => step,
-            Err(delay) => {
-                self.delay = Some(delay);
-                LookupStep::Read
+        match next {
+            Ok(step) => {
+                self.due = Some(now);
+                self.step = step;
             }
-        };
+            Err(delay) => {
+                self.due = Some(now + SCHEMA_RETRY_AFTER);
+                self.delay = Some(delay);
+                self.step = LookupStep::Read;
+            }
+        }
     }
 }
 

@@ -32,8 +32,8 @@ struct SharedFrontier {
     members: usize,
     /// The number of members that the current frame advances.
     moving: usize,
-    /// The new frontier of the advanced members.
-    fork: Option<usize>,
+    /// The index of the frontier that the advanced members now use. If all members advanced, this frontier's own index.
+    moved_to: Option<usize>,
 }
 
 /// All frontiers of a shard.
@@ -94,7 +94,7 @@ impl FrontierTable {
             }
             if moving == members {
                 frontier.advance(frame);
-                frontier.fork = Some(at);
+                frontier.moved_to = Some(at);
                 continue;
             }
 
@@ -107,13 +107,13 @@ impl FrontierTable {
             };
             fork.advance(frame);
             let to = self.put(fork);
-            self.0[at].fork = Some(to);
+            self.0[at].moved_to = Some(to);
         }
     }
 
     /// The new frontier of a marked range of frontier `at`.
     pub(crate) fn moved(&self, at: usize) -> usize {
-        self.0[at].fork.unwrap_or(at)
+        self.0[at].moved_to.unwrap_or(at)
     }
 
     /// Merges frontier `moved` into one with equal positions, if any. Returns (old index, new index).

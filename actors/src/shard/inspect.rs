@@ -19,7 +19,8 @@ pub struct ActorFacts {
     pub index: ControlIndex,
     /// The range's offsets.
     pub v: OffsetVector,
-    /// Whether the entity was evicted before this inspection.
+    /// Whether the entity was on disk before this inspection. `ShardReader::inspect` sees only memory and returns
+    /// false; the caller that has loaded the entity sets this field.
     pub is_evicted: bool,
     /// One page per ladder of the view; `None` if it is empty.
     pub ladders: Vec<Option<PageFacts>>,
@@ -33,8 +34,11 @@ impl ShardReader<'_> {
         let at = self.ranges.find(hash)?;
         let layout = std::sync::Arc::clone(&self.ranges[at].layout);
         let view_layout = layout.views.get(view)?;
+
+        // A range's frontier has its position in the log, and `t_max`, the maximum event time up to that position.
         let t_max = view_layout.t_max(self.frontiers.clocks(self.ranges[at].frontier));
-        // Brings the pages up to `t_max`, the maximum event time, and leaves their locations in `scratch.buckets`.
+        // Bring the pages up to `t_max`. Each ladder has a hash table of pages, and the call leaves the entity's bucket
+        // in each table in `scratch.buckets`.
         self.fold_entity(at, &layout, view_layout, t_max, hash, key);
 
         let mut ladders = Vec::with_capacity(view_layout.ladders.len());
@@ -42,6 +46,7 @@ impl ShardReader<'_> {
             let shape = &layout.shapes[ladder];
             let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
             ladders.push(entry.and_then(|entry| {
+                // The entry only locates the page, whose memory is borrowed from the slab allocator.
                 let mut memory = self.slab.lend(&mut entry.slot);
                 let page = EntityPage::open(shape, &mut memory);
                 // Report an empty page as absent: the time of its removal must not be observable.

@@ -1,14 +1,16 @@
-//! The snapshot scan: captures a range at fixed offsets while rows are still applied. Pages are encoded in slices, and
-//! an unvisited page is encoded just before it changes.
+//! The snapshot scan captures a range as it was at the start of the scan, while rows are still applied. The scan works
+//! in short *slices*. If a row is about to change state that no slice has visited yet, that state is encoded first.
 //!
 //! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time.
 //! *Folding* a page merges its old rows into tiles and drops what has expired. A snapshot *part* is either a *base*
 //! with all pages, or a *delta* with the changed ones.
 //!
-//! Each scan starts a *generation*, whose start offsets are recorded. A page carries the generation of its last change.
-//! A delta holds the pages changed in or after the generation that started at the last committed manifest. So a failed
-//! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
-//! (trace C3 in docs/internals/protocols.md).
+//! To know which pages have changed, a range divides its history into *generations*. Each scan starts a new one and
+//! records its start offsets. Each page carries the generation of its last change.
+//!
+//! A delta includes all generations since the last *committed* snapshot, not just since the last scan. So a failed
+//! commit only enlarges the next delta. Likewise, a replica that becomes the owner includes the rows that it applied
+//! before (trace C3 in docs/internals/protocols.md).
 //!
 //! For example, scans at the offsets 100, 200 and 300 start the generations 2, 3 and 4. If the first is committed and
 //! the second is not, the third writes a delta since offset 100, with the pages of the generations 2 and 3.
@@ -173,7 +175,9 @@ impl ScannedRange {
 #[derive(Debug)]
 pub struct RangeScanner<'s> {
     ranges: &'s mut ShardRanges,
+    /// The positions of each range in the log, and its *clocks*: the maximum event time of each source.
     frontiers: &'s FrontierTable,
+    /// The memory of all pages.
     slab: &'s mut PageSlab,
     eviction: &'s mut EvictionState,
 }
@@ -277,6 +281,18 @@ impl RangeState {
     }
 }
 
+/// Stops tracking the deletions before `first_generation`, which are in committed parts already.
+///
+/// A deleted table row leaves a *tombstone*, a page that hides the row in older parts and later expires. `deletions`
+/// has the expiry times by generation and table.
+fn forget_stored_deletions(state: &mut RangeState, first_generation: u32) {
+    let forgotten = state.deletions.extract_if(.., |(generation, _), _| *generation < first_generation).count();
+    if forgotten > 0 {
+        // Only the stored deltas record these deletions now, so a single delta since the base cannot replace them.
+        state.base = None;
+    }
+}
+
 impl SnapshotScan {
     /// The generation and the offsets from which a delta starts, or `None` if the snapshot must be a base. Also forgets
     /// the generation starts and the deletions from before that generation.
@@ -299,15 +315,8 @@ impl SnapshotScan {
                 .map(|base| (base.generation, base.offsets)),
         };
 
-        // A deleted table row leaves a *tombstone*, a page that hides the row in older parts and later expires.
-        // `deletions` has the expiry times by generation and table. Tombstones from before the delta's first generation
-        // are in committed parts already, and need no more tracking.
-        if let Some((from, _)) = &delta_start {
-            let stored_deletions = state.deletions.extract_if(.., |(generation, _), _| generation < from).count();
-            if stored_deletions > 0 {
-                // Only the stored deltas record these deletions now, so a single delta cannot replace them.
-                state.base = None;
-            }
+        if let Some((first_generation, _)) = &delta_start {
+            forget_stored_deletions(state, *first_generation);
         }
 
         // A delta can replace a page, but cannot remove one. If a tombstone has expired before any part stored it, a

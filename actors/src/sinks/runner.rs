@@ -1,10 +1,13 @@
-//! Runs one sink on one node, with a cursor per owned range and one evaluation in flight for all of them. A *grant* is
-//! an uninterrupted period in which the node may send the records of a range.
+//! Runs one sink on one node. The runner has a cursor for each range that the node owns, and repeats three steps:
 //!
-//! Records are triggered by events, or by a *scan* of all entities. A scan runs at the end of an interval, which is
-//! then *closed*, or for a *resend*, a request to send the values of all entities again. In an *evaluation*, the shards
-//! compute the records for the next events or the next part of a scan. The records wait in the outbox, followed by a
-//! *checkpoint* with the positions after them.
+//! 1. Plan the next work: either new events, or the next part of a *scan* of all entities.
+//! 2. Let the shards compute the records. Only one such *evaluation* is in flight, for all ranges together.
+//! 3. Queue the records in the outbox, followed by a *checkpoint* with the positions after them.
+//!
+//! A scan runs at the end of each interval of the sink, after which that interval is *closed*. A scan also runs for a
+//! *resend*, a request to send the values of all entities again.
+//!
+//! A *grant* is an uninterrupted period in which the node may send the records of a range.
 //!
 //! A sink with intervals sends one last record when the windows of an entity have become empty. The scan of interval n
 //! foresees this for interval n + 1, and collects such entities in `expiring`. When n closes, that set becomes
@@ -66,6 +69,17 @@ struct RangeCursor {
     inherited: Timestamp,
 }
 
+impl RangeCursor {
+    /// If moving to `next` closes an interval, the entities in `expiring` become due in the following one.
+    fn expire_if_interval_closes(&mut self, next: &SinkPosition) {
+        let closed_before = self.position.interval.map(|progress| progress.closed);
+        let closed_now = next.interval.map(|progress| progress.closed);
+        if closed_now != closed_before {
+            self.expired = Arc::new(std::mem::take(&mut self.expiring));
+        }
+    }
+}
+
 #[derive(Debug)]
 struct PendingEvaluation {
     ticket: SinkTicket,
@@ -122,8 +136,8 @@ impl SinkRunner {
         &self.evaluator.sink
     }
 
-    /// Switches to new definitions. Waiting records go to the new destination if they have the right slots. Otherwise
-    /// they are evaluated again.
+    /// Switches to new definitions. Waiting records go to the new destination if the sink still has the same `slots`
+    /// (the columns of a record), model and kind of delivery. Otherwise they are evaluated again.
     pub(super) fn redefine(&mut self, evaluator: Arc<SinkEvaluator>) {
         let shape =
             |sink: &SinkPlan| (sink.slots.clone(), sink.model.clone(), sink.is_transactional(), sink.is_cache());
@@ -270,12 +284,7 @@ impl SinkRunner {
             // Leave out the entities that were erased while the evaluation ran.
             let expiring = expiring.into_iter().filter(|key| !self.evaluator.is_entity_erased(key, index));
             cursor.expiring.extend(expiring.map(|key| (KeyHash::of(&key), key)));
-            // When an interval closes, the entities in `expiring` become due in the next one.
-            let closed_before = cursor.position.interval.map(|progress| progress.closed);
-            let closed_now = position.interval.map(|progress| progress.closed);
-            if closed_now != closed_before {
-                cursor.expired = Arc::new(std::mem::take(&mut cursor.expiring));
-            }
+            cursor.expire_if_interval_closes(&position);
 
             // Adjacent ranges with equal positions share one allocation.
             cursor.position = match checkpoint.last() {

@@ -1,9 +1,14 @@
-//! Loads a table from a topic. The loader normally *follows* the topic, copying the records after its position. If it
-//! may have missed records or tombstones, it *compares* the whole topic with the table instead.
+//! Loads a table from a topic, in one of two ways:
 //!
-//! A *staged* load runs under definitions that are not served yet, and is *awaited* by the backfill of an `apply`. A
-//! load *starts over* if the table has a new source. An *undated* table has no time column, so the loader assigns a
-//! time to each *version* of a row. The row effects `Nothing` and `Void` mark rejected records.
+//! - Normally the loader *follows* the topic, by copying the records after its saved position.
+//! - If records or tombstones may have been missed, the loader *compares* the whole topic with the table.
+//!
+//! Each change of a row is a *version* with a time. An *undated* table has no time column, so the loader assigns these
+//! times itself.
+//!
+//! When `apply` changes a table, the table is first loaded under the new definitions, which are not served yet. Such a
+//! load is *staged*, and *awaited* by the backfill of the `apply`. If the table has a new source, the load *starts
+//! over*.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -99,7 +104,7 @@ impl TableLoader {
     /// The cursor from which to follow the topic, or `None` if `position` is unusable and a comparison is needed.
     fn continuation(&self, position: &SourcePosition, topic: &TopicState, now: Timestamp) -> Option<TopicCursor> {
         let SourcePosition::Topic { id, next, last, at_end } = position.clone() else { return None };
-        let is_within = next.iter().all(|(number, next)| topic.ends.get(number).is_some_and(|end| next <= end));
+        let is_within = next.iter().all(|(partition, next)| topic.ends.get(partition).is_some_and(|end| next <= end));
         let from = TopicCursor { next, last, at_end };
         (id == topic.id && is_within && !self.may_lack_tombstones(topic, &from, now)).then_some(from)
     }
@@ -139,18 +144,18 @@ impl TableLoader {
         let mut writer = SegmentWriter::new(ports, self);
         // A new partition is read from its beginning.
         let next: TopicOffsets =
-            ends.keys().map(|number| (*number, saved_offsets.get(number).copied().unwrap_or(0))).collect();
+            ends.keys().map(|partition| (*partition, saved_offsets.get(partition).copied().unwrap_or(0))).collect();
         writer.cursor.position = SourcePosition::Topic { id: *id, next: next.clone(), last: last.clone(), at_end };
 
         // `read_topic` checks the topic against the fingerprints of the previous load, while `last` is being updated.
         let saved_fingerprints = last.clone();
-        let mut copy_record = |number: u32, record: &RawRecord<'_>| {
-            let since = is_undated.then(|| clock.time(number, record.log_timestamp));
+        let mut copy_record = |partition: u32, record: &RawRecord<'_>| {
+            let since = is_undated.then(|| clock.time(partition, record.log_timestamp));
             if is_undated {
                 writer.cursor.ledger.versions.newest = Some(clock.newest());
             }
             let decoder = decoder.get_or_insert_with(|| TopicDecoder::new(&plan, source, *id, now));
-            if let Some(row) = decoder.decode(ports, number, record, since)? {
+            if let Some(row) = decoder.decode(ports, partition, record, since)? {
                 match row.effect {
                     RowEffect::Put { .. } => report.changed += 1,
                     RowEffect::Delete => report.deleted += 1,
@@ -160,19 +165,23 @@ impl TableLoader {
             }
 
             // Update the position after every record, because the writer may store it with a segment at any push.
-            let fingerprint = record.fingerprint(plan.sources[source].level).map(|fingerprint| (number, fingerprint));
+            let fingerprint =
+                record.fingerprint(plan.sources[source].level).map(|fingerprint| (partition, fingerprint));
             last.extend(fingerprint);
             if let SourcePosition::Topic { next: stored_next, last: stored_last, .. } = &mut writer.cursor.position {
-                stored_next.insert(number, record.offset + 1);
+                stored_next.insert(partition, record.offset + 1);
                 stored_last.extend(fingerprint);
             }
             Ok(())
         };
 
         // The changes of a row must be applied in time order, even if they are in different partitions.
-        if plan.sources.has_row_key(source) && ends.iter().filter(|(number, end)| next[number] < **end).count() > 1 {
+        if plan.sources.has_row_key(source)
+            && ends.iter().filter(|(partition, end)| next[partition] < **end).count() > 1
+        {
             let mut merge = PartitionMerge::new(ports.sort()?);
-            ports.read_topic(&next, &saved_fingerprints, ends, &mut |number, record| merge.push(number, record))?;
+            ports
+                .read_topic(&next, &saved_fingerprints, ends, &mut |partition, record| merge.push(partition, record))?;
             merge.finish(copy_record)?;
         } else {
             ports.read_topic(&next, &saved_fingerprints, ends, &mut copy_record)?;
@@ -181,15 +190,11 @@ impl TableLoader {
         writer.cursor.position = SourcePosition::Topic { id: *id, next: ends.clone(), last, at_end: now };
         report.loaded = report.changed + report.deleted;
         if report.loaded + report.rejected > 0 {
-            // The rejected rows of a staged load become dead letters only after its backfill has switched, so keep
-            // their count.
             let ledger = &writer.cursor.ledger;
             if ledger.stage.is_some()
-                && let Some(staged) = ledger.report
-                && staged.rejected > 0
+                && let Some(staged) = &ledger.report
             {
-                report.loaded += staged.loaded;
-                report.rejected += staged.rejected;
+                carry_over_rejections(staged, &mut report);
             }
             writer.cursor.ledger.report = Some(report);
             writer.cursor.ledger.warnings = warnings(&report);
@@ -211,6 +216,7 @@ impl TableLoader {
         let topic = ports.topic()?;
         let has_lost_records = topic.has_retention && next.values().any(|earliest| *earliest > 0);
 
+        // Read all records into a sort by key. Each pass continues where the previous one ended.
         let mut decoder = TopicDecoder::new(&self.plan, self.source, topic.id, at_end);
         let mut rows = ports.sort()?;
         let mut last = TopicFingerprints::new();
@@ -222,17 +228,17 @@ impl TableLoader {
             if ends == next {
                 break;
             }
-            ports.read_topic(&next, &last.clone(), &ends, &mut |number, record| {
-                last.extend(record.fingerprint(self.source_plan().level).map(|fingerprint| (number, fingerprint)));
-                let Some(mut row) = decoder.decode(ports, number, record, None)? else { return Ok(()) };
+            ports.read_topic(&next, &last.clone(), &ends, &mut |partition, record| {
+                last.extend(record.fingerprint(self.source_plan().level).map(|fingerprint| (partition, fingerprint)));
+                let Some(mut row) = decoder.decode(ports, partition, record, None)? else { return Ok(()) };
                 let will_be_followed = resume_from
-                    .is_some_and(|cursor| cursor.next.get(&number).is_none_or(|next| record.offset >= *next));
+                    .is_some_and(|cursor| cursor.next.get(&partition).is_none_or(|next| record.offset >= *next));
                 if will_be_followed && row.effect == RowEffect::Nothing {
                     // Following this rejected record will not change its row, so the key must still be compared.
                     return Ok(());
                 }
                 // The origin is the partition, or a marker that makes the comparison skip this key.
-                row.origin = if will_be_followed { SpooledRecord::FOLLOWED_NEXT } else { number };
+                row.origin = if will_be_followed { SpooledRecord::FOLLOWED_NEXT } else { partition };
                 row.time = record.log_timestamp;
                 rows.push(row.key_order(), &row.to_bytes())
             })?;
@@ -289,6 +295,15 @@ impl TableLoader {
             "{rejected} of the {} rows are rejected, and `max_rejected` is {allowed}; correct the definitions, or raise that share",
             loaded + rejected
         ))
+    }
+}
+
+/// Adds the counts of a staged load to `report`, if that load has rejected rows. Such rows become dead letters only
+/// after the backfill has switched to the new definitions, so their count must survive until then.
+fn carry_over_rejections(staged: &LoadReport, report: &mut LoadReport) {
+    if staged.rejected > 0 {
+        report.loaded += staged.loaded;
+        report.rejected += staged.rejected;
     }
 }
 

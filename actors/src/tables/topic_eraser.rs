@@ -41,6 +41,8 @@ pub enum TopicSurvey {
 }
 
 struct TableOfTopic {
+    /// The decoder that the table's loader would use, which tells whether a record precedes an erasure. With `row_key`,
+    /// its `row_header` is the header in which a placeholder names its row.
     loader: TopicDecoder,
     /// A decoder for each format that the table has had, newest first. No offset of the topic tells when the format
     /// changed.
@@ -87,6 +89,9 @@ impl TopicEraser {
     ///
     /// Each source that reads the topic has its own boundary for an erasure, so the sources may disagree about a record
     /// that arrived meanwhile. The record stays if any source places it after that erasure, or after a later one.
+    ///
+    /// For example, one source places a record before erasure 5, and another places it after erasure 5, so the record
+    /// stays. If the other source only placed it after erasure 3, the record would be erased.
     pub fn is_erased(&mut self, partition: PartitionId, record: &RawRecord<'_>) -> bool {
         // Among all sources, the latest erasure that the record precedes, and the latest that it follows.
         let mut latest_preceded = None;
@@ -183,6 +188,7 @@ impl TableOfTopic {
     fn new(plan: &Arc<Plan>, table: SourceId, topic: TopicId) -> Self {
         let at = usize::from(table.0);
         let earlier = plan.sources[at].past.earlier_formats.iter().rev().map(|earlier| &earlier.format);
+        // A decoder takes its format from a plan, so each gets a copy of the plan with only that format.
         let decoders = std::iter::once(&plan.sources[at].format).chain(earlier).map(|format| {
             let mut plan = Plan::clone(plan);
             plan.sources[at].format = format.clone();

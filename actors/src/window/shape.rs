@@ -1,12 +1,17 @@
-//! A ladder of the plan, prepared for execution: word layouts, window groups and the mapping from measures to columns.
+//! Precomputes the memory layout of a ladder, and the order in which its windows are evaluated.
 //!
-//! A ladder stores an entity's newest rows raw, and older ones in levels of ever coarser time tiles. A *measure* is a
-//! filter with an input, and a *column* aggregates one measure. T is the maximum event time of the source.
+//! A *ladder* stores an entity's newest rows raw, and older ones in *tiles*, which each aggregate a slice of time.
+//! Tiles form levels from fine to coarse. The tiles of a level have the length `hop`, and reach back by `span`. One
+//! entity's state in a ladder is a *page* of 64-bit words.
 //!
-//! A *page* is one entity's state in a ladder, stored in 64-bit *words*. For each column, a tile has a *cell* of
-//! fixed-size aggregates and may have variable-size *collections*, such as sketches. A window's *anchor* determines
-//! where it ends, and its *tail* where it begins. Windows with the same anchor form a group, which one *pass* over the
-//! page evaluates. The tiles of a level have the length `hop`, and reach back by `span`.
+//! A *measure* is an input with a filter, such as the amount of declined payments. A *column* aggregates one measure.
+//! For each column, a tile has a *cell* of fixed-size aggregates, such as a sum. A tile may also have variable-size
+//! *collections*, such as sketches.
+//!
+//! A window ends at its *anchor* and begins at its *tail*. The last hour and the last day have the same anchor, and so
+//! form a *group*, which one *pass* over the page evaluates.
+//!
+//! T is the maximum event time of the source.
 
 use featuregrid_protocol::format_level::FormatLevel;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;

@@ -46,23 +46,7 @@ impl DefinitionInput {
     /// A file cannot be read, or the files cannot be merged.
     pub fn load(&self) -> anyhow::Result<LoadedDefinitions> {
         let files = self.files()?;
-
-        let mut values = VariableValues::new();
-        // The `FILE:LINE` of each value that comes from a variable file.
-        let mut places = VariableValues::new();
-        for path in &self.variable_files {
-            let file = path.display().to_string();
-            for (name, word) in definition::read_variables(&text_file::read(path)?, &file)? {
-                places.insert(name.clone(), format!("{file}:{}", word.at.line));
-                values.insert(name, word.value);
-            }
-        }
-        for assignment in &self.assignments {
-            let (name, value) =
-                assignment.split_once('=').with_context(|| format!("--var {assignment}: write NAME=VALUE"))?;
-            places.remove(name);
-            values.insert(name.to_owned(), value.to_owned());
-        }
+        let (mut values, places) = self.variables()?;
 
         let set = DefinitionSet::merge(&self.name(), &files, &values, self.is_only)?;
         let empty = files.iter().filter(|file| files.len() > 1 && file.text.trim().is_empty());
@@ -94,6 +78,27 @@ impl DefinitionInput {
     /// Compiles the definitions as the first plan of a cluster.
     pub fn plan(&self) -> anyhow::Result<Plan> {
         Ok(self.read()?.plan()?)
+    }
+
+    /// Returns two maps by variable name: the values, and the `FILE:LINE` of those that come from a variable file.
+    fn variables(&self) -> anyhow::Result<(VariableValues, VariableValues)> {
+        let mut values = VariableValues::new();
+        let mut places = VariableValues::new();
+        for path in &self.variable_files {
+            let file = path.display().to_string();
+            for (name, word) in definition::read_variables(&text_file::read(path)?, &file)? {
+                places.insert(name.clone(), format!("{file}:{}", word.at.line));
+                values.insert(name, word.value);
+            }
+        }
+
+        for assignment in &self.assignments {
+            let (name, value) =
+                assignment.split_once('=').with_context(|| format!("--var {assignment}: write NAME=VALUE"))?;
+            places.remove(name);
+            values.insert(name.to_owned(), value.to_owned());
+        }
+        Ok((values, places))
     }
 
     fn files(&self) -> anyhow::Result<Vec<DefinitionFile>> {

@@ -33,10 +33,12 @@ struct NestedValue<'a> {
 /// Alternative YAML case files with blank expectations. Each has a few records of one entity, and a read after them.
 pub(crate) fn drafts(source: &InferredSource, name: &str, view: &str) -> Vec<String> {
     let complete: Vec<_> = (0..source.rows).filter_map(|number| complete_row(source, number)).collect();
+    // A draft takes the row `complete[first]`, and the next rows of the same entity.
     let draft = |first: usize| {
         let CompleteRow { keys, time, .. } = &complete[first];
         // Only Debezium's changes of database rows have an operation (`op`).
         let section = if source.kind.op().is_some() { "rows" } else { "events" };
+        // A table has no event times, and needs only one row for a key.
         let count = if time.is_some() { EVENTS_MAX } else { 1 };
         let mut rows: Vec<_> = complete[first..].iter().filter(|row| row.keys == *keys).take(count).collect();
         rows.sort_by_key(|row| row.time);

@@ -81,7 +81,7 @@ impl PartitionFetch {
                 Ok(request) => self.phase = Phase::OutOfRange(Some(request)),
                 Err(error) => self.fail(self.unavailable(Code::Fail, &error.to_string())),
             },
-            Phase::OutOfRange(request) => {
+            Phase::OutOfRange(request @ Some(_)) => {
                 let Some(finished) = request.take_if(|request| request.is_finished()) else { return };
                 match finished.join() {
                     Ok(Ok(bounds)) => {

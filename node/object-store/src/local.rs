@@ -146,7 +146,7 @@ impl StoreFolder {
     fn put(&self, key: &ObjectKey, body: &[u8], condition: &PutCondition) -> PutOutcome {
         let path = self.root.join(key.path());
         let written = self.locked(|| {
-            let current_etag = version(&path, key)?;
+            let current_etag = etag_at(&path, key)?;
             let is_condition_met = match condition {
                 PutCondition::Absent => current_etag.is_none(),
                 PutCondition::Matches(expected) => current_etag.as_ref() == Some(expected),
@@ -155,7 +155,7 @@ impl StoreFolder {
                 return Ok(PutOutcome::Lost);
             }
 
-            match replace(&path, body).and_then(|()| version(&path, key)) {
+            match replace(&path, body).and_then(|()| etag_at(&path, key)) {
                 Ok(Some(etag)) => {
                     self.obstacle.clear();
                     Ok(PutOutcome::Done(etag))
@@ -229,7 +229,7 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 /// The etag of the object at a path.
-fn version(path: &Path, key: &ObjectKey) -> io::Result<Option<ObjectEtag>> {
+fn etag_at(path: &Path, key: &ObjectKey) -> io::Result<Option<ObjectEtag>> {
     let Some(mut file) = existing(path)? else { return Ok(None) };
     let metadata = file.metadata()?;
     if key.is_data() {
@@ -242,20 +242,30 @@ fn version(path: &Path, key: &ObjectKey) -> io::Result<Option<ObjectEtag>> {
 fn read(root: &Path, key: &ObjectKey, range: Option<Range<u64>>) -> io::Result<Option<StoredObject>> {
     let Some(mut file) = existing(&root.join(key.path()))? else { return Ok(None) };
     let metadata = file.metadata()?;
-    if !key.is_data() {
-        let bytes = read_whole(&mut file, &metadata, OBJECT_BYTES_MAX)?;
-        let etag = hash(&bytes);
-        let clamp = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
-        let selected = match range {
-            Some(range) => clamp(range.start)..clamp(range.end),
-            None => 0..bytes.len(),
-        };
-        return Ok(Some(StoredObject { bytes: bytes.get(selected).unwrap_or_default().into(), etag }));
-    }
+    let object = if key.is_data() {
+        read_data_object(&mut file, &metadata, range)?
+    } else {
+        read_small_object(&mut file, &metadata, range)?
+    };
+    Ok(Some(object))
+}
 
-    let etag = stamp(&metadata);
+/// Reads the whole file even for a range, because the etag is the hash of all its bytes.
+fn read_small_object(file: &mut File, metadata: &Metadata, range: Option<Range<u64>>) -> io::Result<StoredObject> {
+    let bytes = read_whole(file, metadata, OBJECT_BYTES_MAX)?;
+    let etag = hash(&bytes);
+    let clamp = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+    let selected = match range {
+        Some(range) => clamp(range.start)..clamp(range.end),
+        None => 0..bytes.len(),
+    };
+    Ok(StoredObject { bytes: bytes.get(selected).unwrap_or_default().into(), etag })
+}
+
+fn read_data_object(file: &mut File, metadata: &Metadata, range: Option<Range<u64>>) -> io::Result<StoredObject> {
+    let etag = stamp(metadata);
     let Some(range) = range else {
-        return Ok(Some(StoredObject { bytes: read_whole(&mut file, &metadata, PART_BYTES_MAX)?.into(), etag }));
+        return Ok(StoredObject { bytes: read_whole(file, metadata, PART_BYTES_MAX)?.into(), etag });
     };
 
     let from = range.start.min(metadata.len());
@@ -263,7 +273,7 @@ fn read(root: &Path, key: &ObjectKey, range: Option<Range<u64>>) -> io::Result<O
     let mut bytes = vec![0; usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX).min(PART_BYTES_MAX)];
     file.seek(SeekFrom::Start(from))?;
     file.read_exact(&mut bytes)?;
-    Ok(Some(StoredObject { bytes: bytes.into(), etag }))
+    Ok(StoredObject { bytes: bytes.into(), etag })
 }
 
 fn existing(path: &Path) -> io::Result<Option<File>> {

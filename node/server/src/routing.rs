@@ -140,6 +140,26 @@ struct ShardItems {
     items: Arc<[ShardReadItem]>,
 }
 
+impl ShardItems {
+    /// Lists an item for each of the `views` of each entity in `group`. The entities belong to one shard, and are
+    /// sorted by hash.
+    ///
+    /// With the entities 0 and 1 and the views a and b, the usual order is 0a 0b 1a 1b. If all entities have the same
+    /// key, the order is 0a 1a 0b 1b, because a shard reuses its windows between consecutive items with the same key
+    /// and view.
+    #[inline]
+    fn of_group(group: &[PlacedEntity], views: usize) -> Self {
+        let has_one_key = group[0].hash == group[group.len() - 1].hash;
+        let item = |at: usize| {
+            let [row, selection] =
+                if has_one_key { [at % group.len(), at / group.len()] } else { [at / views, at % views] };
+            let PlacedEntity { hash, entity, .. } = group[row];
+            ShardReadItem { entity, selection, hash }
+        };
+        Self { shard: group[0].shard, items: (0..group.len() * views).map(item).collect() }
+    }
+}
+
 /// An entity of a read, with the shard that holds its key.
 struct PlacedEntity {
     shard: usize,
@@ -259,6 +279,7 @@ impl ReadRouter {
     /// Reads from serving replicas. If the node started without brokers and a range has none, the read falls back to
     /// state within `serve.outage_staleness`.
     pub async fn read(&self, read: RoutedRead) -> Result<ReadAnswers, ReadError> {
+        // The usual case: there is no outage, or every key has a serving replica in spite of it.
         let Some(outage) = self.progress.outage().filter(|_| self.lacks_serving_replica(&read)) else {
             return self.read_from(read, ReadConsistency::Monotonic).await;
         };
@@ -382,20 +403,7 @@ impl ReadRouter {
         // integer, which sorts without branches.
         order.sort_unstable_by_key(|placed| ((placed.shard as u64) << 32) | (placed.hash.0 >> 32));
 
-        let of_shard = |group: &[PlacedEntity]| {
-            // Items are ordered by entity and then by view. If all entities have the same key, they are ordered by view
-            // first, because a shard reuses its windows between consecutive items with the same key and view.
-            // With entities 0 and 1 and views a and b, the usual order is 0a 0b 1a 1b, and the other is 0a 1a 0b 1b.
-            let has_one_key = group[0].hash == group[group.len() - 1].hash;
-            let item = |at: usize| {
-                let [row, selection] =
-                    if has_one_key { [at % group.len(), at / group.len()] } else { [at / views, at % views] };
-                let PlacedEntity { hash, entity, .. } = group[row];
-                ShardReadItem { entity, selection, hash }
-            };
-            ShardItems { shard: group[0].shard, items: (0..group.len() * views).map(item).collect() }
-        };
-        order.chunk_by(|one, next| one.shard == next.shard).map(of_shard).collect()
+        order.chunk_by(|one, next| one.shard == next.shard).map(|group| ShardItems::of_group(group, views)).collect()
     }
 
     /// Queries the shards concurrently. Returns the items to retry, and whether some replica does not serve yet.
@@ -526,11 +534,11 @@ impl ReadRouter {
             let _ = updates.changed().await;
             let handles = self.handles();
             let replicas = Arc::clone(&updates.borrow_and_update());
-            if (!replicas.has_started || replicas.is_restored())
+            let is_first_restore = !replicas.has_started;
+            if (is_first_restore || replicas.is_restored())
                 && let Ok(mut statuses) = try_join_all(handles.iter().map(ShardHandle::status)).await
             {
-                let is_shown =
-                    |range: &RangeId| !replicas.has_started || replicas.state(*range) >= ReplicaState::CatchingUp;
+                let is_shown = |range: &RangeId| is_first_restore || replicas.state(*range) >= ReplicaState::CatchingUp;
                 for status in &mut statuses {
                     status.ranges.retain(|range, _| is_shown(range));
                 }

@@ -115,17 +115,7 @@ impl WaitArguments {
             let wait = if detaches { Some(Duration::ZERO) } else { self.wait };
             let waiting_since = Instant::now();
             let status = follow(client, applied.control_index, wait).await?;
-            match status.state.as_str() {
-                "running" => {}
-                "switched" => {
-                    // The reply describes the change that began the backfill. The definitions became active with a
-                    // later one, the switch, so report the index and the offsets of that.
-                    applied.control_index = status.end_index;
-                    applied.at = status.at.clone();
-                }
-                "failed" => bail!("the backfill has failed, and nothing has changed: {}", status.failure),
-                _ => bail!("the backfill was cancelled, or replaced by other definitions"),
-            }
+            apply_backfill_outcome(&status, &mut applied)?;
 
             if status.state == "switched" && !detaches {
                 let remaining_wait = wait.map(|wait| wait.saturating_sub(waiting_since.elapsed()));
@@ -161,6 +151,23 @@ impl WaitArguments {
         let has_timed_out = !detaches && (is_running || repair.is_running);
         Ok(if has_timed_out { ExitCode::from(STILL_RUNNING) } else { ExitCode::SUCCESS })
     }
+}
+
+/// Fails if the backfill has ended without a switch.
+///
+/// `applied` describes the change that began the backfill. The definitions become active with a later change, the
+/// switch. So after the switch, `applied` gets the index and the offsets of that change.
+fn apply_backfill_outcome(status: &BackfillStatus, applied: &mut ApplyResponse) -> anyhow::Result<()> {
+    match status.state.as_str() {
+        "running" => {}
+        "switched" => {
+            applied.control_index = status.end_index;
+            applied.at.clone_from(&status.at);
+        }
+        "failed" => bail!("the backfill has failed, and nothing has changed: {}", status.failure),
+        _ => bail!("the backfill was cancelled, or replaced by other definitions"),
+    }
+    Ok(())
 }
 
 /// Prints the version of the definitions that is now active, and the offsets from which it applies.

@@ -205,12 +205,7 @@ impl ChaosArguments {
         let compiled = Arc::new(definitions.plan()?);
 
         let registry = config.schema_registry.map(RegistryClient::new).transpose()?;
-        let mut events = plan.events.clone();
-        if events.is_empty() && plan.definitions.is_none() {
-            let path = work.join("demo.parquet");
-            ChaosSample::write_demo(plan.seed, plan.partitions, &path)?;
-            events.push(path.display().to_string());
-        }
+        let events = event_files(&plan, work)?;
         let sample = ChaosSample::read(&compiled, &events, registry.clone(), plan.partitions)?;
         if self.brokers.is_none() {
             sample.check_fits_mock(&compiled)?;
@@ -295,30 +290,12 @@ impl ChaosArguments {
 
     /// The cluster's size and the schedule of faults: read from `--plan`, or generated from the seed.
     fn plan(&self, effective: &EffectiveSettings) -> anyhow::Result<ChaosPlan> {
-        // The number in a setting, if the user has set it.
-        let configured = |name| {
-            let value = effective.get(name)?;
-            if effective.origin(name) == SettingOrigin::Default { None } else { value.parse().ok() }
-        };
         let mut plan = match &self.plan {
             Some(path) => ChaosPlan::read(path)?,
-            None => {
-                let mut schedule = ChaosSchedule::new(self.seed, self.nodes.into());
-                let faults = if self.faults.is_empty() { ChaosFault::value_variants() } else { &self.faults };
-                ChaosPlan {
-                    definitions: None,
-                    events: Vec::new(),
-                    seed: self.seed,
-                    nodes: self.nodes.into(),
-                    copies: self.copies.or_else(|| configured("gossip.copies")).unwrap_or(REPLICAS),
-                    ranges: self.ranges.or_else(|| configured("node.ranges")).unwrap_or(RANGES),
-                    partitions: self.partitions,
-                    store_latency_ms: None,
-                    steps: (0..self.rounds).flat_map(|_| schedule.round(faults)).collect(),
-                }
-            }
+            None => self.generate_plan(effective),
         };
 
+        // These arguments also override a plan that was read from a file.
         plan.definitions = self.definitions.clone().or(plan.definitions);
         if let Some(latency) = self.store_latency {
             plan.store_latency_ms = Some(latency.as_millis() as u64);
@@ -332,6 +309,37 @@ impl ChaosArguments {
         }
         plan.check().map(|()| plan)
     }
+
+    fn generate_plan(&self, effective: &EffectiveSettings) -> ChaosPlan {
+        // The number in a setting, if the user has set it.
+        let configured = |name| {
+            let value = effective.get(name)?;
+            if effective.origin(name) == SettingOrigin::Default { None } else { value.parse().ok() }
+        };
+        let mut schedule = ChaosSchedule::new(self.seed, self.nodes.into());
+        let faults = if self.faults.is_empty() { ChaosFault::value_variants() } else { &self.faults };
+        ChaosPlan {
+            definitions: None,
+            events: Vec::new(),
+            seed: self.seed,
+            nodes: self.nodes.into(),
+            copies: self.copies.or_else(|| configured("gossip.copies")).unwrap_or(REPLICAS),
+            ranges: self.ranges.or_else(|| configured("node.ranges")).unwrap_or(RANGES),
+            partitions: self.partitions,
+            store_latency_ms: None,
+            steps: (0..self.rounds).flat_map(|_| schedule.round(faults)).collect(),
+        }
+    }
+}
+
+/// The event files of the run. If the plan names neither events nor definitions, writes the demo's events to `work`.
+fn event_files(plan: &ChaosPlan, work: &Path) -> anyhow::Result<Vec<String>> {
+    if plan.events.is_empty() && plan.definitions.is_none() {
+        let path = work.join("demo.parquet");
+        ChaosSample::write_demo(plan.seed, plan.partitions, &path)?;
+        return Ok(vec![path.display().to_string()]);
+    }
+    Ok(plan.events.clone())
 }
 
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {

@@ -107,6 +107,35 @@ pub(super) async fn run(arguments: GetArguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// How recent the values of a reply are.
+struct ReplyFreshness<'r> {
+    /// The view with the latest evaluation time.
+    latest_view: &'r ViewColumn,
+    evaluation_time: Timestamp,
+    /// The largest staleness of any view, if known.
+    staleness_ms: Option<i64>,
+}
+
+/// Summarizes the requested views. The reply may also list views that were read only for a join.
+fn freshness<'r>(
+    target: &ReadTarget<'_>,
+    names: &[QualifiedName<'_>],
+    response: &'r GetFeaturesResponse,
+) -> anyhow::Result<ReplyFreshness<'r>> {
+    let is_requested =
+        |column: &&ViewColumn| target.view() == Some(&column.view) || names.iter().any(|name| name.view == column.view);
+    let views = response.views.iter().filter(is_requested);
+    let latest_view =
+        views.clone().max_by_key(|view| view.effective_instants_micros.first()).context("the reply is empty")?;
+    let evaluation_time =
+        Timestamp(*latest_view.effective_instants_micros.first().context("the reply has no evaluation time")?);
+
+    let staleness = views.filter_map(|view| view.staleness_micros.first()).max();
+    // `i64::MAX` means unknown.
+    let staleness_ms = staleness.filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
+    Ok(ReplyFreshness { latest_view, evaluation_time, staleness_ms })
+}
+
 fn print_reply(
     arguments: &GetArguments,
     target: &ReadTarget<'_>,
@@ -115,18 +144,7 @@ fn print_reply(
 ) -> anyhow::Result<()> {
     let names: Vec<_> =
         response.features.iter().map(|column| QualifiedName { view: &column.view, feature: &column.feature }).collect();
-    // Report the latest evaluation time and the largest staleness among the requested views. The reply may also list
-    // views that were read only for a join.
-    let is_requested =
-        |column: &&ViewColumn| target.view() == Some(&column.view) || names.iter().any(|name| name.view == column.view);
-    let views = response.views.iter().filter(is_requested);
-    let latest_view =
-        views.clone().max_by_key(|view| view.effective_instants_micros.first()).context("the reply is empty")?;
-    let evaluation_time =
-        Timestamp(*latest_view.effective_instants_micros.first().context("the reply has no evaluation time")?);
-    let staleness = views.filter_map(|view| view.staleness_micros.first()).max();
-    // `i64::MAX` means unknown.
-    let staleness_ms = staleness.filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
+    let ReplyFreshness { latest_view, evaluation_time, staleness_ms } = freshness(target, &names, response)?;
 
     refuse_duplicates(&names)?;
     // A name includes its view only if it would be ambiguous otherwise.

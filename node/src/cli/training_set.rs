@@ -143,10 +143,7 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
         let mut rows = arguments.read_spine(&plan, &options, spine, output)?;
         let events = arguments.events(Some(bucket_files))?;
 
-        let definition_paths = definition_files(&definitions)?;
-        let inputs = definition_paths.iter().chain(&arguments.compare).map(PathBuf::as_path);
-        let event_paths = events.iter().filter_map(|input| input.path(&plan));
-        output::check_is_no_input(output, inputs.chain([spine]).chain(event_paths))?;
+        check_output_is_no_input(arguments, &definitions, &plan, &events, spine, output)?;
 
         // Check that the event history covers the spine. `judge` fails or warns, according to --incomplete.
         let mut findings = arguments.checks().find(&plan, &rows, &events, known)?;
@@ -182,6 +179,21 @@ fn write_training_set(arguments: &TrainingSetArguments) -> anyhow::Result<ExitCo
     std::mem::forget(set);
     let is_equal = comparison.is_none_or(|comparison| comparison.differing == 0);
     Ok(if is_equal { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn check_output_is_no_input(
+    arguments: &TrainingSetArguments,
+    definitions: &DefinitionInput,
+    plan: &Plan,
+    events: &[EventInput],
+    spine: &Path,
+    output: &Path,
+) -> anyhow::Result<()> {
+    let definition_paths = definition_files(definitions)?;
+    let inputs = definition_paths.iter().chain(&arguments.compare).map(PathBuf::as_path);
+    let event_paths = events.iter().filter_map(|input| input.path(plan));
+    output::check_is_no_input(output, inputs.chain([spine]).chain(event_paths))?;
+    Ok(())
 }
 
 /// All files of the definitions, including variable files and test cases. No output may overwrite one of them.
@@ -273,14 +285,15 @@ fn event_input(given: &str, allow_gap: bool, files: Option<&BucketFiles>) -> any
     };
     let Some(url) = store_url(given)? else { return as_files() };
 
-    // A URL may also name ordinary event files. Even an invalid store URL may do so, because a file's key can contain
-    // characters that a store prefix cannot. A Spark step, which has no `files`, does not check this.
+    // A URL may also name ordinary event files. A Spark step, which has no `files`, does not check this.
+    let names_event_files = || anyhow::Ok(files.is_some() && has_plain_files(given, "--events")?);
     let mut reader = match super::store::settings_from_url(&url, "--events") {
         Ok(settings) => HistoryReader::open(&settings)?,
-        Err(_) if files.is_some() && has_plain_files(given, "--events")? => return as_files(),
+        // A file's key can contain characters that are invalid in the URL of a store.
+        Err(_) if names_event_files()? => return as_files(),
         Err(error) => return Err(error),
     };
-    if files.is_some() && has_plain_files(given, "--events")? {
+    if names_event_files()? {
         return as_files();
     }
 

@@ -82,6 +82,26 @@ impl HistoryFindings {
         self.served_while_staged += other.served_while_staged;
         self.tables.add(other.tables);
     }
+
+    /// Adds the warnings about rows whose computed values may differ from the served ones.
+    fn warn_of_differences(&self, warnings: &mut Vec<String>) {
+        warnings.extend(self.other_definitions.iter().map(|(index, rows)| {
+            format!("{rows} rows were served under other definitions (control index {index}); their values may differ from the served ones")
+        }));
+        warnings.extend(self.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
+        if self.served_while_staged > 0 {
+            warnings.push(format!(
+                "{} rows were served while `apply` was loading a table; here they may see its new rows, so their values may differ from the served ones",
+                self.served_while_staged
+            ));
+        }
+        if self.served_partial > 0 {
+            warnings.push(format!(
+                "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",
+                self.served_partial
+            ));
+        }
+    }
 }
 
 impl HistoryChecks {
@@ -152,22 +172,7 @@ impl HistoryChecks {
             None => {}
         }
 
-        warnings.extend(findings.other_definitions.iter().map(|(index, rows)| {
-            format!("{rows} rows were served under other definitions (control index {index}); their values may differ from the served ones")
-        }));
-        warnings.extend(findings.other_imports.iter().map(|(cause, rows)| cause.warning(*rows)));
-        if findings.served_while_staged > 0 {
-            warnings.push(format!(
-                "{} rows were served while `apply` was loading a table; here they may see its new rows, so their values may differ from the served ones",
-                findings.served_while_staged
-            ));
-        }
-        if findings.served_partial > 0 {
-            warnings.push(format!(
-                "{} rows were served while a new feature had partial coverage; here it has the earlier events too, so their values may differ from the served ones",
-                findings.served_partial
-            ));
-        }
+        findings.warn_of_differences(&mut warnings);
 
         // Spine rows from before the first load of a source with `row_key`, whose earlier row versions are unknown.
         let rows = &findings.tables.unversioned;

@@ -168,16 +168,17 @@ impl TrainingResults {
         spine.rows.len().saturating_mul(row + order + arranged)
     }
 
+    /// Creates an empty column, with room for `rows`, for every result of every read.
     fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
-        let shown = spine.outputs(plan);
+        let output_reads = spine.outputs(plan);
         // Joined views also need the results of their inputs, which may not be in the output.
-        let hidden = spine.reads(plan).into_keys().filter(|read| !shown.contains(read));
+        let input_reads = spine.reads(plan).into_keys().filter(|read| !output_reads.contains(read));
         let joins: Vec<usize> =
             spine.joined_views(plan).iter().flat_map(|(_, view)| &view.joins).map(|join| join.read).collect();
 
         let mut columns = Vec::new();
         let mut views = BTreeMap::new();
-        for read in shown.iter().copied().chain(hidden) {
+        for read in output_reads.iter().copied().chain(input_reads) {
             let first = columns.len();
             columns.extend(plan.reads().readable(read).results().enumerate().map(|(at, name)| TrainingColumn {
                 name: name.to_owned(),
@@ -192,6 +193,7 @@ impl TrainingResults {
             );
         }
 
+        // Find the columns that the spine selects, and replace their names by those of the output.
         let outputs: Vec<usize> =
             spine.results(plan).iter().map(|output| views[&output.view].columns.start + output.result).collect();
         for (column, name) in outputs.iter().zip(Self::names(plan, spine)) {

@@ -41,34 +41,40 @@ pub(super) fn read(root: &YamlNode, draft: &DefinitionsDraft, errors: &mut Error
 /// Describes an object without its metadata, so that two versions can be compared. Returns one text for each feature,
 /// field or lookup, and one for all other settings.
 pub(super) fn parts(object: WrittenObject<'_>) -> BTreeSet<String> {
-    let entry = |(key, value)| format!("{key}: {}", inline(value));
     let mut settings = BTreeSet::new();
     let mut parts = BTreeSet::new();
     // A service that is written as a plain list is equivalent to `features: [...]`.
     if !object.node.items().is_empty() {
-        settings.insert(entry(("features", object.node)));
+        settings.insert(entry_text("features", object.node));
     }
 
     for (key, value) in without_metadata(object.node) {
         // The members of `with` are the lookups of a derived source.
         let lists_members = MEMBER_SECTIONS.contains(&key) || key == "with";
         if !lists_members || value.entries().is_empty() {
-            settings.insert(entry((key, value)));
+            settings.insert(entry_text(key, value));
             continue;
         }
         for (name, member) in value.members() {
-            // Expand the short form, so that both forms of a member compare equal.
-            let short = member.text().map(|_| (implied_key(object, key), member));
-            let entries: BTreeSet<String> = without_metadata(member).chain(short).map(entry).collect();
-            parts.insert(format!(
-                "{key} {name} {entries:?} {:?}",
-                member.items().iter().map(inline).collect::<Vec<_>>()
-            ));
+            parts.insert(member_text(object, key, name, member));
         }
     }
 
     parts.insert(format!("{} {settings:?}", object.section.key));
     parts
+}
+
+/// Describes one feature, field or lookup, which `object` lists under `key`. Neither the order of the member's settings
+/// nor the use of the short form affects the text.
+fn member_text(object: WrittenObject<'_>, key: &str, name: &str, member: &YamlNode) -> String {
+    let short_form = member.text().map(|_| (implied_key(object, key), member));
+    let settings = without_metadata(member).chain(short_form);
+    let entries: BTreeSet<String> = settings.map(|(setting, value)| entry_text(setting, value)).collect();
+    format!("{key} {name} {entries:?} {:?}", member.items().iter().map(inline).collect::<Vec<_>>())
+}
+
+fn entry_text(key: &str, value: &YamlNode) -> String {
+    format!("{key}: {}", inline(value))
 }
 
 /// The key that the short form of a member implies: for example, `amount: a.b` means `amount: { path: a.b }`.

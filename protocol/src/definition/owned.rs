@@ -65,10 +65,23 @@ pub(super) fn replace(
     let mut merged = files.clone();
     let Some(cluster) = merged.parse(CLUSTER_FILE, cluster_text, errors) else { return merged };
 
-    // The owner must not take the names of others, but may adopt an object without an owner if only its metadata
-    // changes. `parts` describes an object without its metadata.
+    check_names(files, owner, &cluster, errors);
+    check_sources_remain(files, owner, &cluster, errors);
+
+    let others = objects::select(&cluster, |object| object.owner() != owner && object.namesake(&files.root).is_none());
+    merged.root = others.clone();
+    merged.add(&files.root, errors);
+    keep_order(&mut merged.root, &cluster);
+
+    check_used_objects_remain(&others, &merged, &cluster, errors);
+    merged
+}
+
+/// The owner must not take the names of others, but may adopt an object without an owner if only its metadata changes.
+/// `parts` describes an object without its metadata.
+fn check_names(files: &MergedFiles, owner: &str, cluster: &YamlNode, errors: &mut ErrorCollector) {
     for object in objects::all(&files.root) {
-        let problem = match object.namesake(&cluster).filter(|other| other.owner() != owner) {
+        let problem = match object.namesake(cluster).filter(|other| other.owner() != owner) {
             Some(other) if !other.owner().is_empty() => "belongs to another owner; choose another name",
             Some(other) if metadata::parts(other) != metadata::parts(object) => {
                 "exists without an owner, and differs; choose another name, or first apply it unchanged with your `owner`"
@@ -77,28 +90,27 @@ pub(super) fn replace(
         };
         errors.add(object.name.at, format!("{} {problem}", object.label()));
     }
+}
 
-    // The owner must not remove a source, unless it is derived from another source.
+/// The owner must not remove a source, unless it is derived from another source.
+fn check_sources_remain(files: &MergedFiles, owner: &str, cluster: &YamlNode, errors: &mut ErrorCollector) {
     let must_stay = |object: &objects::WrittenObject<'_>| {
         object.section.key == "sources" && !object.is_derived_source() && object.owner() == owner
     };
-    for source in objects::all(&cluster).filter(must_stay).filter(|source| source.namesake(&files.root).is_none()) {
+    for source in objects::all(cluster).filter(must_stay).filter(|source| source.namesake(&files.root).is_none()) {
         errors.add(
             TextLocation::START,
             format!("{} is missing; a running cluster cannot remove a source, so keep it", source.label()),
         );
     }
+}
 
-    let others = objects::select(&cluster, |object| object.owner() != owner && object.namesake(&files.root).is_none());
-    merged.root = others.clone();
-    merged.add(&files.root, errors);
-    keep_order(&mut merged.root, &cluster);
-
-    // The owner must not remove an object that others still use.
-    for dependent in objects::all(&others) {
-        let references = dependent.references(&[&cluster]).into_iter();
+/// The owner must not remove an object that the objects of `others` still use.
+fn check_used_objects_remain(others: &YamlNode, merged: &MergedFiles, cluster: &YamlNode, errors: &mut ErrorCollector) {
+    for dependent in objects::all(others) {
+        let references = dependent.references(&[cluster]).into_iter();
         let mut dangling = references.filter(|reference| objects::find(&merged.root, *reference).is_none());
-        if let Some(removed) = dangling.find_map(|reference| objects::find(&cluster, reference)) {
+        if let Some(removed) = dangling.find_map(|reference| objects::find(cluster, reference)) {
             let [removed, dependent] = [removed, dependent].map(|object| object.label());
             errors.add(
                 TextLocation::START,
@@ -108,7 +120,6 @@ pub(super) fn replace(
             );
         }
     }
-    merged
 }
 
 /// Orders the objects as in `earlier`, with new ones last, so that the two texts differ only where something changed.

@@ -381,7 +381,15 @@ impl FunctionSpec {
             parameters.push("...".to_owned());
         }
 
-        let returns = match self.returns {
+        // A loop is written as a method of its list, which is its first parameter.
+        let is_loop = self.parameters.contains(&ParameterKind::Variable);
+        let target = if is_loop { parameters.remove(0) + "." } else { String::new() };
+        let returns = self.result_name();
+        format!("{target}{}({}) -> {returns}", self.name, parameters.join(", "))
+    }
+
+    fn result_name(&self) -> &'static str {
+        match self.returns {
             ReturnType::Fixed(ValueType::Bool) => "bool",
             ReturnType::Fixed(ValueType::Int) => "int",
             ReturnType::Fixed(ValueType::Float) => "float",
@@ -390,19 +398,9 @@ impl FunctionSpec {
             ReturnType::Fixed(ValueType::Decimal(_)) | ReturnType::Digits => "decimal(digits)",
             ReturnType::List => "list",
             ReturnType::Item => "item",
-            ReturnType::Same => {
-                if self.parameters.contains(&ParameterKind::Number) {
-                    "number"
-                } else {
-                    "value"
-                }
-            }
-        };
-
-        // A loop is written as a method of its list.
-        let target =
-            if self.parameters.contains(&ParameterKind::Variable) { parameters.remove(0) + "." } else { String::new() };
-        format!("{target}{}({}) -> {returns}", self.name, parameters.join(", "))
+            ReturnType::Same if self.parameters.contains(&ParameterKind::Number) => "number",
+            ReturnType::Same => "value",
+        }
     }
 }
 

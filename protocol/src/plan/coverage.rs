@@ -1,15 +1,18 @@
-//! Coverage: the time from which a feature that was added to a running cluster has all events of its windows.
+//! Coverage: the time from which a feature has all events of its windows.
 //!
-//! A feature is computed from a column of aggregates. A new column lacks the events before its activation, the offsets
-//! at which the change took effect. Reads are flagged as partial until the window has moved past the newest missing
-//! event; from then on the feature is "whole". The control log, which numbers all changes of the definitions, stores
-//! the time of that event, so the answer is the same on every replica and in every replay.
+//! Suppose that a sum over one hour is added to a running cluster at 12:00. The sum gets a new *column* of aggregates,
+//! which lacks all earlier events. Reads are flagged as partial until the window has moved past the newest missing
+//! event, at about 13:00. From then on the feature is *whole*.
 //!
-//! As the time of a missing event, `Timestamp::MIN` means that none is missing, and `Timestamp::MAX` that the time is
-//! unknown. An import supplies past events from files. A derived source adds values to its events by looking up the
-//! features of other views.
+//! Input can be missing for three reasons:
 //!
-//! A source's `past` describes its earlier events: which ones its topic has deleted, and which ones were imported.
+//! - The events precede the column's *activation*, the log offsets at which the new definitions took effect.
+//! - The topic has deleted the events, and no import has supplied them from files. A source's `past` records both.
+//! - The source is *derived*: each event gets values by looking up other features, which were not whole yet.
+//!
+//! The time of the newest missing event is stored in the control log, which numbers all changes of the definitions. So
+//! every replica and every replay gives the same answer. `Timestamp::MIN` means that no event is missing, and
+//! `Timestamp::MAX` that the time is unknown.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,8 +35,9 @@ pub struct CoverageStart {
 }
 
 impl Plan {
-    /// Records where and at which format level the plan was activated. Level 1 records no coverage, because the cluster
-    /// may include nodes of an older release, and all nodes must return the same flags.
+    /// Records the activation of this plan. `level` is the version of the stored formats that all nodes understand.
+    /// Each step is skipped below the level that introduced it, so that nodes of old and new releases return the same
+    /// flags.
     #[must_use]
     pub fn activated_at(mut self, level: FormatLevel, at: &ActivationPoint) -> Self {
         for source in &mut self.sources {
@@ -44,6 +48,7 @@ impl Plan {
             self.set_missing_cutovers(at);
         }
 
+        // The first plan, with index 0, gets its coverage from `cover_from_start`.
         if level >= FormatLevel::COVERAGE_STARTS && self.index > ControlIndex(0) {
             self.add_coverage_starts(level, at);
         }

@@ -10,9 +10,11 @@ use super::{DerivedPlan, FormulaInput, JoinedViewPlan, LookupInput, Plan, Readab
 use crate::expression::Expression;
 
 /// The results that a formula of a joined view uses, including those that the keys of its joins are computed from.
+///
+/// A formula refers to its inputs by number. For example, a view uses three results of joins (`joined.inputs`), and has
+/// two results of its own. The former are the inputs 0 to 2, the latter are 3 and 4, and request values follow.
 fn joined_inputs(joined: &JoinedViewPlan, view: usize, formula: &Expression) -> Vec<ServiceResult> {
     let mut found = Vec::new();
-    // Input numbers count through the results of joins (`inputs`), the view's own results, and its request values.
     for (number, _) in formula.inputs() {
         if let Some(input) = joined.inputs.get(number) {
             let join = &joined.joins[input.join];

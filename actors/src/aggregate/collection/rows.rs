@@ -1,9 +1,11 @@
-//! A bounded list of rows: the first or last in the total order, the least or greatest by value, or the latest row of
-//! each recent distinct value.
+//! A list that retains only the best rows, up to a limit. Which rows are *best* depends on the kind of the list:
 //!
-//! The total order sorts rows by event time, then by their position in the source. The *best* row is the one that the
-//! list would drop last. In a *ranked* list (`min_by`, `max_by`), a row's word is the *rank* to sort by, and its text
-//! is the *label* to return.
+//! - `FirstRows` and `LastRows`: the first or last in the *total order*, which is by event time and then log position.
+//! - `LastDistinct`: like `LastRows`, but with only the latest row of each value.
+//! - `LeastRows` and `GreatestRows` (`min_by`, `max_by`): the rows with the least or greatest *rank*.
+//!
+//! A row has a 64-bit `word` and an optional `text`, which normally describe one value. In a ranked list, `word` is the
+//! rank, and `text` is the *label* to return.
 //!
 //! `Mutation` branches are deliberate bugs that only tests enable.
 
@@ -121,8 +123,10 @@ impl CollectedRows {
 
         // A full list drops its worst row to make room.
         if is_full && !self.keeps_first() {
+            // The worst row is at the front.
             self.replace_earlier(0, at, item);
         } else {
+            // Either the worst row is at the back, or the list has room and nothing is truncated.
             self.rows.truncate(limit - 1);
             self.rows.insert(at, CollectedRow::of(item));
         }

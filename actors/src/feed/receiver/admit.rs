@@ -1,12 +1,16 @@
-//! Decides whether a receiver applies a frame of rows (`docs/internals/protocols.md`, section A, rule R3). Key ranges
-//! at the same offset form a *group*, whose subscription id is a *generation*. A frame names a generation, and is
-//! applied only if it continues exactly where that group stopped.
+//! Decides whether a receiver applies a frame of rows (`docs/internals/protocols.md`, section A, rule R3).
 //!
-//! The checks run in this order: generation, topic, offsets, control index, joins, last record, maximum event time.
+//! Key ranges at the same offset form a *group* with one subscription, whose id is called a *generation*. A frame is
+//! applied only if it passes these checks, in this order:
 //!
-//! The *control index* is the version of the definitions under which a frame was decoded. In a *join*, a group waits
-//! briefly for a lagging one, so that the two can merge. `reconcile` performs such merges, and requests skipped frames
-//! again. `Mutation` branches are deliberate bugs that only tests enable.
+//! 1. The frame names the generation of a group, and the right topic.
+//! 2. The frame begins exactly at the group's next offset.
+//! 3. The frame was decoded under the version of the definitions (*control index*) that is in force at its offsets.
+//! 4. The group is not waiting for a *join*, in which a lagging group catches up and the two merge.
+//! 5. The sender and the group agree on the preceding record, and on the maximum event time so far.
+//!
+//! `reconcile` merges groups, and requests skipped frames again. `Mutation` branches are deliberate bugs that only
+//! tests enable.
 
 use std::sync::Arc;
 

@@ -1,9 +1,7 @@
 //! Manages replays. A replay reads the log again for one subscriber that is behind the sender's ring buffer. The caller
 //! does the reading, as directed by effects that open, pull and close each replay.
 //!
-//! A *generation* is the id of a subscription, and its *credit* limits its unacknowledged frames. `update_stage` closes
-//! a subscription's replay, and either makes it live or queues it for another. `pump` sends or requests its next
-//! chunks.
+//! A *generation* is the id of a subscription, and its *credit* limits its unacknowledged frames.
 
 use featuregrid_protocol::ids::{Generation, Offset};
 use featuregrid_protocol::limits::REPLAYS_MAX;
@@ -31,12 +29,15 @@ impl FeedSender {
         let (active_index, activation_offset) = self.active;
         let has_outdated_definitions = chunk.index < active_index && chunk.to > activation_offset;
         if !continues_at_cursor || has_outdated_definitions {
+            // The chunk is unusable. Close this replay, and make the subscription live or queue it for another.
             self.update_stage(generation, out);
         } else {
             self.send(now, generation, chunk, out);
             if chunk.to >= until {
+                // The replay is complete.
                 self.update_stage(generation, out);
             }
+            // Send or request the subscription's next chunks.
             self.pump(now, generation, out);
         }
         self.open_queued(now, out);

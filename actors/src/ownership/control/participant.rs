@@ -1,10 +1,15 @@
-//! Follows the control log on every node: polls for the next entry, holds while it is undecided, and applies its
-//! decision. The caller stops the data path and switches plans.
+//! Follows the *control log*, the numbered list of changes to the cluster, on every node.
 //!
-//! The control log is the numbered list of changes to the cluster. An entry's *coordinator*, the node that proposed it,
-//! writes a *decision* that activates or aborts the entry. Until then every node is in a *hold*: it pauses ingest and
-//! reports its offsets to the coordinator. *Genesis* is entry 0, and an *amendment* changes only metadata. Neither
-//! needs a decision. A *split* is an entry that divides every key range.
+//! All nodes must apply a change at the same log offsets, so a change takes three steps:
+//!
+//! 1. One node, the *coordinator*, writes the change as the next entry.
+//! 2. Each node finds the entry and begins a *hold*: it pauses ingest, and reports its offsets to the coordinator.
+//! 3. The coordinator writes a *decision*, which activates or aborts the entry. Each node applies it and continues.
+//!
+//! This file only emits the effects. The caller stops the data path and switches plans.
+//!
+//! Two kinds of entries need no decision: *genesis*, which is entry 0, and an *amendment*, which changes only metadata.
+//! A *split*, which divides every key range, takes all three steps.
 //!
 //! A *poll* reads one object from the store. For an entry `n` that needs a decision, the states are:
 //!
@@ -330,6 +335,12 @@ impl ControlParticipant {
 
     /// Passes the reply to the request that awaits it: the write of genesis, the write of an abort, or the poll.
     fn accept(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+        self.accept_genesis_write(now, reply)
+            || self.accept_abort_write(now, reply, out)
+            || self.accept_poll(now, reply, out)
+    }
+
+    fn accept_genesis_write(&mut self, now: MonotonicTime, reply: &StoreReply) -> bool {
         if let Some(creating) = self.creating.as_mut()
             && creating.accept(now, reply)
         {
@@ -340,7 +351,10 @@ impl ControlParticipant {
             }
             return true;
         }
+        false
+    }
 
+    fn accept_abort_write(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         if let ParticipantState::Holding(hold) = &mut self.state
             && let Hold { abort: Some(abort), entry, .. } = &mut **hold
             && abort.accept(now, reply)
@@ -358,7 +372,10 @@ impl ControlParticipant {
             }
             return true;
         }
+        false
+    }
 
+    fn accept_poll(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         match reply {
             StoreReply::Get { id, outcome } if self.reading == Some(*id) => {
                 self.reading = None;

@@ -56,20 +56,20 @@ impl Placement {
         }
 
         // From now on, a candidate is identified by its index in `candidates`, which is called `at`.
-        let orders: Vec<Vec<usize>> =
+        let rankings: Vec<Vec<usize>> =
             ranges.iter().map(|range| rank_candidates(&candidates, range_seed(*range))).collect();
         let is_present = |at: &usize| !candidates[*at].is_absent;
-        let current_owners = ranges.iter().zip(&orders).map(|(range, order)| {
+        let current_owners = ranges.iter().zip(&rankings).map(|(range, ranking)| {
             let node = current_owner_of(*range)?;
             let owner = candidates.iter().position(|candidate| candidate.node == node)?;
-            // If the owner is absent, the next replica replaces it.
-            replicas_of(&candidates, order, owner, replicas).into_iter().find(is_present)
+            // The list begins with the owner. If the owner is absent, its first present replica stands in.
+            replicas_of(&candidates, ranking, owner, replicas).into_iter().find(is_present)
         });
-        let owners = Shares::new(&candidates, ranges.len()).owners(&orders, current_owners.collect());
+        let owners = Shares::new(&candidates, ranges.len()).owners(&rankings, current_owners.collect());
 
         let mut nodes_by_range = Vec::with_capacity(ranges.len());
-        for (order, owner) in orders.iter().zip(owners) {
-            let holders = replicas_of(&candidates, order, owner, replicas);
+        for (ranking, owner) in rankings.iter().zip(owners) {
+            let holders = replicas_of(&candidates, ranking, owner, replicas);
             nodes_by_range.push(holders.into_iter().filter(is_present).map(|at| candidates[at].node).collect());
         }
         Self(nodes_by_range)
@@ -153,27 +153,27 @@ impl<'c> Shares<'c> {
         (self.ranges * u64::from(self.candidates[at].weight) * percent).div_ceil(self.weight * 100)
     }
 
-    /// Assigns an owner to every range. For each range, `orders` has the ranking of the candidates, and `owners` the
-    /// current owner. All values are candidate indexes.
-    fn owners(mut self, orders: &[Vec<usize>], mut owners: Vec<Option<usize>>) -> Vec<usize> {
+    /// Assigns an owner to every range. For each range, `rankings` has the candidates from best to worst, and `owners`
+    /// the current owner. All values are candidate indexes.
+    fn owners(mut self, rankings: &[Vec<usize>], mut owners: Vec<Option<usize>>) -> Vec<usize> {
         for owner in owners.iter().flatten() {
             self.counts[*owner] += 1;
         }
         // Shares are not enforced while a node is absent, so that no other range moves.
         let are_all_present = !self.candidates.iter().any(|candidate| candidate.is_absent);
         if are_all_present {
-            self.shed(orders, &mut owners);
+            self.shed(rankings, &mut owners);
         }
 
         let mut assigned = Vec::with_capacity(owners.len());
-        for (current, order) in owners.into_iter().zip(orders) {
+        for (current, ranking) in owners.into_iter().zip(rankings) {
             if let Some(owner) = current {
                 assigned.push(owner);
                 continue;
             }
 
             // An unowned range goes to the best-ranked candidate with room, or else to the best-ranked one.
-            let present = || order.iter().copied().filter(|at| !self.candidates[*at].is_absent);
+            let present = || ranking.iter().copied().filter(|at| !self.candidates[*at].is_absent);
             let has_room = |at: &usize| !are_all_present || self.counts[*at] < self.share(*at, 100);
             let owner = present().find(has_room).or_else(|| present().next()).unwrap_or_default();
             self.counts[owner] += 1;
@@ -183,7 +183,7 @@ impl<'c> Shares<'c> {
     }
 
     /// Unassigns the surplus ranges of overloaded owners, starting with those for which they rank lowest.
-    fn shed(&mut self, orders: &[Vec<usize>], owners: &mut [Option<usize>]) {
+    fn shed(&mut self, rankings: &[Vec<usize>], owners: &mut [Option<usize>]) {
         let is_underloaded = |at: usize| self.counts[at] * 100 < self.share(at, 100) * UNDERLOAD_PERCENT;
         // Tolerate no overload while another node has too few ranges.
         let limit_percent = if (0..self.counts.len()).any(is_underloaded) { 100 } else { OVERLOAD_PERCENT };
@@ -194,7 +194,7 @@ impl<'c> Shares<'c> {
                 continue;
             }
 
-            let rank = |range: usize| orders[range].iter().position(|other| *other == at);
+            let rank = |range: usize| rankings[range].iter().position(|other| *other == at);
             let mut owned: Vec<usize> = (0..owners.len()).filter(|range| owners[*range] == Some(at)).collect();
             owned.sort_by_key(|range| Reverse(rank(*range)));
             for range in &owned[..surplus] {
@@ -206,11 +206,11 @@ impl<'c> Shares<'c> {
 }
 
 /// The owner, then the best nodes of other zones, then the best of the rest. Absent nodes keep their slots.
-fn replicas_of(candidates: &[&PlacementCandidate], order: &[usize], owner: usize, replicas: usize) -> Vec<usize> {
+fn replicas_of(candidates: &[&PlacementCandidate], ranking: &[usize], owner: usize, replicas: usize) -> Vec<usize> {
     let mut taken = vec![owner];
     let mut zones = BTreeSet::from([&candidates[owner].zone]);
     for needs_new_zone in [true, false] {
-        for at in order {
+        for at in ranking {
             if taken.len() >= replicas {
                 return taken;
             }

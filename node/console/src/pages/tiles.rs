@@ -26,10 +26,6 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
     // The bars show the tiles' values if all are numeric, and otherwise their event counts.
     let numbers: Option<Vec<f64>> = tiles.iter().map(number).collect();
     let runs: Vec<_> = tiles.chunk_by(|a, b| length_label(a) == length_label(b)).collect();
-    // A lone tile with a different length is the remainder of a longer tile that an edge has cut, and gets no label.
-    let has_label = |run: &[ExplainedTile]| run.len() > 1 || run[0].kind != "tile";
-    let width_in_bars =
-        |run: &[ExplainedTile]| if has_label(run) { run.len().clamp(RUN_BARS_MIN, RUN_BARS_MAX) } else { 1 };
     let chart_bars = runs.iter().map(|run| width_in_bars(run)).sum::<usize>().max(CHART_BARS_MIN) as f64;
 
     let mut bars: Vec<ChartBar> = Vec::new();
@@ -41,7 +37,8 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
             labels.push(tick(next_left, &length_label(&run[0])));
         }
         // The bars of a longer run than `RUN_BARS_MAX` are narrowed to fit.
-        let width = 1.0 / chart_bars * (RUN_BARS_MAX as f64 / run.len() as f64).min(1.0);
+        let narrowing = (RUN_BARS_MAX as f64 / run.len() as f64).min(1.0);
+        let width = 1.0 / chart_bars * narrowing;
         for (index, tile) in run.iter().enumerate() {
             // Every earlier tile has one bar.
             let tile_index = bars.len();
@@ -68,6 +65,7 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
                 .map_or((next_left, next_left), |(first, last)| (bars[first].left, bars[last].left + bars[last].width));
             g.window.chosen[query.get("feature") == Some(*name)] {
                 rect x=(percent(left)) width=(percent(right - left)) y=(y) height=(LINE_HEIGHT - 3.0) rx="4" {}
+                // Near the right edge, the name is aligned to the right so that it stays inside the chart.
                 @let is_at_end = left > 0.8;
                 text x=(percent(if is_at_end { right } else { left })) dx=(if is_at_end { -7 } else { 7 }) y=(y + 13.5)
                     text-anchor=[is_at_end.then_some("end")] { (name) @if covered.is_none() { " has no tile" } }
@@ -78,6 +76,15 @@ pub(super) fn chart(query: &PageQuery, tiles: &[ExplainedTile], windows: &[(&str
     let measure = if numbers.is_some() { "Value" } else { "Events" };
     let scale = |highest| format!("{measure} per tile, up to {}", format::estimate(highest));
     bar_chart(&bars, scale, 1 + windows.len(), below)
+}
+
+/// A lone tile with a different length is the remainder of a longer tile that an edge has cut, and gets no label.
+fn has_label(run: &[ExplainedTile]) -> bool {
+    run.len() > 1 || run[0].kind != "tile"
+}
+
+fn width_in_bars(run: &[ExplainedTile]) -> usize {
+    if has_label(run) { run.len().clamp(RUN_BARS_MIN, RUN_BARS_MAX) } else { 1 }
 }
 
 /// The indexes of the first and the last tile that overlap `window`; `None` if no tile does.

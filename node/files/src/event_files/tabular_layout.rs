@@ -91,9 +91,11 @@ impl<'p> TableLayout<'p> {
 
         // A payload with an offset means log records. Otherwise field columns are preferred, if all are present.
         let has_payload = LogColumn::PAYLOADS.iter().any(|column| self.find(*column).is_some());
-        if !has_payload || self.find(LogColumn::Offset).is_none() {
+        let must_be_log_records = has_payload && self.find(LogColumn::Offset).is_some();
+        if !must_be_log_records {
             match FieldColumn::all(feed.plan, self.file.id, source, &self.names) {
                 Ok(fields) => self.fields = fields,
+                // A field has no column, so fall back to the payload.
                 Err(_) if has_payload => {}
                 Err(missing) => return Err(missing.context(path.display().to_string())),
             }
@@ -180,14 +182,14 @@ impl<'p> TableLayout<'p> {
     pub(super) fn notations(&self) -> impl Iterator<Item = (usize, ColumnKind)> {
         // The event time follows the declared fields.
         let event_time_slot = self.file.source.fields.len();
-        let mut kinds = BTreeMap::new();
+        let mut kinds: BTreeMap<usize, Option<ColumnKind>> = BTreeMap::new();
         for (slot, field) in self.fields.iter().enumerate() {
             let notation = field.notation(slot == event_time_slot);
             // Several fields may read one column. If any of them needs the text as written (`None`), such as a key, the
             // column is not converted.
-            let kind = kinds.entry(field.column).or_insert(notation);
-            if kind.is_some() {
-                *kind = notation;
+            let is_needed_as_written = matches!(kinds.get(&field.column), Some(None));
+            if !is_needed_as_written {
+                kinds.insert(field.column, notation);
             }
         }
 

@@ -177,6 +177,7 @@ async fn read(
 
     let mut answers = Vec::with_capacity(batch.reads.len());
     let mut chunk_size = batch.reads.len();
+    // Each read yields one answer, so the unanswered reads begin at `answers.len()`. Take up to `chunk_size` of them.
     while let Some(reads) = batch.reads[answers.len()..].chunks(chunk_size).next() {
         // `sent` has the values of the view's request fields. Each lookup has one row of them, whereas the router
         // expects one column for each field.

@@ -53,9 +53,11 @@ impl LogOpening {
             self.progress.record_log_ends(sample.clone());
         }
 
-        match self.progress.outage() {
-            Some(_) => Ok(self.add_stored_partitions().await?),
-            None => self.inspect(outage_policy, &samples).await,
+        let has_started_without_brokers = self.progress.outage().is_some();
+        if has_started_without_brokers {
+            Ok(self.add_stored_partitions().await?)
+        } else {
+            self.inspect(outage_policy, &samples).await
         }
     }
 

@@ -18,6 +18,7 @@ mod joined;
 mod reply;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -155,9 +156,11 @@ impl Explainer<'_> {
         self.check_join_keys(view)?;
         let wants_events = request.events || request.tile_micros.is_some();
         let has_events = matches!(plan.reads().readable(view), ReadableView::Stored(view) if view.table.is_none());
-        // With an earlier reply, a request for the events of a table or a joined view is ignored rather than refused.
-        let view_allows_events = has_events || request.served.is_some();
-        let may_request_events = self.result.is_some() && view_allows_events;
+        // Events can be listed only for a single feature. A table or a joined view has none, but a call that checks an
+        // earlier reply is still answered, without events.
+        let is_single_feature = self.result.is_some();
+        let checks_earlier_reply = request.served.is_some();
+        let may_request_events = is_single_feature && (has_events || checks_earlier_reply);
         if wants_events && !may_request_events {
             let why = "only the features of feature views have events; for a joined view, explain its inputs";
             return Err(Status::invalid_argument(why));
@@ -277,7 +280,14 @@ impl Explainer<'_> {
             None => return Err(Status::aborted("the definitions have changed; try again")),
         };
 
-        if let Some(holder) = self.node.router.remote_holder(&query.key)
+        self.require_reachable_holder(&query.key)?;
+        let query = ExplainQuery { view: view_now, ..query.clone() };
+        self.node.router.explain(latest.index, query, self.deadline).await.map_err(read_status)
+    }
+
+    /// Fails if another node holds the key, and the cluster's format level does not yet allow forwarding the call.
+    fn require_reachable_holder(&self, key: &[u8]) -> Result<(), Status> {
+        if let Some(holder) = self.node.router.remote_holder(key)
             && self.node.plans.format_level() < FormatLevel::REMOTE_EXPLAIN
             && let Some(members) = &self.node.cluster_members
         {
@@ -291,12 +301,7 @@ impl Explainer<'_> {
                 "this node does not hold the key, and can ask another only at format level 3; ask {name} (`featuregrid members` has its address), or run `featuregrid upgrade`"
             )));
         }
-
-        self.node
-            .router
-            .explain(latest.index, ExplainQuery { view: view_now, ..query.clone() }, self.deadline)
-            .await
-            .map_err(read_status)
+        Ok(())
     }
 
     fn bounds(
@@ -349,22 +354,9 @@ impl Explainer<'_> {
         });
         let tile = tile.transpose()?;
 
-        // The reply lists the events of the tile, or of all windows including their baselines. The scan covers the
-        // times `from..to`, which may be wider, because the value can depend on events outside its windows.
-        let windows = || explained.windows.iter().flat_map(|window| [&window.own].into_iter().chain(&window.baseline));
-        let time = explained.reading.evaluation_time;
-        let windows_start = windows().map(|window| window.start).min().unwrap_or(time);
-        let windows_end = windows().map(|window| window.end).max().unwrap_or(time);
-        let listed = tile.map_or(windows_start..windows_end, |tile| tile.times.clone());
-        let (from, to) = match tile {
-            Some(_) => (listed.start, listed.end),
-            None => {
-                let from = explained.windows.iter().map(|window| window.needed_from).min().unwrap_or(time);
-                // A rounded evaluation time depends on later events, so the scan then has no end time.
-                let is_rounded = explained.reading.edge == EdgePrecision::Rounded || explained.windows.is_empty();
-                (from, if is_rounded { Timestamp::MAX } else { explained.requested + Span::TICK })
-            }
-        };
+        // The reply lists the events of the times `listed`, while the scan reads those of the times `scanned`.
+        let listed = tile.map_or_else(|| times_of_windows(explained), |tile| tile.times.clone());
+        let scanned = tile.map_or_else(|| times_behind_value(explained), |tile| tile.times.clone());
 
         // Scan only the partitions that have events of the entity. If all its events were filtered out, none is
         // recorded, and all partitions are scanned.
@@ -381,8 +373,8 @@ impl Explainer<'_> {
             ..query.clone()
         };
         let replay = EntityReplay::new(&self.plan, &query, listed, is_found);
-        let (replayed, listing) =
-            self.scan(self.bounds(&query, ends, from, to), replay).await?.finish(&explained.positions);
+        let bounds = self.bounds(&query, ends, scanned.start, scanned.end);
+        let (replayed, listing) = self.scan(bounds, replay).await?.finish(&explained.positions);
 
         reply.check = Some(self.compare(explained, tile, &replayed, &listing));
         if tile.is_none() {
@@ -530,4 +522,23 @@ impl Explainer<'_> {
         let view = self.plan.reads().readable_index(&self.request.view);
         view.is_some_and(|view| self.plan.reads().stored_views(view).any(|stored| stored.table.is_some()))
     }
+}
+
+/// The interval that spans all windows of the value, including their baselines.
+fn times_of_windows(explained: &EntityExplanation) -> Range<Timestamp> {
+    let windows = || explained.windows.iter().flat_map(|window| [&window.own].into_iter().chain(&window.baseline));
+    let time = explained.reading.evaluation_time;
+    let start = windows().map(|window| window.start).min().unwrap_or(time);
+    let end = windows().map(|window| window.end).max().unwrap_or(time);
+    start..end
+}
+
+/// The interval of all events on which the value can depend, which may be wider than its windows.
+fn times_behind_value(explained: &EntityExplanation) -> Range<Timestamp> {
+    let time = explained.reading.evaluation_time;
+    let start = explained.windows.iter().map(|window| window.needed_from).min().unwrap_or(time);
+    // A rounded evaluation time depends on later events, so the interval then has no end.
+    let is_rounded = explained.reading.edge == EdgePrecision::Rounded || explained.windows.is_empty();
+    let end = if is_rounded { Timestamp::MAX } else { explained.requested + Span::TICK };
+    start..end
 }

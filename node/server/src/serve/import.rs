@@ -78,34 +78,14 @@ async fn check_or_begin(
     }
 
     let earlier = served.sources[source].past.import.as_ref();
-    let is_imported = |past: Option<&ImportedPast>| {
-        let Some(past) = past else { return false };
-        // A plain import still has an effect if there are other intervals for it to drop.
-        let is_plain = !request.append && proposal.replaces_all();
-        let drops_others = is_plain && past.intervals().len() != 1;
-        proposal.is_part_of(past) && !drops_others
-    };
+    let is_imported = |past: Option<&ImportedPast>| past.is_some_and(|past| is_repetition(&request, &proposal, past));
     // A repeated append would overlap itself, so a repetition is not checked. A running backfill is handled below.
     if !is_imported(earlier) && served.requested_backfill().is_none() {
         check_interval(&request, &proposal, earlier)?;
     }
 
-    // Each file is identified by the number of its first row.
-    let stored = stored_rows(&*node.objects, &request.source, id).await?;
-    let absent = index.files.iter().find(|file| !stored.contains(&file.first_row)).map(|file| file.first_row);
-    let mut response = v1::ImportResponse {
-        stored_files: stored.into_iter().collect(),
-        last_erasure,
-        ..v1::ImportResponse::default()
-    };
-    if !request.dry_run {
-        if let Some(row) = absent {
-            return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
-        }
-        // The key without a row number is that of the index.
-        let key = ObjectKey::Import(request.source.clone(), id, None);
-        put_file(&*node.objects, key, request.index.clone()).await?;
-    }
+    let stored_files = check_files_and_store_index(node, &request, id, &index).await?;
+    let mut response = v1::ImportResponse { stored_files, last_erasure, ..v1::ImportResponse::default() };
 
     // A running backfill is acceptable only if it belongs to this very import.
     if let Some(running) = served.requested_backfill() {
@@ -154,6 +134,34 @@ async fn check_or_begin(
         change => response.change = Some(carry_out(node, rights, change?, request.dry_run, deadline).await?),
     }
     Ok(response)
+}
+
+/// Whether `past` is already what the import would make of it.
+fn is_repetition(request: &v1::ImportRequest, proposal: &ImportProposal, past: &ImportedPast) -> bool {
+    // A plain import still has an effect if there are other intervals for it to drop.
+    let is_plain = !request.append && proposal.replaces_all();
+    let drops_others = is_plain && past.intervals().len() != 1;
+    proposal.is_part_of(past) && !drops_others
+}
+
+/// Lists the stored files of an import, each by the number of its first row. Unless this is a dry run, all files must
+/// be stored, and the index is then stored with them.
+async fn check_files_and_store_index(
+    node: &Node,
+    request: &v1::ImportRequest,
+    id: ImportId,
+    index: &ImportIndex,
+) -> Result<Vec<u64>, ClassifiedError> {
+    let stored = stored_rows(&*node.objects, &request.source, id).await?;
+    if !request.dry_run {
+        if let Some(row) = index.files.iter().map(|file| file.first_row).find(|row| !stored.contains(row)) {
+            return Err(ClassifiedError::refused(format!("the file with row {row} is not stored; repeat the import")));
+        }
+        // The key without a row number is that of the index.
+        let key = ObjectKey::Import(request.source.clone(), id, None);
+        put_file(&*node.objects, key, request.index.clone()).await?;
+    }
+    Ok(stored.into_iter().collect())
 }
 
 /// The refusal of an import during another backfill. Cancelling is suggested only to a caller who may do so.

@@ -79,6 +79,8 @@ pub(super) fn table_id(
         format!("{field} delay {} ttl {}", delay.0, ttl.map_or(0, |ttl| ttl.0))
     });
 
+    // `delete_if` takes the place of a view's filter. A missing filter is written as `true`, so `deletes` tells the two
+    // apart.
     let rows = rows(name, keys, row.delete_if.as_ref(), fields);
     let deletes = row.delete_if.is_some();
     let all = format!("table {rows} {deletes} values({}) keep {} {dated}", values.collect::<String>(), table.keep.0);
@@ -101,6 +103,7 @@ pub(super) fn lookup_id(
     request: &BTreeMap<String, Expression>,
     fields: &FieldResolver<'_>,
 ) -> LookupId {
+    // A lookup is described like a view whose join keys have no names, and which has no filter.
     let key: Vec<_> = lookup.key.iter().map(|part| (String::new(), part.clone())).collect();
     let request: String =
         request.iter().map(|(name, value)| text(name) + &text(&expression_text(value, fields))).collect();

@@ -18,7 +18,8 @@ use crate::plan::{FieldKind, FieldPlan, FieldSlot, JoinKey, ReadingVersion, Reco
 
 #[derive(Clone)]
 pub(super) struct FieldResolver<'d> {
-    /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
+    /// Fields with a path, by slot. `None` if the source's `fields` could not be parsed. Unknown names are then not
+    /// reported, because they would only be consequences of that error.
     list: Option<Vec<(DeclaredType, Cow<'d, FieldPlan>)>>,
     by_name: BTreeMap<String, FieldSlot>,
     /// The expression of each computed field; `None` if it has a reported error.
@@ -69,6 +70,7 @@ impl<'d> FieldResolver<'d> {
     /// Adds two fields for a looked-up result: its value, and a hidden mark that says whether the value is approximate.
     pub(super) fn add_lookup(&mut self, value: FieldPlan, mark: FieldPlan) {
         let list = self.list.get_or_insert_default();
+        // Only the value gets a name, so no expression can refer to the mark.
         self.by_name.insert(value.name.clone(), list.len());
         for field in [value, mark] {
             let declared = field.kind.map_or(DeclaredType::Invalid, DeclaredType::Kind);

@@ -113,12 +113,6 @@ pub(super) fn read(
     let max_missing = share(&section, "max_missing", errors);
     let max_rejected = share(&section, "max_rejected", errors);
 
-    // Rows without a `timestamp` use their load time, which is the timestamp of their record in the table log.
-    let load_time = FieldPlan {
-        from: RecordPart::Record,
-        rules: FieldRules::of(ReadingVersion::Two),
-        ..FieldPlan::plain("timestamp", &["timestamp"], Some(FieldKind::Timestamp))
-    };
     // The table becomes a source, with fixed values for the settings that only event sources can declare.
     let at = name.at;
     let mut table = SourceDraft {
@@ -129,7 +123,7 @@ pub(super) fn read(
         reading: LocatedValue { at, value: ReadingVersion::Two },
         event_timestamp: match dated {
             Some(_) => field::of_event(&section, "timestamp", ReadingVersion::Two, errors),
-            None => Some(LocatedValue { at, value: load_time }),
+            None => Some(LocatedValue { at, value: load_time_field() }),
         },
         event_id: None,
         explode: None,
@@ -146,9 +140,20 @@ pub(super) fn read(
             table: TableDraft { delete_if, plan: TablePlan { files, dated, keep, max_missing, max_rejected } },
         },
     };
-    place_fields(&mut table, section.get("files").is_some(), dated.is_some(), errors);
+    let has_files = section.get("files").is_some();
+    let is_dated = dated.is_some();
+    place_fields(&mut table, has_files, is_dated, errors);
     format::check_paths(&table, errors);
     Some(table)
+}
+
+/// Rows without a `timestamp` use their load time, which is the timestamp of their record in the table log.
+fn load_time_field() -> FieldPlan {
+    FieldPlan {
+        from: RecordPart::Record,
+        rules: FieldRules::of(ReadingVersion::Two),
+        ..FieldPlan::plain("timestamp", &["timestamp"], Some(FieldKind::Timestamp))
+    }
 }
 
 fn span(section: &YamlSection<'_>, key: &str, errors: &mut ErrorCollector) -> Option<Span> {

@@ -441,9 +441,9 @@ impl OwnershipEventLoop {
         }
     }
 
-    fn perform(&mut self, effect: OwnershipEffect) -> Result<(), OwnershipTaskError> {
-        // Progress postpones the startup timeout. An aborted entry is progress only while the node is still reading the
-        // control log, and not when a proposal fails later.
+    /// Postpones the startup timeout if `effect` shows progress. An aborted entry is progress only while the node is
+    /// still reading the control log, and not when a proposal fails later.
+    fn note_startup_progress(&mut self, effect: &OwnershipEffect) {
         let is_progress = match effect {
             OwnershipEffect::Activate { .. } | OwnershipEffect::Amend { .. } | OwnershipEffect::Promote { .. } => true,
             OwnershipEffect::Abort { .. } => !self.controller.engine.is_running(),
@@ -452,30 +452,14 @@ impl OwnershipEventLoop {
         if is_progress {
             self.progressed = Instant::now();
         }
+    }
 
+    fn perform(&mut self, effect: OwnershipEffect) -> Result<(), OwnershipTaskError> {
+        self.note_startup_progress(&effect);
         match effect {
             OwnershipEffect::Store(request) => self.store.spawn(request, self.controller.engine.incarnation()),
             OwnershipEffect::Send { to, message } => self.cluster_view.send(to, message),
-            OwnershipEffect::Damaged {
-                key: ObjectKey::Control(_) | ObjectKey::Decision(_),
-                error: CodecError::Version { found, .. },
-            } => {
-                // This node cannot read the entry or its decision, so its readers would stay paused forever. The node
-                // stops, so that other nodes take over its ranges.
-                let error = OwnershipTaskError::ReleaseTooOld(FormatLevel(found.into()));
-                self.published.end(error.to_string());
-                return Err(error);
-            }
-            OwnershipEffect::Damaged { key, error } => {
-                let error = error.to_string();
-                if let ObjectKey::Manifest(range) | ObjectKey::Part(range, _) = key {
-                    let affected = self.restores.extract_if(.., |restoring, _| range.includes(*restoring));
-                    for done in affected.flat_map(|(_, callers)| callers) {
-                        let _ = done.send(Err(SnapshotLoadError::Damaged(key.to_string(), error.clone())));
-                    }
-                }
-                return Err(OwnershipTaskError::Damaged(key.to_string(), error));
-            }
+            OwnershipEffect::Damaged { key, error } => return Err(self.on_damaged(&key, &error)),
             OwnershipEffect::Leased(me) => {
                 self.me = Some(me);
                 if let Some(plans) = &self.plans {
@@ -519,19 +503,7 @@ impl OwnershipEventLoop {
                     let _ = done.send(Ok(StoredSnapshot { manifest: manifest.clone(), parts: parts.clone() }));
                 }
             }
-            OwnershipEffect::End(lapse) => {
-                if lapse != LeaseLoss::Left {
-                    tracing::error!(?lapse, "the lease is lost; restart this node");
-                    self.published.end(format!("the lease is lost ({lapse:?}); restart this node"));
-                }
-                self.ended = Some(lapse);
-                // No decision or reply will arrive any more: let readers continue, and callers fail.
-                self.resume_readers();
-                self.commits.clear();
-                self.restores.clear();
-                self.recording = None;
-                self.pending_apply = None;
-            }
+            OwnershipEffect::End(lapse) => self.on_lease_ended(lapse),
             OwnershipEffect::Demote { range, epoch, to } => {
                 tracing::debug!(%range, %epoch, ?to, "the range is owned by another node");
                 self.published.owned.remove(range);
@@ -551,6 +523,43 @@ impl OwnershipEventLoop {
             | OwnershipEffect::Forget { .. } => {}
         }
         Ok(())
+    }
+
+    /// Fails the work that needs an object which cannot be decoded, and returns the error to report.
+    fn on_damaged(&mut self, key: &ObjectKey, error: &CodecError) -> OwnershipTaskError {
+        if matches!(key, ObjectKey::Control(_) | ObjectKey::Decision(_))
+            && let CodecError::Version { found, .. } = *error
+        {
+            // This node cannot read the entry or its decision, so its readers would stay paused forever. The node
+            // stops, so that other nodes take over its ranges.
+            let too_old = OwnershipTaskError::ReleaseTooOld(FormatLevel(found.into()));
+            self.published.end(too_old.to_string());
+            return too_old;
+        }
+
+        let why = error.to_string();
+        if let ObjectKey::Manifest(range) | ObjectKey::Part(range, _) = key {
+            let affected = self.restores.extract_if(.., |restoring, _| range.includes(*restoring));
+            for done in affected.flat_map(|(_, callers)| callers) {
+                let _ = done.send(Err(SnapshotLoadError::Damaged(key.to_string(), why.clone())));
+            }
+        }
+        OwnershipTaskError::Damaged(key.to_string(), why)
+    }
+
+    fn on_lease_ended(&mut self, lapse: LeaseLoss) {
+        if lapse != LeaseLoss::Left {
+            tracing::error!(?lapse, "the lease is lost; restart this node");
+            self.published.end(format!("the lease is lost ({lapse:?}); restart this node"));
+        }
+        self.ended = Some(lapse);
+
+        // No decision or reply will arrive any more: let readers continue, and callers fail.
+        self.resume_readers();
+        self.commits.clear();
+        self.restores.clear();
+        self.recording = None;
+        self.pending_apply = None;
     }
 
     /// Unpublishes the ranges that a split into `2^bits` ranges has replaced, and fails the callers that wait for them.

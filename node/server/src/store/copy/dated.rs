@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_actors::ports::{ListedObject, ObjectKey};
+use featuregrid_actors::ports::{ListedObject, ObjectKey, ObjectPrefix};
 use featuregrid_archive::catalog::folders::{DATED, day_folders, list_folders};
 use featuregrid_archive::catalog::{LISTINGS_MAX, SourceHistory};
 use featuregrid_protocol::history::{HistoryCoverage, HistoryFileName, HistoryFileStart, HistoryStarts};
@@ -54,40 +54,55 @@ impl DatedFiles {
         }
 
         for batch in Vec::from_iter(folders).chunks(LISTINGS_MAX) {
-            let (mut originals, copies) =
-                try_join(list_folders(&*transfer.source, batch), list_folders(&*transfer.target, batch)).await?;
-            originals.retain(|listed| self.includes(&listed.key));
-            let mut copied_sizes: BTreeMap<ObjectKey, u64> =
-                copies.into_iter().map(|listed| (listed.key, listed.bytes)).collect();
-
-            let update = async |listed: &ListedObject| match (&listed.key, copied_sizes.get(&listed.key)) {
-                // The file is missing from the copy, but counts as verified, so the final verification will skip it.
-                // `refresh` checks the file while copying it.
-                (ObjectKey::History(name), None) if is_verified(name, verified) => {
-                    transfer.refresh(&listed.key, listed.bytes).await
-                }
-                // Skips a file that the copy has, unless `rewrites` shows that an erasure may have changed it since.
-                (_, copied_bytes) => transfer.update(listed, copied_bytes.copied(), rewrites).await,
-            };
-            let updates = stream::iter(&originals).map(|listed| Box::pin(update(listed)));
-            // For each original, `false` means that it was deleted after the listing.
-            let found: Vec<bool> = updates.buffered(OBJECTS_MAX).try_collect().await?;
-
-            for (listed, was_found) in originals.into_iter().zip(found) {
-                if let ObjectKey::History(name) = &listed.key {
-                    if !was_found {
-                        return Ok(false);
-                    }
-                    self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start());
-                }
-                if was_found {
-                    copied_sizes.remove(&listed.key);
-                    self.count += 1;
-                }
+            let is_complete = self.copy_folders(transfer, rewrites, verified, batch).await?;
+            if !is_complete {
+                return Ok(false);
             }
-            // The remaining files have no original.
-            self.unused.extend(copied_sizes.into_keys());
         }
+        Ok(true)
+    }
+
+    /// Like `copy`, for one batch of day folders.
+    async fn copy_folders(
+        &mut self,
+        transfer: &ObjectTransfer<'_>,
+        rewrites: &RewriteWindow,
+        verified: &HistoryCoverage,
+        batch: &[ObjectPrefix],
+    ) -> anyhow::Result<bool> {
+        let (mut originals, copies) =
+            try_join(list_folders(&*transfer.source, batch), list_folders(&*transfer.target, batch)).await?;
+        originals.retain(|listed| self.includes(&listed.key));
+        let mut copied_sizes: BTreeMap<ObjectKey, u64> =
+            copies.into_iter().map(|listed| (listed.key, listed.bytes)).collect();
+
+        let update = async |listed: &ListedObject| match (&listed.key, copied_sizes.get(&listed.key)) {
+            // The file is missing from the copy, but counts as verified, so the final verification will skip it.
+            // `refresh` checks the file while copying it.
+            (ObjectKey::History(name), None) if is_verified(name, verified) => {
+                transfer.refresh(&listed.key, listed.bytes).await
+            }
+            // Skips a file that the copy has, unless `rewrites` shows that an erasure may have changed it since.
+            (_, copied_bytes) => transfer.update(listed, copied_bytes.copied(), rewrites).await,
+        };
+        let updates = stream::iter(&originals).map(|listed| Box::pin(update(listed)));
+        // For each original, `false` means that it was deleted after the listing.
+        let found: Vec<bool> = updates.buffered(OBJECTS_MAX).try_collect().await?;
+
+        for (listed, was_found) in originals.into_iter().zip(found) {
+            if let ObjectKey::History(name) = &listed.key {
+                if !was_found {
+                    return Ok(false);
+                }
+                self.oldest.entry((name.source.clone(), name.partition)).or_insert(name.start());
+            }
+            if was_found {
+                copied_sizes.remove(&listed.key);
+                self.count += 1;
+            }
+        }
+        // The remaining files have no original.
+        self.unused.extend(copied_sizes.into_keys());
         Ok(true)
     }
 

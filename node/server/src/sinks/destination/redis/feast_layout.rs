@@ -79,9 +79,6 @@ fn seconds(time: &Value) -> i64 {
 /// doubles, and empty lists become null.
 pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut inner = Vec::new();
-    let as_i64 = |value: &Value| if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None };
-
     match (value, of) {
         // A sink's record stores a timestamp as an integer of microseconds.
         (Value::Int(_), ResultType::Scalar(ValueType::Timestamp)) => {
@@ -92,48 +89,58 @@ pub(super) fn value(of: ResultType, value: &Value) -> Vec<u8> {
         _ if let Some(int) = as_i64(value) => int64::encode(INT64, &int, &mut out),
         _ if let Some(float) = to_float(value) => double::encode(DOUBLE, &float, &mut out),
         (Value::List(items), ResultType::List(list_type)) if !items.is_empty() => {
-            let items = items.iter();
-            // Each of Feast's list messages has its items in field 1.
-            let element = match list_type.item {
-                ValueType::Timestamp => {
-                    int64::encode_packed(1, &items.map(seconds).collect::<Vec<_>>(), &mut inner);
-                    UNIX_TIMESTAMP
-                }
-                ValueType::Text => {
-                    string::encode_repeated(1, &items.map(to_text).collect::<Vec<_>>(), &mut inner);
-                    STRING
-                }
-                ValueType::Bool => {
-                    let bools: Vec<_> = items.map(|item| *item == Value::Bool(true)).collect();
-                    bool::encode_packed(1, &bools, &mut inner);
-                    BOOL
-                }
-                ValueType::Int => {
-                    int64::encode_packed(1, &items.filter_map(as_i64).collect::<Vec<_>>(), &mut inner);
-                    INT64
-                }
-                _ => {
-                    let floats: Vec<_> = items.map(|item| to_float(item).unwrap_or(f64::NAN)).collect();
-                    double::encode_packed(1, &floats, &mut inner);
-                    DOUBLE
-                }
-            };
-            bytes::encode(LIST + element, &inner, &mut out);
+            encode_list(list_type.item, items, &mut out)
         }
         (Value::Counts(counts), _) if count_entries(counts).next().is_some() => {
             // A Protobuf map in field 1, whose entries have the key in field 1 and the value in field 2.
+            let mut map = Vec::new();
             for (name, count) in count_entries(counts) {
                 let mut entry = Vec::new();
                 string::encode(1, &name, &mut entry);
                 bytes::encode(2, &self::value(of, &Value::Int(count.into())), &mut entry);
-                bytes::encode(1, &entry, &mut inner);
+                bytes::encode(1, &entry, &mut map);
             }
-            bytes::encode(MAP, &inner, &mut out);
+            bytes::encode(MAP, &map, &mut out);
         }
         // Feast writes a null as an empty message. Its client would read the member `null_val` as the number 0.
         _ => {}
     }
     out
+}
+
+/// Appends the member of Feast's `Value` that holds a list. Each of Feast's list messages has its items in field 1.
+fn encode_list(item_type: ValueType, items: &[Value], out: &mut Vec<u8>) {
+    let items = items.iter();
+    let mut list = Vec::new();
+    let feast_item_type = match item_type {
+        ValueType::Timestamp => {
+            int64::encode_packed(1, &items.map(seconds).collect::<Vec<_>>(), &mut list);
+            UNIX_TIMESTAMP
+        }
+        ValueType::Text => {
+            string::encode_repeated(1, &items.map(to_text).collect::<Vec<_>>(), &mut list);
+            STRING
+        }
+        ValueType::Bool => {
+            let bools: Vec<_> = items.map(|item| *item == Value::Bool(true)).collect();
+            bool::encode_packed(1, &bools, &mut list);
+            BOOL
+        }
+        ValueType::Int => {
+            int64::encode_packed(1, &items.filter_map(as_i64).collect::<Vec<_>>(), &mut list);
+            INT64
+        }
+        _ => {
+            let floats: Vec<_> = items.map(|item| to_float(item).unwrap_or(f64::NAN)).collect();
+            double::encode_packed(1, &floats, &mut list);
+            DOUBLE
+        }
+    };
+    bytes::encode(LIST + feast_item_type, &list, out);
+}
+
+fn as_i64(value: &Value) -> Option<i64> {
+    if let Value::Int(int) = value { i64::try_from(*int).ok() } else { None }
 }
 
 #[cfg(test)]

@@ -1,24 +1,23 @@
 //! The plan: compiled definitions, in which all names are resolved to indexes.
 //!
-//! A source reads the fields of a record into numbered slots. A view aggregates measures, each a filter and an input
-//! value. The aggregates of one slice of time form a tile, and a ladder holds the tiles of an entity in levels, from
-//! fine and recent to coarse and old. A feature applies an operator to one column of a ladder over a window. In the
-//! comments below, T is the maximum event time so far, and `ts` is the event time of a row.
+//! A *source* reads the fields of a record into numbered *slots*. What one event contributes to a view is a *row*. A
+//! view aggregates *measures* over its rows, each a filter and an input value.
 //!
-//! A row is what one event contributes to a view. A hop is the length of a tile, and `floor_hop` rounds a time down to
-//! a multiple of it. The tail of a window is its old end, and the head its new end. A tick is one microsecond.
+//! The aggregates of one slice of time form a *tile*, with a *column* for each measure. A *ladder* holds the tiles of
+//! an entity in *levels*, from fine and recent to coarse and old. A level's *hop* is the length of its tiles, and its
+//! *span* is how far back they reach. For example, windows of 5m and 24h can use one level with a hop of 5s and a span
+//! of 5m, and one with 30m and 24h. A *feature* applies an operator to one column over a window.
 //!
-//! For example, windows of 5m and 24h can use one level with a hop of 5s and a span of 5m, and one with 30m and 24h. A
-//! read may be evaluated up to the *slack* before T, so tiles stay in each level that much longer than its span.
+//! The *control log* numbers all changes to the definitions. Entry n applies from a point in the event log, its
+//! *activation*. Plan n is compiled only from entry n and plan n - 1, so no state depends on when a node switched.
+//! Adding a feature never changes another: old measures retain their columns, new ones start at the activation, and a
+//! window that the old ladders do not cover gets a new ladder.
 //!
-//! The control log is the numbered list of all changes to the definitions. The activation of an entry is the point in
-//! the event log from which the entry applies.
-//!
-//! The child modules define the other parts of a plan, such as tables, joined views, sinks and backfills.
-//!
-//! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
-//! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
-//! own ladder, so that adding a feature never changes another and no state depends on when a node switched.
+//! The comments below use this notation:
+//! - `ts` is the event time of a row, and T is the maximum event time so far. A *tick* is one microsecond.
+//! - The *slack* is how far before T a read may be evaluated. Tiles stay in each level that much longer than its span.
+//! - `floor_hop` rounds a time down to a multiple of the hop.
+//! - The *tail* of a window is its old end, and the *head* its new end.
 
 mod backfill;
 mod calendar;
@@ -523,7 +522,7 @@ impl LadderPlan {
     /// The maximum number of tiles that an entity can have in each level.
     pub fn tiles_max(&self, slack: Span) -> impl Iterator<Item = i64> {
         // A level holds the time between the span of the next finer level and its own span, plus a partial tile at each
-        // end. Level 0 also holds the slack, so it starts from a negative span.
+        // end. Level 0 holds its whole span plus the slack, as if a finer level had the span `-slack`.
         let widened_slack = slack + limits::EVALUATION_TIME_STEP;
         let mut finer_span = Span(-widened_slack.0);
         self.nominal_levels().map(move |level| {

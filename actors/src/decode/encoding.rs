@@ -37,6 +37,7 @@ pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<Deco
         },
         // A value that JSON encodes as base64 arrives as raw bytes in Avro and Protobuf.
         DecodedField::Bytes(bytes) if !bytes.is_empty() => Cow::Borrowed(*bytes),
+        // For example, `{"scale": 2, "value": "BOI="}` has the bytes of 1250, and becomes `1250e-2`.
         DecodedField::Composite(json) if field.scale().is_some() && json.starts_with('{') => {
             let VariableScaleDecimal { scale, value: unscaled } = serde_json::from_str(json).ok()?;
             let digits = decimal_text(&bytes_of(&unscaled, encoding)?, 0);
@@ -56,8 +57,8 @@ pub(super) fn decode(value: &DecodedField<'_>, field: &FieldPlan) -> Option<Deco
 
 /// Formats 16 bytes as a UUID. A UUID that is already text, as in an event file, is accepted too.
 fn uuid(value: &DecodedField<'_>, field: &FieldPlan) -> Option<DecodedField<'static>> {
-    // The path is empty for a whole key, and is only the name for a whole header.
-    // A whole key or header is raw bytes, which arrive as text if they happen to be valid UTF-8.
+    // A whole key or header is raw bytes, which arrive as text if they happen to be valid UTF-8. The path of a whole
+    // key is empty, and the path of a whole header is only its name.
     let is_raw = matches!((field.from, field.path.len()), (RecordPart::Key, 0) | (RecordPart::Headers, 1));
     let uuid_bytes = match value {
         DecodedField::Missing | DecodedField::Null | DecodedField::Invalid(_) => return None,

@@ -69,6 +69,25 @@ struct ListLevel {
     decoder: JsonDecoder,
 }
 
+impl ListLevel {
+    /// `prefixes` has the path of each level's list.
+    fn new(source: &SourcePlan, prefixes: &[&[PathStep]], level: usize) -> Self {
+        let deepest_level_on = |path: &[PathStep]| prefixes.iter().rposition(|prefix| path.starts_with(prefix));
+        let level_fields = source
+            .extracted_fields()
+            .enumerate()
+            .filter(|(_, field)| field.from == RecordPart::Payload && deepest_level_on(&field.path) == Some(level));
+
+        // The decoder's paths are relative to an element of this level: in `orders`, `orders.id` becomes `id`.
+        let depth = prefixes[level].len();
+        let (slots, mut paths): (Vec<_>, Vec<_>) =
+            level_fields.map(|(slot, field)| (slot, Some(&field.path[depth..]))).unzip();
+        let next_list_path = prefixes.get(level + 1).map(|next| &next[depth..]);
+        paths.push(next_list_path);
+        Self { slots, decoder: JsonDecoder::new(paths, source.reading) }
+    }
+}
+
 impl JsonExploder {
     /// Returns `None` if the source has no `explode`.
     pub(super) fn new(source: &SourcePlan) -> Option<Self> {
@@ -84,20 +103,9 @@ impl JsonExploder {
         let list_depths = (0..=path.len()).filter(|depth| !is_followed_by_index(*depth));
         let prefixes: Vec<&[PathStep]> = [0].into_iter().chain(list_depths).map(|depth| &path[..depth]).collect();
 
-        let level_of = |path: &[PathStep]| prefixes.iter().rposition(|prefix| path.starts_with(prefix));
-        let levels = prefixes.iter().enumerate().map(|(level, prefix)| {
-            let level_fields = source
-                .extracted_fields()
-                .enumerate()
-                .filter(|(_, field)| field.from == RecordPart::Payload && level_of(&field.path) == Some(level));
-            // The decoder's paths are relative to an element of this level.
-            let (slots, mut paths): (Vec<_>, Vec<_>) =
-                level_fields.map(|(slot, field)| (slot, Some(&field.path[prefix.len()..]))).unzip();
-            // The extra field, which has no path in the last level.
-            paths.push(prefixes.get(level + 1).map(|next| &next[prefix.len()..]));
-            ListLevel { slots, decoder: JsonDecoder::new(paths, source.reading) }
-        });
+        let levels = (0..prefixes.len()).map(|level| ListLevel::new(source, &prefixes, level));
 
+        // The empty path selects the whole value.
         let inner_text =
             (source.reading == ReadingVersion::Two).then(|| JsonDecoder::new([Some(&[][..])], source.reading));
         Some(Self { levels: levels.collect(), slots: source.extracted_fields().count(), inner_text })

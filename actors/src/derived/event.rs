@@ -37,7 +37,7 @@ pub(super) enum LookupStep {
     AfterWait,
     /// The present row of a table, after a second miss.
     PresentRow,
-    /// The present values, because the time was out of range.
+    /// The present values, because the view can no longer or not yet be evaluated at the requested time.
     Later,
     Done,
 }
@@ -74,6 +74,17 @@ impl InputState {
     }
 }
 
+/// The mark of a recorded value that is *outdated*: the backfill changes the view from which the value was read. Such a
+/// value is at least `Inexact`, until a new read replaces the value.
+fn mark_of_outdated(recorded: Option<LookupMark>) -> Option<LookupMark> {
+    match recorded {
+        // The evaluator needs this mark to know that the row arrived after the event, so that a miss at the event's
+        // time is expected.
+        Some(LookupMark::Awaited) => recorded,
+        _ => recorded.max(Some(LookupMark::Inexact)),
+    }
+}
+
 impl EventLookups {
     /// Starts from the values that were `recorded` for the event. A value is recomputed only if it needs a repair or
     /// `fill` asks for that.
@@ -83,11 +94,7 @@ impl EventLookups {
             let is_recomputed = fill.recomputed.get(&stored.id).is_some_and(|times| times.contains(&self.time));
             let is_outdated = fill.outdated.get(&stored.id).is_some_and(|times| times.contains(&self.time));
 
-            // An outdated value comes from a view that the backfill changes, so it is at least `Inexact` unless a new
-            // read replaces it. `Awaited` is preserved: it tells the evaluator that the row arrived after the event, so
-            // that a miss at the event's time is expected.
-            let is_inexact = is_outdated && stored.mark != Some(LookupMark::Awaited);
-            let mark = if is_inexact { stored.mark.max(Some(LookupMark::Inexact)) } else { stored.mark };
+            let mark = if is_outdated { mark_of_outdated(stored.mark) } else { stored.mark };
             // An unfilled null is only a placeholder for a lookup that was never made.
             let is_placeholder = stored.mark == Some(LookupMark::Unfilled) && stored.value == Value::Null;
             *input = InputState {

@@ -1,8 +1,12 @@
 //! A page: the state of one entity for one ladder. It consists of flat words in borrowed memory, plus variable-size
 //! data in [`PageHeap`].
 //!
-//! A ladder is a series of tiles (aggregates of time slices) in levels from fine to coarse. Each tile has one cell of
-//! statistics per column. The newest rows are stored individually, as raw rows.
+//! A *ladder* is a series of *tiles* (aggregates of time slices) in levels from fine to coarse. Each tile has one
+//! *cell* of statistics per column, and column 0 counts all rows. Besides its tiles, a page has:
+//! - *Raw rows*: the newest rows, which are stored individually.
+//! - *Lifetime cells*, which serve the features that have no window.
+//! - *Positions*, each of which records how far the page has applied one partition of the log. A row is identified by
+//!   its *place*: the record's offset and the number of the row in that record.
 //!
 //! ```text
 //! word 0        newest tiled event time (i64::MIN: none)
@@ -18,10 +22,8 @@
 //! ... end       raw rows, newest first, so that the newest is written where the free words end
 //! ```
 //!
-//! Fields within a word are listed from the low bits. A *position* records how far the page has applied one partition
-//! of the log, and a *place* is a record's offset and the number of a row in it. The *lifetime* cells serve the
-//! features that have no window. Column 0 counts all rows. A function named `*_at` returns the index of the word at
-//! which a section starts.
+//! Fields within a word are listed from the low bits. A function named `*_at` returns the index of the word at which a
+//! section starts.
 //!
 //! Cells start in a narrow form, and are widened before they can overflow. [`super::weight`] explains how weight and
 //! magnitude decide that. `Mutation` branches are deliberate bugs that only tests enable.
@@ -158,8 +160,8 @@ pub(super) fn advance_position([_, last_place, newest]: &mut [u64; POSITION_WORD
 /// Up to eight key bytes as a word, zero padded.
 #[inline]
 fn pack(chunk: &[u8]) -> u64 {
-    match (chunk.first_chunk(), chunk.last_chunk()) {
-        // Read the first and the last four bytes. If they overlap, the shared bytes are equal, so OR is safe.
+    match (chunk.first_chunk::<4>(), chunk.last_chunk::<4>()) {
+        // With at least four bytes, two loads suffice. For example, `abcdef` is `abcd..` OR `..cdef`.
         (Some(first), Some(last)) => {
             u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << (8 * (chunk.len() - 4))
         }

@@ -1,16 +1,19 @@
 //! Raw rows: the rows that an entity's state (a page) stores individually, before they are aggregated into time slices.
 //!
-//! A row is a sequence of 64-bit words. `present` and `bad` have one bit per column, so the packed header fits at most
-//! 16 columns. Each column with a value has one number, which is 0 if the row lacks that value.
+//! A *measure* is one of a view's aggregated inputs, and a page has a *column* for each measure that it needs. Incoming
+//! rows are indexed by measure, and stored rows by column.
+//!
+//! A stored row is a sequence of 64-bit words: a header, followed by numbers. The header has two masks with one bit per
+//! column. `present` means that the row contributes to the column, and `bad` that its value is invalid. With at most 16
+//! columns, the header can be *packed*:
 //!
 //! ```text
 //! packed      ts, offset, partition << 32 | bad << 16 | present, numbers...
 //! unpacked    ts, offset, partition, present, bad, numbers...
 //! ```
 //!
-//! A *measure* is one of a view's aggregated inputs, and a page has a *column* for each measure that it needs. Incoming
-//! rows are indexed by measure, and stored rows by column. `present` means that the row contributes, and `bad` that its
-//! value is invalid. `input.value` and `input.text` are a column's indexes among a row's numbers and texts.
+//! Each column with a value has one number, which is 0 if the row lacks that value. A column's `input.value` is the
+//! index of that number, and `input.text` the index of its text, if any.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::row::{Position, Row};
@@ -20,6 +23,8 @@ use super::heap::RowTexts;
 use crate::aggregate::{CellForm, CellInput, CollectionItem, ValueCollection};
 use crate::window::{CollectionSpec, ColumnInput, LadderShape};
 
+const PACKED_HEADER_WORDS: usize = 3;
+const UNPACKED_HEADER_WORDS: usize = 5;
 /// A row's sort key in the total order of its entity: event time, then position in the source.
 pub(crate) type RowOrder = (Timestamp, Position);
 
@@ -65,7 +70,8 @@ impl<'a> RawRow<'a> {
     /// The number at `value`, an index over columns that have one.
     #[inline]
     pub(crate) fn number(self, value: usize) -> i64 {
-        self.words[if self.packed { 3 } else { 5 } + value] as i64
+        let header_words = if self.packed { PACKED_HEADER_WORDS } else { UNPACKED_HEADER_WORDS };
+        self.words[header_words + value] as i64
     }
 
     /// Adds the row, with its `texts`, to the collections of the columns that count it.
@@ -121,7 +127,7 @@ impl<'a> RawRows<'a> {
     #[inline]
     fn add_as<const PACKED: bool>(self, form: CellForm, cells: &mut [u64]) {
         let stride = self.shape.row_words();
-        assert!(stride >= if PACKED { 3 } else { 5 }, "a row has a header");
+        assert!(stride >= if PACKED { PACKED_HEADER_WORDS } else { UNPACKED_HEADER_WORDS }, "a row has a header");
         for (column, input) in self.shape.inputs.iter().enumerate() {
             let mut left = self.words;
             let inputs = std::iter::from_fn(move || {

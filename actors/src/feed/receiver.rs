@@ -4,9 +4,13 @@
 //! A *frame* holds all rows of an interval of offsets for a set of ranges, and a *generation* is the id of that set.
 //!
 //! Ranges at the same offset form a *group* with one generation, so the cost does not grow with the number of ranges.
-//! One group is the node's frontier. Ranges added at another position form their own groups, which join the frontier
-//! when the offsets are equal. A group advances only by frames of its own generation, because a frame of an older one
-//! may lack the rows of a range added since.
+//! The main group, whose position most ranges share, is the node's *frontier*.
+//!
+//! For example, the frontier is at offset 900 when a range is restored at offset 700. This range forms a second group,
+//! and *joins* the frontier when their offsets are equal.
+//!
+//! A group advances only by frames of its own generation, because a frame of an older one may lack the rows of a range
+//! added since.
 //!
 //! Parts: `admit` (frame checks), `group`, `join`, `ranges`, `tick` (timeouts) and `effect`.
 

@@ -1,17 +1,17 @@
-//! Applies a frame (the rows of an interval of offsets): advances the frontier (the partition positions) of the
-//! affected ranges, and adds the rows to their entities' pages.
+//! Applies a *frame*, the rows of an interval of offsets, to the key ranges of a shard.
 //!
-//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. T is the
-//! maximum event time of a source at the frontier. T determines the ladder's *bounds*: the times before which rows are
-//! merged into tiles.
+//! A live frame is applied in four steps:
+//! 1. Select the *moving* ranges, those for which the frame is meant. The shard may hold others too.
+//! 2. Advance the *frontier* of each moving range. A frontier has the range's position in each partition, and the
+//!    maximum event time T of each source.
+//! 3. Add each row to its entity's *pages*, unless the range's recent event `ids` show that the row is a duplicate.
+//! 4. Expire old event ids.
 //!
-//! A *prepared* view is a hidden view that a backfill is building. Hidden views are numbered after the *served* views
-//! in `plan.views`. The `columns` of an `IncomingRow` are a bit mask of the ladder columns to update; `u64::MAX` means
-//! all.
+//! A page is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. T
+//! determines the ladder's *bounds*: the times before which rows are merged into tiles.
 //!
-//! A shard may hold more ranges than a frame is meant for. The ranges that the frame advances are called *moving*. A
-//! range's *tail* buffers live rows for a backfill that is still behind. A range's `ids` are its recent event ids, by
-//! which it detects duplicates.
+//! A row names its view by number. The *served* views of `plan.views` come first. Hidden views follow, among them the
+//! *prepared* views that a backfill is building.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -39,6 +39,8 @@ use super::translate::{TranslatedValues, translations};
 use crate::dedup::KnownIds;
 use crate::entity::IncomingRow;
 
+/// The bit mask with which a row updates every column of a ladder.
+const ALL_COLUMNS: u64 = u64::MAX;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppliedFrame {
     /// The number of rows that belonged to the ranges.
@@ -98,7 +100,7 @@ impl Shard {
         let bounds_by_ladder = self.read_buffers.view_bounds.get(&self.layout, view_layout, t_max);
         for (partition, row) in rows {
             for (ladder, bounds) in view_layout.ladders.clone().zip(bounds_by_ladder) {
-                let arrival = IncomingRow { partition, row, columns: u64::MAX };
+                let arrival = IncomingRow { partition, row, columns: ALL_COLUMNS };
                 // An unmatched retraction is no error here: its addition may have been skipped, because no window
                 // reaches it.
                 let _ = state.apply_row(ladder, &mut self.slab, bounds, &mut self.scratch.leaving, arrival, None);
@@ -110,30 +112,41 @@ impl Shard {
 impl FrameApplier<'_> {
     /// Applies a live frame to the ranges that `select_moving` has selected.
     fn apply_live(&mut self, frame: &Frame) -> AppliedFrame {
+        // Advancing T before the rows is safe: a row that T merges into a tile would be merged by the end of the frame
+        // anyway.
+        let last_frontier = self.advance_moving(frame);
+        let rows = self.apply_rows(frame);
+        self.expire_moving_ids(frame.partition);
+        self.merge_frontiers(last_frontier);
+        AppliedFrame { rows }
+    }
+
+    /// Advances the moving ranges to the end of `frame`, and returns the new frontier of the last one.
+    #[inline]
+    fn advance_moving(&mut self, frame: &Frame) -> Option<usize> {
         // Ranges at equal positions share a frontier. Count the moving ranges of each frontier first: if only some of
         // them move, `advance` forks the frontier, and `moved` returns the fork.
         for (state, _) in self.ranges.iter().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             self.frontiers.mark(state.frontier);
         }
-        // Advancing T before the rows is safe: a row that T merges into a tile would be merged by the end of the frame
-        // anyway.
         self.frontiers.advance(frame);
         let mut last_frontier = None;
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
             state.frontier = self.frontiers.moved(state.frontier);
             last_frontier = Some(state.frontier);
+            // The tail buffers live rows for a backfill that is still behind.
             state.extend_tail(frame, self.frontiers.positions(state.frontier));
         }
+        last_frontier
+    }
 
-        let rows = self.apply_rows(frame);
+    #[inline]
+    fn expire_moving_ids(&mut self, partition: PartitionId) {
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
-            if state.ids.is_empty() {
-                continue;
+            if !state.ids.is_empty() {
+                state.expire_ids(partition, self.frontiers.positions(state.frontier));
             }
-            state.expire_ids(frame.partition, self.frontiers.positions(state.frontier));
         }
-        self.merge_frontiers(last_frontier);
-        AppliedFrame { rows }
     }
 
     /// Sets `scratch.moving` for the shard's ranges that are in `ranges`. If `ranges` has a child (a part after a
@@ -182,16 +195,7 @@ impl FrameApplier<'_> {
             let state = &mut self.ranges[range];
             // Note that the range has changed since its last snapshot began.
             state.changed = state.generation;
-
-            // Sample one row in every `SAMPLE_INTERVAL`, to find the hot keys.
-            self.scratch.rows_since_sample += 1;
-            if self.scratch.rows_since_sample == SAMPLE_INTERVAL {
-                self.scratch.rows_since_sample = 0;
-                // A row of an older plan is not sampled, because its key may have been erased since.
-                if frame.chunk.index == state.layout.plan.index {
-                    state.hot_keys.sample(row.key);
-                }
-            }
+            sample_hot_key(state, self.scratch, frame, &row);
 
             let wanted = (state.frontier, Arc::as_ptr(&state.layout));
             if bounds_of != Some(wanted) {
@@ -224,6 +228,19 @@ impl FrameApplier<'_> {
             if state.frontier == from {
                 state.frontier = to;
             }
+        }
+    }
+}
+
+/// Passes the key of one row in every `SAMPLE_INTERVAL` to the range's tracker of hot keys.
+#[inline(always)]
+fn sample_hot_key(state: &mut RangeState, scratch: &mut WriteBuffers, frame: &Frame, row: &Row<'_>) {
+    scratch.rows_since_sample += 1;
+    if scratch.rows_since_sample == SAMPLE_INTERVAL {
+        scratch.rows_since_sample = 0;
+        // A row of an older plan is not sampled, because its key may have been erased since.
+        if frame.chunk.index == state.layout.plan.index {
+            state.hot_keys.sample(row.key);
         }
     }
 }
@@ -292,7 +309,7 @@ pub(super) fn apply_row(
 
     for ladder in layout.ladders.clone() {
         let bounds = &scratch.bounds[ladder];
-        let arrival = IncomingRow { partition, row, columns: u64::MAX };
+        let arrival = IncomingRow { partition, row, columns: ALL_COLUMNS };
         let applied = state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, hint.take());
         scratch.unmatched_retractions += u64::from(applied.is_err());
     }
@@ -349,15 +366,17 @@ fn apply_older(
     // A row whose key was erased after the older plan still counts as applied, but is added to no page.
     let is_erased = state.layout.plan.erasure_rules().erases_entity(old, row.key, plan.index)
         && !enabled(Mutation::X1AppliesErasedRow);
-    for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
-        let Some(translation) = translation.as_ref().filter(|_| !is_erased) else { continue };
-        let head = translation.row(old, row, &mut scratch.values);
-        let TranslatedValues { numbers, texts } = &scratch.values;
-        let translated = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
-        let bounds = &scratch.bounds[ladder];
-        let arrival = IncomingRow { partition: frame.partition, row: &translated, columns: translation.columns };
-        let applied = state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, None);
-        scratch.unmatched_retractions += u64::from(applied.is_err());
+    if !is_erased {
+        for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
+            let Some(translation) = translation.as_ref() else { continue };
+            let head = translation.row(old, row, &mut scratch.values);
+            let TranslatedValues { numbers, texts } = &scratch.values;
+            let translated = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
+            let bounds = &scratch.bounds[ladder];
+            let arrival = IncomingRow { partition: frame.partition, row: &translated, columns: translation.columns };
+            let applied = state.apply_row(ladder, slab, bounds, &mut scratch.leaving, arrival, None);
+            scratch.unmatched_retractions += u64::from(applied.is_err());
+        }
     }
     state.rows[*view].applied += u64::from(is_served);
     true

@@ -1,17 +1,23 @@
-//! Eviction: the index of evicted entities, victim selection (clock algorithm) and reloading. [`super::BoundedShard`]
-//! does the I/O.
+//! Evicts idle entities from memory, and reloads them before a row or read accesses them. [`super::BoundedShard`] does
+//! the I/O.
 //!
-//! In the clock algorithm, a *hand* cycles through the buckets of all page tables, and evicts the entities that were
-//! not used since its last visit. The `clocks` of a range are unrelated: they are the maximum event times of its
-//! sources.
+//! An entity's state consists of *pages*, one for each *ladder* (a series of aggregated time slices). All pages with
+//! the same key hash are evicted together, as one immutable *record*. Only an entry in the range's `EvictedIndex` stays
+//! in memory.
 //!
-//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. A *scan*
-//! takes a snapshot of a range while rows still arrive, and each scan starts a new *generation*. A page's *mark* has
-//! the generation of its last change, whether the running scan has *visited* it, and whether it was *used* since the
-//! clock hand last passed.
+//! # Choosing the victims
 //!
-//! All pages with the same key hash are evicted and reloaded together, as one immutable record. An evicted entity must
-//! be reloaded before a row or read accesses it.
+//! Each page has a *mark*, in which every access sets the bit *used*. A *hand* cycles through all pages, as in the
+//! clock algorithm. If a page has the bit, the hand clears the bit. Otherwise the entity is evicted. (The `clocks` of a
+//! range are unrelated: they are the maximum event times of its sources.)
+//!
+//! # Snapshots
+//!
+//! A *scan* takes a snapshot of a range while rows still arrive, and each scan starts a new *generation*. A page's mark
+//! also has the generation of its last change, and tells whether the running scan has *visited* the page. The index
+//! retains a mark for each record, so that a scan can find the evicted entities that have changed.
+//!
+//! # Erasures
 //!
 //! An erasure does not rewrite records. Instead, the erased pages are skipped whenever a record from before the erasure
 //! is read (trace X2 in docs/internals/protocols.md).

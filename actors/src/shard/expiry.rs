@@ -12,10 +12,12 @@ use std::ops::Range;
 use super::Shard;
 use super::eviction::EvictionState;
 use super::frontier::FrontierTable;
+use super::range::RangeState;
 use super::ranges::ShardRanges;
 use super::slab::PageSlab;
 use crate::entity::EntityPage;
 use crate::window::LadderBounds;
+use featuregrid_protocol::time::Timestamp;
 
 /// Index buckets per slice. Like a snapshot slice, it delays queued rows and reads by about 0.1 ms.
 const SLICE_BUCKETS: usize = 1024;
@@ -57,6 +59,45 @@ enum SweptIndex {
     Ladder(usize),
 }
 
+impl SweptIndex {
+    /// The number of buckets to visit in this index of a range.
+    fn bucket_count(self, state: &RangeState) -> usize {
+        if state.is_loading {
+            return 0;
+        }
+        match self {
+            Self::Evicted => state.evicted.buckets(),
+            Self::Ladder(ladder) if ladder < state.tables.len() => state.tables[ladder].num_buckets(),
+            Self::NotBegun | Self::Ladder(_) => 0,
+        }
+    }
+}
+
+/// Moves on from a `finished` index, and returns the range's next index, or `None` to continue with the next range.
+///
+/// The step into a range records its `clocks`. The step out of a swept range shrinks its indexes.
+fn step_past(finished: SweptIndex, state: &mut RangeState, clocks: &[Timestamp]) -> Option<SweptIndex> {
+    if state.is_loading {
+        return None;
+    }
+    match finished {
+        // No clock has advanced since the last visit, so nothing more has expired.
+        SweptIndex::NotBegun if state.swept_at == clocks => None,
+        SweptIndex::NotBegun => {
+            clocks.clone_into(&mut state.swept_at);
+            Some(SweptIndex::Evicted)
+        }
+        SweptIndex::Evicted => Some(SweptIndex::Ladder(0)),
+        SweptIndex::Ladder(ladder) if ladder < state.tables.len() => Some(SweptIndex::Ladder(ladder + 1)),
+        // The cursor is past the last ladder.
+        SweptIndex::Ladder(_) => {
+            state.shrink();
+            state.evicted.shrink();
+            None
+        }
+    }
+}
+
 /// Runs the expiry sweep over the ranges of a shard.
 #[derive(Debug)]
 pub(super) struct ExpirySweeper<'s> {
@@ -94,33 +135,13 @@ impl ExpirySweeper<'_> {
                 return SweepProgress::PassEnded;
             };
             let clocks = self.frontiers.clocks(state.frontier);
-            let next_range = SweepCursor { range: range + 1, ..SweepCursor::default() };
-            let start_of = |index| SweepCursor { range, index, bucket: 0 };
 
-            // The cursor moves through each range in the order `NotBegun`, `Evicted`, `Ladder(0)`, `Ladder(1)` and so
-            // on. Entering a range records its clocks, and leaving it shrinks its indexes. These two steps have no
-            // buckets, so the cursor moves on to `after_index` immediately.
-            let (bucket_count, after_index) = match index {
-                _ if state.is_loading => (0, next_range),
-                // No clock has advanced since the last visit, so nothing more has expired.
-                SweptIndex::NotBegun if state.swept_at == clocks => (0, next_range),
-                SweptIndex::NotBegun => {
-                    clocks.clone_into(&mut state.swept_at);
-                    (0, start_of(SweptIndex::Evicted))
-                }
-                SweptIndex::Evicted => (state.evicted.buckets(), start_of(SweptIndex::Ladder(0))),
-                SweptIndex::Ladder(ladder) => match state.tables.get(ladder) {
-                    Some(table) => (table.num_buckets(), start_of(SweptIndex::Ladder(ladder + 1))),
-                    // All ladders of the range are done.
-                    None => {
-                        state.shrink();
-                        state.evicted.shrink();
-                        (0, next_range)
-                    }
-                },
-            };
+            let bucket_count = index.bucket_count(state);
             if bucket >= bucket_count {
-                *self.cursor = after_index;
+                *self.cursor = match step_past(index, state, clocks) {
+                    Some(next_index) => SweepCursor { range, index: next_index, bucket: 0 },
+                    None => SweepCursor { range: range + 1, ..SweepCursor::default() },
+                };
                 // A move counts as one bucket, so that a slice ends even if it only skips ranges.
                 buckets_left -= 1;
                 continue;

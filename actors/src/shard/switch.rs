@@ -1,25 +1,27 @@
-//! Activates a new plan (compiled definitions) by converting pages to its columns.
+//! Activates a new plan (compiled definitions) by converting the stored aggregates to its columns.
 //!
-//! A *page* is the state of one entity in one *ladder*, a series of tiles that each aggregate a slice of time. Each
-//! *column* of a ladder aggregates one *measure* (a filter and an input), from the control index `since` on. The first
-//! column, the *row column*, counts the rows.
+//! # What is stored
 //!
-//! A *layout* is a plan prepared for the shard, with the memory *shape* of each ladder. Each range has its own layout,
-//! and one hash table of pages for each ladder. The memory of all pages is in the shard's *slab*. The *frontier* of a
-//! range has its log positions and the newest event time of each source.
+//! A *ladder* is a series of tiles, each of which aggregates a slice of time. Each *column* of a ladder aggregates one
+//! *measure*, which is a filter and an input. A column's `since` is the index of the plan that added the column. The
+//! first column counts the rows.
 //!
-//! A ladder is retained if its levels, lifetime flag, exactness and row column are unchanged. A column is retained if
-//! its measure and `since` are unchanged. All others start empty, which replies report as partial coverage. For
-//! example, if the columns (rows, amount, tip) become (rows, tip, fee), each page drops `amount`, moves `tip` and gets
-//! an empty `fee`.
+//! A *page* is the state of one entity in one ladder. Each key range has one hash table of pages for each ladder. The
+//! memory of the pages comes from the shard's allocator, the *slab*. A *layout* is a plan together with the memory
+//! *shape* of each ladder's pages.
 //!
-//! Event ids are always retained, because they apply to all ladders. A plan never raises the *slack* of a retained
-//! ladder, the time for which its newest rows stay separate, since rows that were merged into tiles cannot be separated
-//! again.
+//! # What a switch retains
 //!
-//! A backfill builds its ladders in a hidden *prepared* view. At the end, these ladders move to the served view. If the
-//! backfill only added imported rows (an *addition*), the served view has these ladders too, and its pages absorb the
-//! prepared ones.
+//! Ladders and columns that both plans have retain their data. New ones start empty. For example, if the columns (rows,
+//! amount, tip) become (rows, tip, fee), each page drops `amount`, moves `tip` and gets an empty `fee`.
+//!
+//! The event ids for deduplication are retained too, because they apply to all ladders.
+//!
+//! # Backfills
+//!
+//! A backfill builds its ladders in a hidden *prepared* view. The switch that completes the backfill moves these
+//! ladders to the served view. A backfill that only adds imported rows is an *addition*. In that case the served view
+//! has the same ladders already, so the pages of both views are merged.
 //!
 //! `enabled(Mutation::..)` guards a deliberate bug that only the simulator turns on. In production it is false.
 
@@ -81,16 +83,16 @@ impl Shard {
         let old = &self.ranges[range_index].layout;
         let new = self.layout_of(Arc::clone(plan));
 
-        for (before, old_view) in old.plan.served_views().zip(&old.views) {
+        for (old_view_plan, old_view) in old.plan.served_views().zip(&old.views) {
             let Some(new_view) = new.view(old_view.id) else { return false };
-            let Some((after, _)) = new.plan.view_of_rows(new_view) else { return false };
+            let Some((new_view_plan, _)) = new.plan.view_of_rows(new_view) else { return false };
             let old_shapes = &old.shapes[old_view.ladders.clone()];
             let new_shapes = &new.shapes[new.views[new_view].ladders.clone()];
 
             // Each ladder must stay at the same index in its view, with the same columns.
             for (ladder, old_shape) in old_shapes.iter().enumerate() {
                 let Some(new_shape) = new_shapes.get(ladder) else { return false };
-                let Some((old_ladder, columns)) = ancestor(before, after, ladder) else { return false };
+                let Some((old_ladder, columns)) = ancestor(old_view_plan, new_view_plan, ladder) else { return false };
                 if old_ladder != ladder || !columns.is_identity(old_shape, new_shape) {
                     return false;
                 }
@@ -134,6 +136,7 @@ impl Shard {
         let state = &mut self.ranges[range_index];
         if state.layout.plan.index < layout.plan.index {
             let has_ended_backfills = !layout.plan.backfills.ended.0.is_empty();
+            // The range's frontier has its log positions, and the newest event time (clock) of each source.
             let mut bounds = Vec::new();
             layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
             switch_state(state, &mut self.slab, layout, &bounds);
@@ -168,14 +171,27 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
         }
     }
 
-    // Only the pages in memory are converted. If any page changes, the caller has therefore reloaded all evicted
-    // entities before.
+    convert_tables(state, slab, &old, &new, bounds);
+    drop_erased(state, slab, old.plan.index);
+}
+
+/// Replaces the page tables of the layout `old` with those of `new`.
+///
+/// Only the pages in memory are converted. So if any page changes, the caller must have reloaded all evicted entities.
+fn convert_tables(
+    state: &mut RangeState,
+    slab: &mut PageSlab,
+    old: &PlanLayout,
+    new: &PlanLayout,
+    bounds: &[LadderBounds],
+) {
     let mut tables: Vec<_> = new.shapes.iter().map(|_| PageTable::new()).collect();
-    for LadderMove { from, to, columns } in ladder_moves(&old, &new) {
+    for LadderMove { from, to, columns } in ladder_moves(old, new) {
         let pages = std::mem::take(&mut state.tables[from]);
         let pages = move_pages(pages, slab, &old.shapes[from], &new.shapes[to], &columns);
         match tables[to].is_empty() {
             true => tables[to] = pages,
+            // After an addition, the prepared pages join the served ones.
             false => add_pages(&mut tables[to], pages, slab, &new.shapes[to], &bounds[to]),
         }
     }
@@ -183,7 +199,6 @@ fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout
     // Only the pages of ladders that were not retained are left in the old tables.
     state.free_pages(slab);
     state.tables = tables;
-    drop_erased(state, slab, old.plan.index);
 }
 
 /// Drops the pages in memory whose keys were erased after entry `since` (docs/internals/protocols.md, section X, rule
@@ -230,8 +245,11 @@ pub(super) fn ladder_moves(old: &PlanLayout, new: &PlanLayout) -> Vec<LadderMove
     moves
 }
 
-/// The ladder of `old` that becomes ladder `index` of `new`, and its column mapping.
-fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, ColumnRemap)> {
+/// The index of the ladder of `old` that is the same as ladder `index` of `new`.
+///
+/// The slack (how long the newest rows stay separate) is not compared. A plan never raises the slack of a retained
+/// ladder, since rows that were merged into tiles cannot be separated again.
+fn same_ladder(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<usize> {
     let identity = |view: &ViewPlan, ladder: &LadderPlan| {
         let row_column = ladder.columns.first().map(|column| (view.measures[column.measure].id, column.since));
         (ladder.levels.clone(), ladder.lifetime, ladder.exact, row_column)
@@ -240,8 +258,12 @@ fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Colu
     // Identical ladders should not occur; if they do, match them in order.
     let rank = new.ladders[..index].iter().filter(|ladder| identity(new, ladder) == wanted).count();
     let mut equal = (0..old.ladders.len()).filter(|ladder| identity(old, &old.ladders[*ladder]) == wanted);
-    let from = equal.nth(rank)?;
+    equal.nth(rank)
+}
 
+/// The ladder of `old` that becomes ladder `index` of `new`, and the old column, if any, of each new column.
+fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, ColumnRemap)> {
+    let from = same_ladder(old, new, index)?;
     let column_of = |column: &featuregrid_protocol::plan::ColumnPlan| {
         old.ladders[from].columns.iter().position(|other| {
             let is_same = old.measures[other.measure].id == new.measures[column.measure].id;
@@ -277,7 +299,7 @@ fn move_pages(
 
 /// Merges `pages` into the pages with the same keys in `table`.
 fn add_pages(table: &mut PageTable, pages: PageTable, slab: &mut PageSlab, shape: &LadderShape, bounds: &LadderBounds) {
-    let mut leaving = Vec::new();
+    let mut scratch = Vec::new();
     for mut added in pages {
         let key = key_in(shape, slab.words(added.slot));
         let found = find(table, shape, slab, KeyHash(added.hash), &key);
@@ -290,6 +312,6 @@ fn add_pages(table: &mut PageTable, pages: PageTable, slab: &mut PageSlab, shape
         let mut page = StandalonePage::take(&mut slab.lend(&mut added.slot));
         slab.free(added.slot);
         let other = &mut EntityPage::open(shape, &mut page);
-        EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).absorb(other, bounds, &mut leaving);
+        EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).absorb(other, bounds, &mut scratch);
     }
 }

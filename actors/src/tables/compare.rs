@@ -57,7 +57,7 @@ pub(super) struct SourceComparison<S> {
     /// topic's retention has removed their records, sets this to 0 before `write_comparison`.
     pub(super) missing: u64,
     /// The number of stale rows, which retain their last good value.
-    last_good: u64,
+    stale_rows: u64,
     /// The time from which the changes are valid, if it differs from the load time.
     pub(super) since: Option<Timestamp>,
 }
@@ -68,7 +68,7 @@ struct KeyRecords {
     /// The last usable record of each partition, or the best record of all files.
     usable: Vec<SpooledRecord>,
     /// The last rejected record, unless a usable record follows it.
-    dead: Option<SpooledRecord>,
+    rejected: Option<SpooledRecord>,
 }
 
 /// Walks through source and table in order of key hashes.
@@ -114,7 +114,7 @@ impl TableLoader {
             // After a deletion, a key that is absent from the table may have had a row before, so it is not dated back.
             dates_back: cursor.first_load.is_none() && !cursor.has_deletion,
             prunes,
-            found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, last_good: 0, since: None },
+            found: SourceComparison { changes: ports.sort()?, report, rows: 0, missing: 0, stale_rows: 0, since: None },
         };
 
         merge.visit(source)?;
@@ -127,7 +127,7 @@ impl TableLoader {
     pub(super) fn write_comparison<'a, P: LoaderPorts>(
         &'a mut self,
         ports: &'a P,
-        SourceComparison { changes, report, rows, missing, last_good, since }: SourceComparison<P::Sort>,
+        SourceComparison { changes, report, rows, missing, stale_rows, since }: SourceComparison<P::Sort>,
         mode: LoadMode,
     ) -> Result<SegmentWriter<'a, P>, LoadError> {
         self.check_missing(missing, rows, mode)?;
@@ -155,7 +155,7 @@ impl TableLoader {
         })?;
 
         writer.cursor.ledger.report = Some(LoadReport { deleted: report.deleted + missing, ..report });
-        writer.cursor.ledger.stale_rows = last_good;
+        writer.cursor.ledger.stale_rows = stale_rows;
         Ok(writer)
     }
 }
@@ -170,25 +170,61 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
             return self.reject(&next.record);
         }
         if next.effect == RowEffect::Nothing {
-            known.dead = Some(next);
+            known.rejected = Some(next);
             return Ok(());
         }
 
-        let dead = known.dead.take();
-        if let Some(ties) = &mut self.ties {
-            // The source is files, so `usable` has at most one record. `challenge` leaves the winner in `best`.
-            let mut best = known.usable.pop();
-            ties.challenge(&mut best, next);
-            known.usable.extend(best);
-            // A rejected row of a file is reported even if a usable one follows. Unlike an old record of a topic, it is
-            // still part of the source.
-            if let Some(dead) = dead {
-                self.reject(&dead.record)?;
-            }
+        let rejected = known.rejected.take();
+        let Some(ties) = &mut self.ties else { return self.add_topic_record(known, next) };
+
+        // The source is files, so `usable` has at most one record. `challenge` leaves the winner in `best`.
+        let mut best = known.usable.pop();
+        ties.challenge(&mut best, next);
+        known.usable.extend(best);
+        // Unlike an old record of a topic, a rejected row of a file is still part of the source. So report the row,
+        // although a usable one follows.
+        if let Some(rejected) = rejected {
+            self.reject(&rejected.record)?;
+        }
+        Ok(())
+    }
+
+    /// Compares a key with its stored row, after the key's last source record.
+    fn end(&mut self, key: &[u8], KeyRecords { usable, rejected }: KeyRecords) -> Result<(), LoadError> {
+        if key.is_empty() {
             return Ok(());
         }
 
-        // In a topic, a record replaces the previous one of its partition.
+        let stored_checksum = self.advance_to(Some(key))?;
+        let has_rejection = rejected.is_some() || usable.iter().any(|row| row.effect == RowEffect::Void);
+        self.found.report.loaded += u64::from(!has_rejection);
+        // After the comparison, the loader resumes reading the topic at its saved position. `FOLLOWED_NEXT` marks a
+        // record that will be copied then, so its key needs no change now.
+        if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
+            return Ok(());
+        }
+
+        // The newest usable record determines the row.
+        match usable.into_iter().max_by_key(|row| (row.time, row.origin)) {
+            Some(newest) if newest.effect == RowEffect::Void => self.reject(&newest.record)?,
+            // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
+            Some(newest) if newest.effect.checksum() == stored_checksum => {}
+            Some(newest) if newest.effect == RowEffect::Delete => self.delete(&newest.record)?,
+            Some(newest) => self.put(newest, stored_checksum.is_none())?,
+            // The source has only rejected records for the key, so a stored row is either pruned or stale.
+            None if stored_checksum.is_some() && self.prunes => self.delete(&deletion(key))?,
+            None => self.found.stale_rows += u64::from(stored_checksum.is_some()),
+        }
+        if let Some(rejected) = rejected {
+            self.reject(&rejected.record)?;
+        }
+        Ok(())
+    }
+}
+
+impl<P: LoaderPorts> Merge<'_, P> {
+    /// Adds a usable record of a topic to `known`, in place of the previous record from the same partition.
+    fn add_topic_record(&mut self, known: &mut KeyRecords, next: SpooledRecord) -> Result<(), LoadError> {
         let old = known.usable.extract_if(.., |old| old.origin == next.origin).next();
         known.usable.push(next);
         if let Some(old) = old
@@ -199,40 +235,6 @@ impl<P: LoaderPorts> KeyVisitor for Merge<'_, P> {
         Ok(())
     }
 
-    /// Compares a key with its stored row, after the key's last source record.
-    fn end(&mut self, key: &[u8], KeyRecords { usable, dead }: KeyRecords) -> Result<(), LoadError> {
-        if key.is_empty() {
-            return Ok(());
-        }
-
-        let stored_checksum = self.advance_to(Some(key))?;
-        let has_rejection = dead.is_some() || usable.iter().any(|row| row.effect == RowEffect::Void);
-        self.found.report.loaded += u64::from(!has_rejection);
-        // After the comparison, the loader resumes reading the topic at its saved position. `FOLLOWED_NEXT` marks a
-        // record that will be copied then, so its key needs no change now.
-        if usable.iter().any(|row| row.origin == SpooledRecord::FOLLOWED_NEXT) {
-            return Ok(());
-        }
-
-        // The newest usable record determines the row.
-        match usable.into_iter().max_by_key(|last| (last.time, last.origin)) {
-            Some(last) if last.effect == RowEffect::Void => self.reject(&last.record)?,
-            // Unchanged: the checksums are equal, or both are `None` because an absent row is deleted.
-            Some(last) if last.effect.checksum() == stored_checksum => {}
-            Some(last) if last.effect == RowEffect::Delete => self.delete(&last.record)?,
-            Some(last) => self.put(last, stored_checksum.is_none())?,
-            // The source has only rejected records for the key, so a stored row is either pruned or stale.
-            None if stored_checksum.is_some() && self.prunes => self.delete(&deletion(key))?,
-            None => self.found.last_good += u64::from(stored_checksum.is_some()),
-        }
-        if let Some(dead) = dead {
-            self.reject(&dead.record)?;
-        }
-        Ok(())
-    }
-}
-
-impl<P: LoaderPorts> Merge<'_, P> {
     fn put(&mut self, SpooledRecord { time, mut record, .. }: SpooledRecord, is_new: bool) -> Result<(), LoadError> {
         if self.dates_back && is_new {
             let time = match time {

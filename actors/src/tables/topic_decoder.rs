@@ -52,7 +52,8 @@ impl TopicDecoder {
 
         // `skips_erased` is always true, except under a deliberate bug of the simulator.
         let erasure = self.versions.erasure_of(&copy).filter(|_| skips_erased());
-        if !erasure.is_some_and(|erasure| self.precedes(&erasure, partition, record)) {
+        let is_erased = erasure.is_some_and(|erasure| self.precedes(&erasure, partition, record));
+        if !is_erased {
             return self.versions.decode_of_topic(ports, copy).map(Some);
         }
 

@@ -64,7 +64,7 @@ impl VersionDecoder {
     /// `origin` tells where the record comes from, such as a file index, and is only passed through. The result has an
     /// empty key if the key is unreadable.
     pub(super) fn decode(&mut self, record: TableRecord, origin: u32) -> SpooledRecord {
-        let raw = self.next(&record);
+        let raw = self.at_next_offset(&record);
         let outcome = self.decoder.record(&raw);
         let effect = self.take_effect(&raw, outcome);
         if matches!(effect, RowEffect::Nothing | RowEffect::Void) && self.first_problem.is_none() {
@@ -104,7 +104,7 @@ impl VersionDecoder {
         record: &TableRecord,
         get: impl FnMut(&NeededSchema) -> Result<Arc<ParsedSchema>, E>,
     ) -> Result<(), E> {
-        let raw = self.next(record);
+        let raw = self.at_next_offset(record);
         self.decoder.schemas().load(&raw, get)
     }
 
@@ -121,7 +121,7 @@ impl VersionDecoder {
 
     /// See [`crate::decode::ErasureMatcher::erasure_of`].
     pub(super) fn erasure_of(&mut self, record: &TableRecord) -> Option<Arc<Erasure>> {
-        let raw = self.next(record);
+        let raw = self.at_next_offset(record);
         self.decoder.erasure_matcher().erasure_of(&raw)
     }
 
@@ -141,27 +141,24 @@ impl VersionDecoder {
     ) -> Result<SpooledRecord, LoadError> {
         self.now = ports.now();
         let mut row = self.decode(record, 0);
-
-        // If the payload is unreadable, the record key may still identify the row, so decode it as a tombstone.
         if row.key.is_empty() {
-            let tombstone = RawRecord { payload: None, ..self.next(&row.record) };
-            self.decoder.schemas().load(&tombstone, |needed| ports.schema(needed))?;
-            self.decoder.record(&tombstone);
-            // Discard the tombstone's row, because only its key is needed.
-            self.decoder.chunk.take_version(effect_of_row);
-            row.key = self.last_key();
+            row.key = self.key_without_payload(ports, &row.record)?;
         }
-
-        // With `row_key`, the loader later pairs each record with the row that it replaces. For that, the record names
-        // its row in a header, which is empty if no row changes, and a deletion has no payload.
         if self.decoder.source_plan().has_row_key() {
-            if row.effect == RowEffect::Delete {
-                row.record.payload = None;
-            }
-            let row_key = if row.effect == RowEffect::Nothing { &[][..] } else { &row.key[..] };
-            row.record.add_header(RecordHeaders::ROW_KEY, row_key);
+            prepare_for_linking(&mut row);
         }
         Ok(row)
+    }
+
+    /// Identifies the row of a record with an unreadable payload from the record key alone, by decoding the record as a
+    /// tombstone. The result is empty if that fails too.
+    fn key_without_payload(&mut self, ports: &impl LoaderPorts, record: &TableRecord) -> Result<Vec<u8>, LoadError> {
+        let tombstone = RawRecord { payload: None, ..self.at_next_offset(record) };
+        self.decoder.schemas().load(&tombstone, |needed| ports.schema(needed))?;
+        self.decoder.record(&tombstone);
+        // Discard the tombstone's row, because only its key is needed.
+        self.decoder.chunk.take_version(effect_of_row);
+        Ok(self.last_key())
     }
 
     /// See [`crate::decode::RecordExplainer::plausible_time_field`].
@@ -170,13 +167,23 @@ impl VersionDecoder {
     }
 
     /// Gives a record the offset that the decoder expects next, and the load time.
-    fn next<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {
+    fn at_next_offset<'r>(&self, record: &'r TableRecord) -> RawRecord<'r> {
         RawRecord { offset: self.decoder.position().next, log_timestamp: self.now, ..record.into() }
     }
 
     fn last_key(&self) -> Vec<u8> {
         self.decoder.last_row_key().unwrap_or_default().to_vec()
     }
+}
+
+/// With `row_key`, the loader later links each record to the row that the record replaces. For that, a deletion must
+/// have no payload, and a header must name the row. The header is empty if no row changes.
+fn prepare_for_linking(row: &mut SpooledRecord) {
+    if row.effect == RowEffect::Delete {
+        row.record.payload = None;
+    }
+    let row_key = if row.effect == RowEffect::Nothing { &[][..] } else { &row.key[..] };
+    row.record.add_header(RecordHeaders::ROW_KEY, row_key);
 }
 
 /// Whether loads skip erased records. Always true, except under a deliberate bug.

@@ -254,7 +254,7 @@ impl<F: FnMut(usize, ViewReading)> QueryHandler for F {
     }
 }
 
-/// All queries of a training set, or of some of its buckets.
+/// All queries of a training set, or those for a part of its keys.
 #[derive(Debug)]
 pub struct TrainingQueries {
     pub(super) plan: Arc<Plan>,
@@ -312,19 +312,25 @@ impl TrainingQueries {
                 InternedCutoff::At(*time)
             }
             (TrainingMode::AsKnown, VisibilityCutoff::Token(token)) => {
-                // For a derived source, add its offsets to a token that has only the parent's.
-                let token = &*self.plan.sources.token_of(self.plan.views[view].source, token);
-                // Consecutive queries often share a token, because one row of the training set reads several views.
-                if self.tokens.last() != Some(token) {
-                    self.heap_bytes += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
-                    self.scope.has_tokens = true;
-                    self.scope.token_ends.raise(token);
-                    self.tokens.push(token.clone());
-                }
-                InternedCutoff::Token(self.tokens.len() as u32 - 1)
+                InternedCutoff::Token(self.intern_token(view, token))
             }
         };
         self.list.push(TrainingQuery { entity, as_of, cutoff, clock: Timestamp::MIN });
+    }
+
+    /// Stores the token of a query for `view`, extends the scope by the token, and returns its index in `tokens`.
+    #[inline]
+    fn intern_token(&mut self, view: usize, token: &OffsetVector) -> u32 {
+        // For a derived source, add its offsets to a token that has only the parent's.
+        let token = &*self.plan.sources.token_of(self.plan.views[view].source, token);
+        // Consecutive queries often share a token, because one row of the training set reads several views.
+        if self.tokens.last() != Some(token) {
+            self.heap_bytes += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
+            self.scope.has_tokens = true;
+            self.scope.token_ends.raise(token);
+            self.tokens.push(token.clone());
+        }
+        self.tokens.len() as u32 - 1
     }
 
     /// Interns an entity and returns its index.

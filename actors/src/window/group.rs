@@ -133,6 +133,25 @@ enum WindowHead {
     HalfLives(Span),
 }
 
+/// The head and tail of a finished window of length `span`. Such windows end at the multiples of `every`, and this one
+/// is shifted by `back`.
+fn complete_window(span: Span, every: Span, back: Span) -> (WindowHead, WindowTail) {
+    let is_hopping = span != every;
+    if is_hopping {
+        return (WindowHead::Hop { hop: every, back }, WindowTail::Level(LadderLevel { hop: every, span }));
+    }
+
+    // A tumbling window is a pane. Panes whose shifts differ by whole hops never overlap, and can share a group. So the
+    // whole hops go into the tail, and only the remainder into the head.
+    //
+    // For example, a 1-day window is shifted by 50 hours, or 2 days and 2 hours. The head is shifted by 2 hours, and
+    // the tail reaches back 2 + 1 days.
+    let remainder = Span(back.0 % every.0);
+    let whole_hops = Span(back.0 - remainder.0);
+    let tail = LadderLevel { hop: every, span: whole_hops + span };
+    (WindowHead::Panes { hop: every, back: remainder }, WindowTail::Level(tail))
+}
+
 impl WindowAnchor {
     /// Unshifted, and ending at the evaluation time.
     pub(super) const EVALUATION_TIME: Self = Self { is_before: false, head: WindowHead::EvaluationTime };
@@ -149,18 +168,8 @@ impl WindowAnchor {
         let (head, tail) = match (window, shift_back) {
             // A finished tumbling or hopping window, whose end is `ago` before the last multiple of `every`.
             (Window::Complete { span, every, ago }, _) => {
-                let back = shift_back.unwrap_or_default() + ago;
-                if span == every {
-                    // A tumbling window is a pane. Move the whole hops of its shift into the tail, and leave only the
-                    // remainder in the anchor. Panes with the same remainder never overlap, and so share a group. For
-                    // example, a 1-day window shifted by 50 hours has a remainder of 2 hours and a tail span of 3 days.
-                    let remainder = Span(back.0 % every.0);
-                    let whole_hops = Span(back.0 - remainder.0);
-                    let tail = LadderLevel { hop: every, span: whole_hops + span };
-                    (WindowHead::Panes { hop: every, back: remainder }, Some(WindowTail::Level(tail)))
-                } else {
-                    (WindowHead::Hop { hop: every, back }, Some(WindowTail::Level(LadderLevel { hop: every, span })))
-                }
+                let (head, tail) = complete_window(span, every, shift_back.unwrap_or_default() + ago);
+                (head, Some(tail))
             }
             (Window::Rolling { span, hop }, Some(back)) => {
                 (WindowHead::Hop { hop, back }, Some(WindowTail::Level(LadderLevel { hop, span })))
@@ -186,7 +195,7 @@ impl WindowAnchor {
         (Self { is_before, head }, tail)
     }
 
-    /// The evaluation time minus the group's shift.
+    /// The evaluation time minus the group's shift. The tick of `is_before` is not included: the read subtracts it.
     pub(crate) fn reference_time(self, evaluation_time: Timestamp) -> Timestamp {
         match self.head {
             WindowHead::EvaluationTime

@@ -122,16 +122,24 @@ impl GuardedCall {
         }
 
         if self.audience.is_audited() {
-            self.audited = Some(self.control.audit.begin(self.line()).await.map_err(|_| {
-                self.count(AccessOutcome::Unaudited);
-                let why = "the node cannot write its audit log, so it refuses this call; see its log, and access.audit";
-                CallRefusal::new(Code::Unavailable, why)
-            })?);
+            self.begin_audit().await?;
         }
         self.count(AccessOutcome::Allowed);
         Ok(request)
     }
 
+    /// Writes the audit line for the start of the call. A call that cannot be audited is refused.
+    async fn begin_audit(&mut self) -> Result<(), CallRefusal> {
+        let line = self.control.audit.begin(self.line()).await.map_err(|_| {
+            self.count(AccessOutcome::Unaudited);
+            let why = "the node cannot write its audit log, so it refuses this call; see its log, and access.audit";
+            CallRefusal::new(Code::Unavailable, why)
+        })?;
+        self.audited = Some(line);
+        Ok(())
+    }
+
+    /// Refuses a caller with a bad credential or without a required role, and otherwise returns the identity.
     fn authorize(
         &mut self,
         identified: Result<Arc<CallerIdentity>, BadCredential>,

@@ -208,9 +208,12 @@ impl ReadTicket {
             }
         }
 
-        // The limit caps only the surplus. If `bytes` itself exceeds the limit, `begin` must see that to refuse the
-        // read.
-        let next_attempt_bytes = (factor * bytes).min(limits.reply_bytes).max(bytes);
+        let next_attempt_bytes = if bytes > limits.reply_bytes {
+            // Pass on the real size, so that `begin` refuses the read as too large.
+            bytes
+        } else {
+            (factor * bytes).min(limits.reply_bytes)
+        };
         state.wanted = state.wanted.max(Some(next_attempt_bytes));
         Err(ReadRefusal::Memory)
     }

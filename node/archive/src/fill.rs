@@ -158,8 +158,9 @@ impl FilledLookups {
         std::mem::take(&mut self.open).into_values().try_for_each(|open| self.close(&open))
     }
 
-    /// Returns the block at `place`. Loads the block if necessary, after closing the previous block of its sequence.
-    fn open(&mut self, place: BlockPlace) -> Result<&mut OpenBlock, PastError> {
+    /// Closes the blocks that must leave memory before `place` is opened: another block of the same sequence, or all
+    /// blocks if a new sequence finds the memory limit exceeded.
+    fn make_room_for(&mut self, place: BlockPlace) -> Result<(), PastError> {
         match self.open.get(&place.sequence) {
             Some(current) if current.place == place => {}
             Some(_) => {
@@ -174,7 +175,12 @@ impl FilledLookups {
                 }
             }
         }
+        Ok(())
+    }
 
+    /// Returns the block at `place`, after loading it if necessary.
+    fn open(&mut self, place: BlockPlace) -> Result<&mut OpenBlock, PastError> {
+        self.make_room_for(place)?;
         Ok(match self.open.entry(place.sequence) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(closed) => {

@@ -3,6 +3,11 @@
 //! A fill stores the values that were looked up for past records, in blocks that each cover one interval of records (a
 //! *place*). Several fills may have a block for the same place. An entry contains no entity key, so only its record
 //! tells whom it belongs to.
+//!
+//! The caller therefore works in three steps:
+//! 1. Register all blocks, with `add_index` and `add_block`.
+//! 2. Get the `entries` of each record, and call `mark_found` for those that belong to a key that is being erased.
+//! 3. Call `erase_found` to empty these entries, or `search` to count them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +31,7 @@ pub(crate) struct SourceFills<'a> {
     /// The place whose blocks are loaded in `open`.
     open_place: Option<BlockPlace>,
     open: BTreeMap<BlockId, LookupBlock>,
-    /// The entries that belong to the keys, and are still stored.
+    /// The entries that were passed to `mark_found`, and are still stored.
     found: BTreeMap<BlockId, BTreeSet<Offset>>,
 }
 
@@ -131,7 +136,8 @@ impl<'a> SourceFills<'a> {
         Ok(())
     }
 
-    /// Reports the matches and mentions in one block. Must be called after all records were examined.
+    /// Counts the found entries of one block, and the *mentions*: other entries that contain the text of a key. Must be
+    /// called after all records were examined.
     pub(crate) fn search(
         &mut self,
         id: BlockId,

@@ -219,16 +219,8 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
         }
     } else {
         ensure!(!options.wants_table, "its records are no changes of Debezium; omit `--table`");
-        let time = take_time(&mut columns, &sample, options);
-        let keys = choose_keys(&columns, options);
-        match (time, keys) {
-            (Ok(time), Ok(keys)) => (KindRoles::Events(Box::new(time)), keys),
-            (time, keys) => {
-                // Report all open choices together, including the `questions` about ambiguous numbers and dates.
-                let open = [time.err(), keys.err()].into_iter().flatten().map(|error| format!("{error:#}"));
-                bail!(open.chain(sample.questions).collect::<Vec<_>>().join("\n"))
-            }
-        }
+        let (time, keys) = take_time_and_choose_keys(&mut columns, &mut sample, options)?;
+        (KindRoles::Events(Box::new(time)), keys)
     };
     ensure!(sample.questions.is_empty(), sample.questions.join("\n"));
 
@@ -244,6 +236,27 @@ pub(crate) fn assign(mut sample: EventSample, options: &InferenceOptions) -> any
     };
     source.add_fields(columns, &keys, &row_key);
     Ok(source)
+}
+
+/// Chooses the time and the join keys of plain events. The keys are indexes into `columns`, after the removal of the
+/// time column.
+///
+/// An error lists all open choices together, including the sample's `questions` about ambiguous numbers and dates.
+fn take_time_and_choose_keys(
+    columns: &mut Vec<(String, TypedColumn)>,
+    sample: &mut EventSample,
+    options: &InferenceOptions,
+) -> anyhow::Result<(InferredTime, Vec<usize>)> {
+    let time = take_time(columns, sample, options);
+    let keys = choose_keys(columns, options);
+    match (time, keys) {
+        (Ok(time), Ok(keys)) => Ok((time, keys)),
+        (time, keys) => {
+            let open = [time.err(), keys.err()].into_iter().flatten().map(|error| format!("{error:#}"));
+            let questions = std::mem::take(&mut sample.questions);
+            bail!(open.chain(questions).collect::<Vec<_>>().join("\n"))
+        }
+    }
 }
 
 impl InferredSource {
@@ -402,12 +415,6 @@ fn read_time(
     options: &InferenceOptions,
 ) -> anyhow::Result<InferredTime> {
     let zone = options.notation.zone.as_deref();
-    // The only column from `RecordPart::Record` is the log timestamp.
-    let log_timestamps = columns
-        .iter()
-        .find(|(_, column)| column.sampled.from == RecordPart::Record)
-        .map(|(_, column)| column.sampled.values.clone());
-
     let sampled = columns[at].1.sampled.clone();
     let label = sampled.label();
     let example = || sampled.present(&NULL_SPELLINGS).next().and_then(|value| value.text()).unwrap_or_default();
@@ -434,6 +441,17 @@ fn read_time(
         notation,
         column: TypedColumn { sampled, of },
     };
+    measure_times(&mut time, columns, sample);
+    Ok(time)
+}
+
+/// Sets `present`, `disorder`, `skew` and `has_undated` from the sampled values of the time column.
+fn measure_times(time: &mut InferredTime, columns: &[(String, TypedColumn)], sample: &EventSample) {
+    // The only column from `RecordPart::Record` is the log timestamp.
+    let log_timestamps = columns
+        .iter()
+        .find(|(_, column)| column.sampled.from == RecordPart::Record)
+        .map(|(_, column)| &column.sampled.values);
     let mut newest_by_partition: BTreeMap<u32, Timestamp> = BTreeMap::new();
     for (row, value) in time.column.sampled.values.iter().enumerate() {
         let Some(event_time) = time.notation.read(value) else { continue };
@@ -445,11 +463,10 @@ fn read_time(
             time.disorder = time.disorder.max(*newest_so_far - event_time);
         }
 
-        let Some(log_timestamps) = &log_timestamps else { continue };
+        let Some(log_timestamps) = log_timestamps else { continue };
         match log_timestamps.get(row).and_then(|value| value.timestamp(&FieldRules::default(), FormatLevel::NEWEST)) {
             Some(log_time) => time.skew = time.skew.max(event_time - log_time),
             None => time.has_undated = true,
         }
     }
-    Ok(time)
 }

@@ -72,8 +72,9 @@ impl ObjectStore for CrashingStore {
             _ => None,
         };
 
-        // A test can freeze the process, and then searches stderr for writes that were sent afterwards. The flag is
-        // read when the request is sent, because the reply to an earlier write may also arrive after the freeze.
+        // A test can freeze (suspend and resume) the process, and then searches stderr for writes that were sent
+        // afterwards. So check for a freeze now, before sending: by the time of the reply, an earlier write would look
+        // the same.
         let is_after_freeze = crash::has_frozen() && !is_liveness_probe(&request);
         let is_erasure = is_erasure(&request);
         let answer = self.inner.perform_within(request, timeout);

@@ -150,38 +150,45 @@ impl DerivedSources {
         offset: Offset,
         deadline: Instant,
     ) -> Option<RowBatch> {
-        let NodeServices { visible, segment_logs, schemas, .. } = &*self.services;
-        let log = segment_logs.of_derived(partition);
-        // Returns `None` if the rows are not available yet, or a request has failed.
-        let attempt = async || {
-            if log.end() <= offset {
-                // Ask the store only if this node has already applied the record.
-                if visible.offsets().get(partition) <= offset {
-                    return None;
-                }
-                log.refresh().await.ok()?;
-            }
-
-            let segment = log.segment_with(offset).await.ok()??;
-            // The segment may have no record at this offset, in which case there are no rows.
-            let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-            if let Some((place, stored)) = segment.records_from(offset).next()
-                && place.offset == offset
-            {
-                let record = RawRecord::at(place, stored);
-                decoder.schemas().load(&record, |needed| schemas.get(needed)).ok()?;
-                decoder.record(&record);
-            }
-            // `cut` returns the rows decoded so far.
-            Some(decoder.cut().map(|chunk| chunk.rows).unwrap_or_default())
-        };
-
+        let log = self.services.segment_logs.of_derived(partition);
         loop {
-            if let Some(rows) = tokio::time::timeout_at(deadline.into(), attempt()).await.ok()? {
+            let attempt = self.try_rows_of(plan, &log, partition, offset);
+            if let Some(rows) = tokio::time::timeout_at(deadline.into(), attempt).await.ok()? {
                 return Some(rows);
             }
             tokio::time::timeout_at(deadline.into(), clock::next_tick(CHECK_INTERVAL / 5)).await.ok()?;
         }
+    }
+
+    /// One attempt of `rows_of`. Returns `None` if the rows are not available yet, or a request has failed.
+    async fn try_rows_of(
+        &self,
+        plan: &Arc<Plan>,
+        log: &Arc<SegmentLog>,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Option<RowBatch> {
+        let NodeServices { visible, schemas, .. } = &*self.services;
+        if log.end() <= offset {
+            // The known end of the log may be outdated. Ask the store only if this node has already applied the record.
+            if visible.offsets().get(partition) <= offset {
+                return None;
+            }
+            log.refresh().await.ok()?;
+        }
+
+        let segment = log.segment_with(offset).await.ok()??;
+        // The segment may have no record at this offset, in which case there are no rows.
+        let mut decoder = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
+        if let Some((place, stored)) = segment.records_from(offset).next()
+            && place.offset == offset
+        {
+            let record = RawRecord::at(place, stored);
+            decoder.schemas().load(&record, |needed| schemas.get(needed)).ok()?;
+            decoder.record(&record);
+        }
+        // `cut` returns the rows decoded so far.
+        Some(decoder.cut().map(|chunk| chunk.rows).unwrap_or_default())
     }
 }
 

@@ -103,10 +103,10 @@ async fn list(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
     let limit = if arguments.output == OutputFormat::Table { TABLE_ROWS } else { 0 };
     let note_limit = || say!("... only the first {limit} are shown; add filters, or print all with -o json");
     if let Some(filter) = arguments.sink_filter() {
-        // The listing of a sink needs an explicit maximum.
-        let most = if limit == 0 { u64::MAX } else { limit };
-        let listed = sinks::dead_letters::list(&arguments.address, filter, most, arguments.output).await?;
-        if listed == most {
+        // The listing of a sink does not treat 0 that way.
+        let sink_limit = if limit == 0 { u64::MAX } else { limit };
+        let listed = sinks::dead_letters::list(&arguments.address, filter, sink_limit, arguments.output).await?;
+        if listed == sink_limit {
             note_limit();
         }
         return Ok(ExitCode::SUCCESS);
@@ -165,23 +165,7 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         found = true;
         match arguments.output {
             OutputFormat::Json => say!("{}", as_json(&dead_letter)),
-            OutputFormat::Table => {
-                // The stage is the step of ingestion that rejects records for this reason.
-                let (stage, _) = explain(&dead_letter.reason);
-                let why = explanation(&dead_letter);
-                say!("{} partition {} offset {}", dead_letter.source, dead_letter.partition, dead_letter.offset);
-                say!("{} ({stage}): {why}", dead_letter.reason);
-                say!("appended {}", appended_at(&dead_letter).as_deref().unwrap_or("-"));
-                let line = |bytes: &[u8]| escaped_line(&String::from_utf8_lossy(bytes));
-                say!("key {}", dead_letter.key.as_deref().map_or("-".to_owned(), line));
-                for header in &dead_letter.headers {
-                    say!("header {}={}", escaped_line(&header.name), line(header.value()));
-                }
-                say!(
-                    "{}",
-                    dead_letter.payload.as_deref().map_or("(only in the topic)".into(), String::from_utf8_lossy)
-                );
-            }
+            OutputFormat::Table => print_details(&dead_letter),
         }
     })
     .await?;
@@ -189,6 +173,22 @@ async fn show(arguments: &DlqArguments) -> anyhow::Result<ExitCode> {
         bail!(missing);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn print_details(dead_letter: &DeadLetter) {
+    // The stage is the step of ingestion that rejects records for this reason.
+    let (stage, _) = explain(&dead_letter.reason);
+    let why = explanation(dead_letter);
+    say!("{} partition {} offset {}", dead_letter.source, dead_letter.partition, dead_letter.offset);
+    say!("{} ({stage}): {why}", dead_letter.reason);
+    say!("appended {}", appended_at(dead_letter).as_deref().unwrap_or("-"));
+
+    let line = |bytes: &[u8]| escaped_line(&String::from_utf8_lossy(bytes));
+    say!("key {}", dead_letter.key.as_deref().map_or("-".to_owned(), line));
+    for header in &dead_letter.headers {
+        say!("header {}={}", escaped_line(&header.name), line(header.value()));
+    }
+    say!("{}", dead_letter.payload.as_deref().map_or("(only in the topic)".into(), String::from_utf8_lossy));
 }
 
 async fn replay(arguments: &DlqArguments, dry_run: bool) -> anyhow::Result<ExitCode> {

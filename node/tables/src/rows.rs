@@ -104,9 +104,9 @@ impl<'a> RowConverter<'a> {
         rows: impl Iterator<Item = anyhow::Result<(usize, String)>>,
         take: &mut TakeRow<'_>,
     ) -> anyhow::Result<FileShape> {
-        // JSON has no header, so the column names are collected from the rows. The declared columns of all rows show
-        // which ones the file lacks. Other names only appear in error messages, for which those of the first row
-        // suffice.
+        // JSON has no header, so `seen` collects the column names from the rows. To find the columns that the file
+        // lacks, `seen` needs the declared names of every row. For error messages, `seen` also gets the undeclared
+        // names of the first row.
         let mut seen = BTreeSet::new();
         let mut incomplete_rows = 0;
         for row in rows {
@@ -196,8 +196,9 @@ impl<'a> RowConverter<'a> {
         }
     }
 
-    /// A property of the fields that read `column`. `None` unless each of them has the property and reads the cell
-    /// directly, without a nested path or an encoding.
+    /// Finds a property by which the cells of `column` may be converted. Several fields may read one column, so each of
+    /// them must have the property, and must read the cell without a nested path or an encoding. If their values of the
+    /// property differ, that of the last field is returned.
     fn of_all_fields<T>(&self, column: &str, property: impl Fn(&FieldPlan) -> Option<T>) -> Option<T> {
         let fields = self.source.column_fields().filter(|(name, _)| *name == column);
         let mut last = None;

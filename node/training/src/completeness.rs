@@ -170,29 +170,8 @@ impl<'a> CompletenessCheck<'a> {
                 let view = &self.plan.views[*view];
                 let source = &self.plan.sources[stored[view.source]].name;
                 let coverage = self.coverage.sources.get(source);
+                let Some(gap) = self.gap_of_read(view.source, coverage, as_of, cutoff) else { continue };
                 let complete_until = coverage.and_then(|coverage| coverage.complete_until);
-
-                // `coverage` may be that of the parent. The comparison still holds, because a derived source has the
-                // partition numbers and offsets of its parent.
-                let covers_token = |token: &OffsetVector| {
-                    let Some(coverage) = coverage else { return false };
-                    covers(coverage, view.source, &self.plan.sources.token_of(view.source, token))
-                };
-                let covers_time = |time: Timestamp| complete_until.is_some_and(|until| time <= until);
-                let needed_until = match (self.mode, cutoff) {
-                    // The row needs all events that had happened before `as_of`.
-                    (TrainingMode::AsHappened, _) => Some(as_of),
-                    // The row needs the events that had arrived by the time `at`.
-                    (TrainingMode::AsKnown, VisibilityCutoff::At(at)) => Some(*at),
-                    (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => None,
-                };
-                let gap = if matches!(cutoff, VisibilityCutoff::Token(token) if !covers_token(token)) {
-                    Gap::Token
-                } else if needed_until.is_some_and(|time| !covers_time(time)) {
-                    Gap::Time
-                } else {
-                    continue;
-                };
                 worst = worst.max(Some(gap));
                 incomplete.sources.insert(source.clone(), complete_until);
             }
@@ -207,6 +186,36 @@ impl<'a> CompletenessCheck<'a> {
             }
         }
         Ok(incomplete)
+    }
+
+    /// How one read of `source` goes beyond `coverage`, or `None` if the history has all that the read needs.
+    ///
+    /// For a derived source, `coverage` may be that of the parent, which has the same partition numbers and offsets.
+    fn gap_of_read(
+        &self,
+        source: SourceId,
+        coverage: Option<&SourceCoverage>,
+        as_of: Timestamp,
+        cutoff: &VisibilityCutoff,
+    ) -> Option<Gap> {
+        if let VisibilityCutoff::Token(token) = cutoff {
+            let covers_token =
+                coverage.is_some_and(|coverage| covers(coverage, source, &self.plan.sources.token_of(source, token)));
+            if !covers_token {
+                return Some(Gap::Token);
+            }
+        }
+
+        let needed_until = match (self.mode, cutoff) {
+            // The read needs all events that had happened before `as_of`.
+            (TrainingMode::AsHappened, _) => as_of,
+            // The read needs the events that had arrived by the time `at`.
+            (TrainingMode::AsKnown, VisibilityCutoff::At(at)) => *at,
+            // The read needs only the records of its token.
+            (TrainingMode::AsKnown, VisibilityCutoff::Token(_)) => return None,
+        };
+        let complete_until = coverage.and_then(|coverage| coverage.complete_until);
+        complete_until.is_none_or(|until| until < needed_until).then_some(Gap::Time)
     }
 }
 

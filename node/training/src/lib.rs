@@ -179,10 +179,7 @@ impl TrainingJob<'_> {
                 let pass = EventPass { number, is_first_of_round: plan_index + 1 == plans.len(), plan, has_row };
                 let mut pass_totals = self.evaluate_pass(round, &pass, memory, &mut answers)?;
                 if self.counts_all_keys {
-                    // `duplicates` counts the queried keys, and `other_duplicates` the rest. Every pass would find the
-                    // same sum, so only the first pass contributes it.
-                    let counts = &mut pass_totals.replay;
-                    counts.duplicates = if number == 0 { counts.duplicates + counts.other_duplicates } else { 0 };
+                    count_duplicates_of_all_keys(&mut pass_totals.replay, &pass);
                 }
                 totals.add(pass_totals);
                 number += 1;
@@ -299,6 +296,12 @@ impl TrainingJob<'_> {
             spilled_bytes: file.len(),
         })
     }
+}
+
+/// Extends `duplicates`, which counts only the queried keys, to all keys. Every pass finds the same total, so only the
+/// first pass reports that total.
+fn count_duplicates_of_all_keys(counts: &mut ReplayCounts, pass: &EventPass<'_>) {
+    counts.duplicates = if pass.number == 0 { counts.duplicates + counts.other_duplicates } else { 0 };
 }
 
 /// The part of `memory` that remains after the spine and its values. Fails if nothing remains.

@@ -207,23 +207,14 @@ impl SummaryBuilder {
             // Explain a view that has no value in any row.
             let found_nothing = counts.rows == counts.not_found;
             if found_nothing && let Some((spine_start, spine_end)) = spine_times {
-                // The first cause that applies is named: null keys, keys that no event has, events that were applied
-                // too late, and finally times that do not match. As-happened mode is no remedy if the events also
-                // happened after the spine.
-                let events_begin_too_late = entry.event_times.is_some_and(|(oldest, _)| oldest >= spine_end);
+                // Name the first cause that applies.
                 let cause = if counts.rows == 0 {
                     let keys: Vec<&str> = view.keys.iter().map(|(name, _)| name.as_str()).collect();
                     format!("`{}` is null in all of them", keys.join("` or `"))
                 } else if !replay.matched_views.contains(&(at as u16)) {
                     other_keys(&entry.name, counts.sample_key.as_deref(), &events)
-                } else if entry.before_first_applied > 0
-                    && !events_begin_too_late
-                    && let Some(first) = first_applied(view, mode, facts)
-                {
-                    format!(
-                        "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
-                        entry.before_first_applied
-                    )
+                } else if let Some(cause) = applied_too_late(&entry, first_applied(view, mode, facts), spine_end) {
+                    cause
                 } else {
                     other_times(view, spine_start, spine_end, entry.event_times)
                 };
@@ -237,13 +228,7 @@ impl SummaryBuilder {
                 && !is_covered
                 && let Some(period) = unapplied_period(plan, at, mode, facts)
             {
-                warnings.push(format!(
-                    "{} rows of `{}` precede the first `applied_at` of `{}`, {}, and so lack the events that arrived later; to count events from the time at which they happened, use `--known as-happened`",
-                    counts.before_topic,
-                    entry.name,
-                    plan.source_of(view).name,
-                    period.first_applied
-                ));
+                warnings.push(before_topic_warning(&entry.name, &plan.source_of(view).name, period, &counts));
             }
 
             // Warn one time for each source whose events end long before the spine does.
@@ -261,6 +246,28 @@ impl SummaryBuilder {
         }
         (summary, warnings)
     }
+}
+
+/// Explains that rows found nothing because they precede the first `applied_at`. Returns `None` if no row does, or if
+/// the events also happened after the spine, so that the advice would not help.
+fn applied_too_late(entry: &ViewSummary, first_applied: Option<Timestamp>, spine_end: Timestamp) -> Option<String> {
+    let first = first_applied?;
+    let happened_after_spine = entry.event_times.is_some_and(|(oldest, _)| oldest >= spine_end);
+    if entry.before_first_applied == 0 || happened_after_spine {
+        return None;
+    }
+    Some(format!(
+        "{} of them precede the first `applied_at`, {first}; to count events from the time at which they happened, use `--known as-happened`",
+        entry.before_first_applied
+    ))
+}
+
+/// The warning that some rows of the spine lie in `period`, and so see none of the topic's events.
+fn before_topic_warning(view: &str, source: &str, period: UnappliedPeriod, counts: &ReadCounts) -> String {
+    format!(
+        "{} rows of `{}` precede the first `applied_at` of `{}`, {}, and so lack the events that arrived later; to count events from the time at which they happened, use `--known as-happened`",
+        counts.before_topic, view, source, period.first_applied
+    )
 }
 
 /// The warning that some rows of the spine lie long after `last`, the last event of `source`.

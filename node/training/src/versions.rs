@@ -185,7 +185,8 @@ impl StoredPast {
             for (served_id, served) in (0..).map(SourceId).zip(&history.latest().plan.sources) {
                 let Some(id) = plan.sources.id_of(&served.name) else { continue };
                 // The cluster's earlier formats and recorded lookups are only used if its history is the only input.
-                let is_as_served = events.len() == 1 && plan.sources[id].format == served.format;
+                let is_only_input = events.len() == 1;
+                let is_as_served = is_only_input && plan.sources[id].format == served.format;
                 let stored = StoredSourcePast {
                     import: served.past.import.clone(),
                     newest_deleted: served.past.newest_deleted,
@@ -194,7 +195,7 @@ impl StoredPast {
                     unserved_stages: served.past.unserved_stages.clone(),
                     backlog_ends: backlog.sources.remove(&served.name).unwrap_or_default(),
                     earlier_formats: if is_as_served { history.earlier_formats(served_id) } else { Vec::new() },
-                    derived: if events.len() == 1 {
+                    derived: if is_only_input {
                         recorded_past(plan, id, &history.latest().plan)
                     } else {
                         DerivedPast::default()
@@ -224,7 +225,8 @@ impl StoredPast {
         let served = activations.and_then(|activations| activations.plan(index));
         plan.adopt_erasures(served.context("the control log with the erasures is gone")?);
 
-        // The offsets in a file are not those of the cluster, so erasures must not be matched by offset.
+        // `keys.log` names the cluster's source whose offsets the records have. Records from files have other offsets,
+        // so clear the field to prevent erasures from being matched by offset.
         let of_files = BTreeSet::from_iter(events.iter().filter_map(|input| input.source(&plan)));
         for at in 0..plan.sources.len() {
             if of_files.contains(&plan.sources.root_source(SourceId(at as u16))) {
@@ -270,12 +272,12 @@ impl StoredPast {
         plan
     }
 
-    /// Limits each row with a *token* (the offsets that a past read saw) and a control index to the imported rows that
-    /// were visible when it was served.
+    /// Lets each spine row see only the imported events that were visible when the row was served. This concerns the
+    /// rows with a control index and a *token* (the offsets that the read saw).
     ///
-    /// The limit is a number of rows, and only makes sense for the import of that time or an extension of it. If that
-    /// import has been replaced, a row is therefore limited only if it is in one of the `passes`: the groups of rows
-    /// that are computed separately, with their earlier imports.
+    /// The limit is a count, such as "the first 1,000 imported events". The count stays valid when the import is
+    /// extended, but not when the import is replaced. After a replacement, a spine row is therefore limited only if one
+    /// of the `passes` computes the row with its earlier import.
     pub fn limit_tokens(&self, spine: &mut Spine, passes: &[ImportPass]) {
         let Some(latest) = self.latest else { return };
         let indexes: Vec<Option<ControlIndex>> = spine.control_indexes().collect();

@@ -380,8 +380,8 @@ impl<'c> TypeChecker<'c> {
         self.numeric_operation(at, sign, left?, right?)
     }
 
-    /// Applies an arithmetic operator to two checked numbers. `widened` converts both to a common type. Exact numbers
-    /// (integers and decimals) are divided and multiplied without that conversion.
+    /// Applies an arithmetic operator to two checked numbers. Most operations first widen both numbers to a common
+    /// type. Exact numbers (integers and decimals) are divided and multiplied without that conversion.
     fn numeric_operation(
         &mut self,
         at: TextLocation,

@@ -1,19 +1,19 @@
 //! Derived sources, which enrich each event of a parent source with values from tables or views
 //! (docs/internals/protocols.md, section L).
 //!
-//! A loader performs the lookups and writes the enriched records to the derived log, with the partition numbers and
-//! offsets of the parent. For past events, a fill computes the lookups during a backfill.
+//! A *loader* performs the lookups for live events. The enriched records go to the *derived log*, which has the
+//! partition numbers and offsets of the parent. For past events, a *fill* computes the lookups during a backfill.
 //!
-//! A derived source has the settings and the fields of its parent, followed by two fields for each looked-up result (an
-//! "input"): the value, and a mark that is set if the value is approximate or was found late.
-//! A slot is the index of a field. For example, with three inherited fields, input 0 has its value in slot 3 and its
-//! mark in slot 4, and input 1 has slots 5 and 6.
+//! Each looked-up result is an *input*, and adds two fields to those of the parent. One field is the value. The other
+//! is a *mark*, which is set if the value is approximate or was found late. A *slot* is the index of a field:
 //!
-//! The `past` of a source holds what the definitions do not state, such as its imports (past events from files). A
-//! control entry is one numbered change of a cluster. The root of a derived source is its parent.
+//! ```text
+//! slot    0  1  2     3         4        5         6
+//! field   inherited   value 0   mark 0   value 1   mark 1
+//! ```
 //!
-//! A source is pending if the plan lists it but the definitions in force do not. `enabled(Mutation::..)` guards a
-//! deliberate bug, and is false outside the simulator.
+//! `root_source` returns the parent of a derived source. `enabled(Mutation::..)` guards a deliberate bug, and is false
+//! outside the simulator.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,8 @@ pub struct DerivedPlan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LookupPlan {
     pub name: String,
-    /// The name of a feature view or a table. The plan may lack it while the source is pending.
+    /// The name of a feature view or a table. The plan may lack the view if the definitions in force do not declare the
+    /// derived source.
     pub view: String,
     /// The key to look up, with its parts in the order of the view's join keys.
     pub key: Vec<JoinKey>,
@@ -66,7 +67,7 @@ pub struct LookupInput {
     pub slot: FieldSlot,
 }
 
-/// What a derived source carries over from earlier control entries.
+/// What a derived source carries over from earlier control entries (the numbered changes of a cluster).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DerivedPast {
     /// Where the derived log begins, by partition number. Earlier records are only in the parent's history.
@@ -187,6 +188,8 @@ impl ViewPlan {
     /// Returns `result` itself, followed by all its direct and indirect inputs.
     #[must_use]
     pub fn formula_inputs(&self, result: usize) -> Vec<FormulaInput> {
+        // A breadth-first search in which `found` is also the queue: the entries from `next` on are still to be
+        // expanded.
         let mut found = vec![result];
         let mut next = 0;
         while let Some(input) = found.get(next) {
@@ -216,9 +219,11 @@ impl ViewPlan {
 }
 
 impl Plan {
-    /// Updates the `past` of each derived source from its parent. Both have the same events, so they must agree on what
-    /// was imported (`import`, and its newest time `clock_floor`), on what retention had deleted (`newest_deleted`),
-    /// and on what the log held at the first start (`backlog_ends`).
+    /// Updates the `past` of each derived source from its parent. The `past` holds the facts that the definitions do
+    /// not state. Both sources have the same events, so these facts must agree:
+    /// - `import` and `clock_floor`: the events that were imported from files, and the newest time among them.
+    /// - `newest_deleted`: what the topic's retention had deleted.
+    /// - `backlog_ends`: what the log held at the first start.
     pub fn inherit_pasts(&mut self) {
         for source in self.derivations().derived_sources() {
             let parent = self.sources[self.sources.root_source(source)].past.clone();

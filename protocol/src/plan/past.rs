@@ -201,8 +201,11 @@ impl SourcePlan {
         self.past.import.as_ref().map_or(from, |import| import.log_needed_from(from))
     }
 
-    /// The time of the newest event that neither the log nor an import supplies, if the records that are read from the
-    /// log lack the events up to `newest_unread`.
+    /// The time of the newest event that neither the log nor an import supplies. `newest_unread` is the newest event
+    /// time in the part of the log that is not read.
+    ///
+    /// For example, suppose that the log lacks the events up to March 10. With an import that ends on March 5, the
+    /// result is March 10. With one that ends on March 15, only the events that the import itself lacks are missing.
     #[must_use]
     pub fn newest_missing(&self, newest_unread: Timestamp) -> Timestamp {
         let missing = newest_unread.max(self.past.newest_deleted);
@@ -214,8 +217,10 @@ impl SourcePlan {
     }
 
     /// Like [`Self::newest_missing`], for a partition that has lost its records before offset `end`. `newest` is the
-    /// newest event time of the lost records. An import does not supply replayed events, so lost replays stay missing.
-    /// `known` describes the replays that were observed.
+    /// newest event time of the lost records.
+    ///
+    /// An import does not make up for a lost replayed event, because that event was appended after the import had
+    /// begun. `known` describes the replayed events that were observed in the partition.
     #[must_use]
     pub fn newest_missing_in(
         &self,

@@ -1,6 +1,7 @@
 //! The position of a sink in a range of keys: everything before it was acknowledged or is a dead letter.
 //!
-//! A position is valid regardless of which node wrote it, so tables are merged by taking the later version for each
+//! Each node has a *table* with one position for each range, and each position has a *version* that orders the writes.
+//! A position is valid regardless of which node wrote it. So two tables are merged by taking the later version for each
 //! range.
 //!
 //! A merge takes a position whole, never field by field. The reason is that a sink with `every` sends a record when an

@@ -1,10 +1,18 @@
 //! Assigns each statistic of each column (aggregated input) to the 64-bit words of a tile (one time slice).
 //!
-//! In the narrow form, a count takes half a word, a sum one word and a sum of squares two. In the wide form they take
-//! one, two and three words.
+//! The words are grouped into sections by how they are merged. A tile has a narrow or a wide form. Wide sums need one
+//! more word, and so belong to the next section:
 //!
-//! The words are grouped into sections by how they are merged: counts, one-word sums, two-word sums (pairs), three-word
-//! sums (triples), decay weights, extremes, and first or last rows.
+//! ```text
+//! section                narrow form        wide form
+//! counts                 half a word each   one word each
+//! one-word sums          sums               -
+//! pairs (two words)      sums of squares    sums
+//! triples (three words)  -                  sums of squares
+//! ```
+//!
+//! Three more sections follow in both forms: decay weights, extremes (minima, maxima, and first or last times), and
+//! first or last rows.
 
 use featuregrid_protocol::plan::{AccumulatorSet, ExponentialDecay};
 

@@ -56,7 +56,8 @@ impl ActivationHistory {
         // and its parent partition must switch together, at the greater of their offsets.
         let mut aligned = latest.plan.derivations().aligned(&at.into()).offsets;
 
-        // The previous activation was raised in the same way, which `at` does not reflect. Do not fall below it.
+        // The previous activation was aligned too, so `at` may be below it. For example, if the previous one was raised
+        // from 10 to 12, `at` may still propose 11. Raise that to 12, because activation offsets never fall.
         let sources = &latest.plan.sources;
         for (&partition, &previous_offset) in &latest.at.0 {
             if sources.is_derived(partition.source()) {

@@ -1,7 +1,12 @@
-//! The local replica's part in a range transfer (PROTOCOLS C7): reporting its offsets, and taking the final snapshot,
-//! which is called the cut.
+//! The local replica's part in the transfer of a range from a *source* node to a *target* node
+//! (`docs/internals/protocols.md`, C7).
 //!
-//! PROTOCOLS is `docs/internals/protocols.md`.
+//! The ownership `engine` takes a transfer through these phases:
+//! 1. `Preparing`: the target catches up. Both replicas report their offsets.
+//! 2. `Cutting`: the source takes its final snapshot, the *cut*.
+//! 3. `Releasing`: the source stops the range's external output, and writes the release.
+//! 4. `Released`: the target must claim the range. Otherwise the source takes the range back (`Reclaiming`).
+//! 5. `Moved`: another node owns the range.
 
 use featuregrid_protocol::limits::CUT_RETRY_AFTER;
 use featuregrid_protocol::range::RangeId;
@@ -40,8 +45,8 @@ impl RangeController {
 
     /// Makes the handover of `range` follow the phase of the engine's outgoing transfer.
     pub(super) fn update_handover(&mut self, now: MonotonicTime, range: RangeId) {
-        let source = self.engine.ownership(range).and_then(RangeOwnership::outgoing_transfer);
-        match source.map(|source| source.phase()) {
+        let transfer = self.engine.ownership(range).and_then(RangeOwnership::outgoing_transfer);
+        match transfer.map(|transfer| transfer.phase()) {
             Some(TransferPhase::Cutting) => {
                 self.handovers.entry(range).or_insert(RangeHandover::CutDue(now));
                 self.request_cuts(now);

@@ -1,11 +1,14 @@
 //! Reports the progress of a sink: how far it has evaluated, for pacing, and how far it has delivered, for its status.
 //!
-//! Pacing delays ingest so that unevaluated events stay *within reach*: no more than the source's `slack` behind the
-//! newest applied event. A sink may delay ingest only while it has *credit*, a time budget that its progress refills.
+//! A sink evaluates features at the time of each event. This works only while the event is *within reach*: no more than
+//! the source's `slack` behind the newest applied event.
 //!
-//! Ingest is delayed by *holding* frames, which are batches of rows. A *position* is how far the sink is in one range:
-//! for each partition, the `next` offset and the `max` event time before it, which is `Timestamp::MIN` without events.
-//! The sink's *limit* is the newest event time that ingest may apply.
+//! *Pacing* therefore sets a *limit* on the event times that ingest may apply. For example, if a sink is at 12:00 and
+//! the slack is 5 minutes, the limit is about 12:05. Ingest *holds* the frames (batches of rows) that exceed the limit.
+//! A sink may delay ingest only while it has *credit*, a time budget that its progress refills.
+//!
+//! A *position* is how far the sink is in one key range, with a *cursor* for each partition. A cursor has the `next`
+//! offset and the `max` event time before that offset, which is `Timestamp::MIN` without events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +103,11 @@ impl SinkRunner {
     ) -> Option<EvaluatedUpTo> {
         // A range's position is known only if the store was read after its grant began.
         let loaded_from = context.positions.loaded_from;
-        let known = self.grants.values().filter(|grant| loaded_from > Some(grant.since)).map(|grant| grant.range);
+        let known = self
+            .grants
+            .values()
+            .filter(|grant| loaded_from.is_some_and(|loaded| loaded > grant.since))
+            .map(|grant| grant.range);
         let evaluated = self.evaluated(self.positions(known, context.positions), context.feed);
         let limit = context.feed.time_limit(&evaluated, context.wall);
         let has_credit = self.own_credit.update(elapsed, limit, pace, evaluated.slack);
@@ -119,8 +126,12 @@ impl SinkRunner {
         ranges.map(position).collect()
     }
 
-    /// Combines positions for pacing. A position with held frames before it is *unreached*: the range's state must get
-    /// there before the sink can continue. The earliest such position is reported separately.
+    /// Combines the positions of several ranges into the lowest one, for pacing.
+    ///
+    /// A position can be ahead of this node's state, as when the node replays the log after a restart. If frames before
+    /// such a position are held, the position is *unreached*: these frames must be applied before the sink can
+    /// continue. The result then also has the earliest unreached position, and the lowest of the reached ones
+    /// (`others`).
     fn evaluated(&self, mut positions: Vec<Arc<SinkPosition>>, feed: &SinkFeed) -> EvaluatedUpTo {
         positions.dedup_by(|one, other| Arc::ptr_eq(one, other));
         let all = self.least_of(&positions, feed);

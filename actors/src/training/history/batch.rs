@@ -84,6 +84,7 @@ impl TrainingHistory {
         // Flush the rows that the decoder still buffers first, because duplicates are found in order of offset.
         if partition.decoder.rows() > 0 || partition.decoder.is_full() {
             self.flush(id);
+            // `flush` needs all of `self`, so start over to borrow the partition again.
             return self.accept(batch, record, rows);
         }
 
@@ -91,8 +92,9 @@ impl TrainingHistory {
         let offset = if origin.has_offset { record.offset } else { decoder.position().next };
         let Ok(applied_at) = partition.check(offset, origin.applied_at, self.needs_applied_at) else { return false };
 
-        // The decoder tracks the declared fields that no record has had yet. A draft does not list its fields, so it is
-        // usable only if no record of the batch has one of these.
+        // The decoder tracks which declared fields are *unseen*: absent from all records so far. A draft does not list
+        // its fields, and so cannot update this set. The draft is therefore usable only if the whole batch lacks these
+        // fields too.
         let stays_unseen = |slot| batch.unseen.get(&id).is_some_and(|unseen| unseen.contains(slot));
         if !decoder.unseen_slots().iter().all(stays_unseen) {
             return false;

@@ -66,11 +66,12 @@ impl ColumnKind {
     /// Guesses the kind from the majority of the cells, ignoring those that may mean null.
     pub(super) fn guess(cells: &StringArray) -> Option<Self> {
         let values = || cells.iter().flatten().filter(|cell| !NULL_SPELLINGS.contains(cell));
-        let fits = |Convention { read, .. }: Convention, cell: &str| read(cell, 0).or_else(|| read(cell, 1)).is_some();
-        if 2 * values().filter(|cell| fits(NUMBERS, cell)).count() > values().count() {
+        let fits_either_way =
+            |Convention { read, .. }: Convention, cell: &str| read(cell, 0).or_else(|| read(cell, 1)).is_some();
+        if 2 * values().filter(|cell| fits_either_way(NUMBERS, cell)).count() > values().count() {
             return Some(Self::Number);
         }
-        let is_time = |cell: &&str| fits(DATES, cell) || local_time(cell, "UTC").is_some();
+        let is_time = |cell: &&str| fits_either_way(DATES, cell) || local_time(cell, "UTC").is_some();
         (2 * values().filter(is_time).count() > values().count()).then_some(Self::Time)
     }
 }
@@ -186,18 +187,7 @@ impl ColumnRewriter {
                 let ambiguous_date = dates.learn(of_dates, cells, place)?;
                 dates.apply(of_dates, cells, ambiguous_date, place)?;
             }
-
-            match (*kind, &self.zone) {
-                (ColumnKind::TimeWithoutZone { .. }, Some(zone)) => {
-                    replace(cells, |cell| Some(local_time(cell, zone)?.to_string().into()));
-                }
-                (ColumnKind::TimeWithoutZone { is_required: true }, None) => {
-                    require_offsets(cells, place)?;
-                    // Only the first batch is checked. Later rows without an offset are reported like other bad rows.
-                    *kind = ColumnKind::Time;
-                }
-                _ => {}
-            }
+            apply_zone(kind, self.zone.as_deref(), cells, place)?;
         }
         Ok(())
     }
@@ -287,6 +277,26 @@ impl Decision {
         replace(cells, |cell| read(cell, way));
         Ok(())
     }
+}
+
+/// Adds the UTC offset of `zone` to the local times of a `TimeWithoutZone` column. Without a zone, checks that a column
+/// that requires offsets has some.
+fn apply_zone(
+    kind: &mut ColumnKind,
+    zone: Option<&str>,
+    cells: &mut StringArray,
+    place: impl Fn(usize) -> String,
+) -> anyhow::Result<()> {
+    let ColumnKind::TimeWithoutZone { is_required } = *kind else { return Ok(()) };
+    if let Some(zone) = zone {
+        replace(cells, |cell| Some(local_time(cell, zone)?.to_string().into()));
+    } else if is_required {
+        require_offsets(cells, place)?;
+        // Changing the kind limits the check to the first batch. Later rows without an offset are reported like other
+        // bad rows.
+        *kind = ColumnKind::Time;
+    }
+    Ok(())
 }
 
 /// Replaces each cell that `read` converts. The column is copied only if a cell changes.

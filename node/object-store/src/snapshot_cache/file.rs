@@ -101,7 +101,7 @@ impl PartFile {
     pub(super) fn clear(&self, erasure: ControlIndex) -> Result<(), String> {
         let mut state = self.write_state();
         state.erasure = state.erasure.max(erasure);
-        self.begin(&mut state, true)
+        self.open_and_index(&mut state, true)
     }
 
     /// Removes a part from the index; the next write deletes it.
@@ -130,6 +130,12 @@ impl PartFile {
     }
 
     /// Adds parts, evicting the oldest to stay within the budget. Must be called by only one thread.
+    ///
+    /// The lock is taken three times, so that reads can continue during the slow second step:
+    /// 1. Exclusively, to remove the evicted parts from the index.
+    /// 2. Shared, to write the file. Reads do not interfere, because the index has neither the evicted nor the new
+    ///    parts.
+    /// 3. Exclusively, to add the new parts to the index.
     pub(super) fn write(&self, now: MonotonicTime, parts: &[CachedPart]) {
         let mut state = self.write_state();
         if state.failed.is_some_and(|failed| now - failed < WRITE_BACKOFF) {
@@ -144,7 +150,6 @@ impl PartFile {
         let generation = state.generation;
         drop(state);
 
-        // Reads continue during the write: evicted parts have left the index, and new ones are not in it yet.
         let state = self.read_state();
         if state.generation != generation {
             return;
@@ -170,16 +175,19 @@ impl PartFile {
                     state.hold(key.clone(), entry);
                 }
             }
-            Err(error) => {
-                let is_first_failure = state.failed.replace(now).is_none();
-                if is_first_failure {
-                    let advice = "check the disk of node.data; until then, a restart reads more from the object store";
-                    tracing::warn!(error, advice, "cannot write the snapshot cache");
-                }
-                // After an error redb refuses everything until the file is opened again, with what was there before.
-                self.reopen(&mut state);
-            }
+            Err(error) => self.suspend_caching(&mut state, now, &error),
         }
+    }
+
+    /// Starts the backoff after a failed write.
+    fn suspend_caching(&self, state: &mut State, now: MonotonicTime, error: &str) {
+        let is_first_failure = state.failed.replace(now).is_none();
+        if is_first_failure {
+            let advice = "check the disk of node.data; until then, a restart reads more from the object store";
+            tracing::warn!(error, advice, "cannot write the snapshot cache");
+        }
+        // After an error redb refuses everything until the file is opened again, with what was there before.
+        self.reopen(state);
     }
 
     /// Replaces a damaged file, unless it was reopened meanwhile.
@@ -196,21 +204,21 @@ impl PartFile {
 
     /// Opens the file with what it holds, or an empty one where that fails.
     fn reopen(&self, state: &mut State) {
-        if let Err(error) = self.begin(state, false) {
+        if let Err(error) = self.open_and_index(state, false) {
             tracing::warn!(error, "the snapshot cache cannot be opened and was deleted");
             self.recreate(state);
         }
     }
 
     fn recreate(&self, state: &mut State) {
-        if let Err(error) = self.begin(state, true) {
+        if let Err(error) = self.open_and_index(state, true) {
             // The next write tries again.
             tracing::warn!(error, "cannot create the snapshot cache");
         }
     }
 
     /// Closes the database, opens it again (empty if `anew`), and rebuilds the index.
-    fn begin(&self, state: &mut State, anew: bool) -> Result<(), String> {
+    fn open_and_index(&self, state: &mut State, anew: bool) -> Result<(), String> {
         let State { database, generation, failed, erasure, .. } = std::mem::take(state);
         *state = State { generation: generation + 1, failed, erasure, ..State::default() };
 

@@ -132,20 +132,24 @@ impl RunningFill<'_> {
         }
 
         self.await_second_reads().await;
+        let needed = self.needed_offsets().await.map_err(FillError::Input)?;
+        self.await_applied(&needed).await;
+        self.await_history(needed).await;
+        self.compute().await.map_err(FillError::Job)
+    }
 
-        // The history must cover this source and its parent up to the beginning of the backfill, and each looked-up
-        // source up to its current end.
+    /// How far the history must reach: to the beginning of the backfill for this source and its parent, and to the
+    /// current end for each looked-up source.
+    async fn needed_offsets(&self) -> Result<OffsetVector, ClassifiedError> {
         let target = &self.backfill.target;
         let mut needed = self.backfill.at.offsets.clone();
         needed.0.retain(|partition, _| {
             [self.source, target.sources.root_source(self.source)].contains(&partition.source())
         });
         for view in target.derivations().looked_up(self.source) {
-            needed.raise(&self.ends_of(view).await.map_err(FillError::Input)?);
+            needed.raise(&self.ends_of(view).await?);
         }
-
-        self.await_history(needed).await;
-        self.compute().await.map_err(FillError::Job)
+        Ok(needed)
     }
 
     async fn is_stored(&self) -> Result<bool, ClassifiedError> {
@@ -212,18 +216,23 @@ impl RunningFill<'_> {
         Ok(OffsetVector([(PartitionId::of_table(view.source), end)].into()))
     }
 
-    /// Waits until this node has applied the `needed` offsets, and then until the event history covers them.
-    async fn await_history(&self, needed: OffsetVector) {
-        let NodeServices { objects, visible, progress, history_flush, .. } = self.services;
+    /// Waits until this node has applied the `needed` offsets.
+    async fn await_applied(&self, needed: &OffsetVector) {
+        let NodeServices { visible, progress, .. } = self.services;
         let target = &self.backfill.target;
-        let name = |source: SourceId| &target.sources[source].name;
         for (partition, end) in &needed.0 {
             self.show(&format!("{}; see `featuregrid tables`", target.sources.partition_name(*partition)));
             while visible.offsets().get(*partition).max(progress.start_offset(*partition)) < *end {
                 clock::next_tick(CHECK_INTERVAL).await;
             }
         }
+    }
 
+    /// Waits until the event history covers the `needed` offsets, and meanwhile asks its writer to flush.
+    async fn await_history(&self, needed: OffsetVector) {
+        let NodeServices { objects, history_flush, .. } = self.services;
+        let target = &self.backfill.target;
+        let name = |source: SourceId| &target.sources[source].name;
         self.show("the event history");
         loop {
             let coverage: HistoryCoverage =

@@ -84,16 +84,17 @@ async fn activate(
     deadline: Instant,
 ) -> Result<ControlIndex, AttemptError> {
     let ErasureService { services, tables, proposals, .. } = erasures;
-    reach(services, &services.all_log_ends().await.map_err(ClassifiedError::from)?, deadline).await?;
+    await_ingest(services, &services.all_log_ends().await.map_err(ClassifiedError::from)?, deadline).await?;
     let _permit = timeout_at(deadline.into(), proposals.acquire()).await.map_err(|_| other_change())?;
 
     let mut backoff = RetryPolicy::OUTAGE.backoff();
     loop {
         let plan = after_repairs(services, deadline).await?;
-        // The loaders of an undecided entry stay held: they must not append after its activation offsets.
         let error = match attempt(erasures, &plan, &check_keys(&plan, keys)?.keys, deadline).await {
+            Ok(index) => return Ok(index),
+            // The entry may still be activated, so the loaders stay held.
+            Err(undecided @ AttemptError::Undecided(_)) => return Err(undecided),
             Err(AttemptError::NotErased(error)) => error,
-            ended => return ended,
         };
         tables.release_holds(&plan).await;
         if error.is_permanent() || !backoff.pause_before(deadline).await {
@@ -127,7 +128,7 @@ async fn attempt(
     request.tables = tables.hold_for_erasure(plan, &request, deadline).await?;
     let ends = request.tables.iter().map(|(table, held)| (PartitionId::of_table(*table), held.log_end));
     let ends = OffsetVector(ends.collect());
-    reach(services, &ends, deadline).await?;
+    await_ingest(services, &ends, deadline).await?;
 
     let change =
         ControlChange::Erase { definitions: services.plans.text(plan.index).to_string(), request: request.into() };
@@ -149,7 +150,7 @@ fn other_change() -> ClassifiedError {
 }
 
 /// Waits until the offsets of the next activation cannot be below `ends`.
-async fn reach(services: &NodeServices, ends: &OffsetVector, deadline: Instant) -> Result<(), ClassifiedError> {
+async fn await_ingest(services: &NodeServices, ends: &OffsetVector, deadline: Instant) -> Result<(), ClassifiedError> {
     // An activation takes effect no earlier than the offsets that this node's replicas have reached. A node without
     // replicas, such as a drained one, must wait until the snapshots of the other nodes have reached `ends`.
     let has_replicas = || !services.router.replicas().view().fed().is_empty();

@@ -92,22 +92,9 @@ fn within_limit(
     let mut budget = bounds.records_max;
     let partition_count = partitions.len();
     for (done, stretches) in partitions.iter_mut().enumerate() {
-        let mut share = budget / (partition_count - done) as u64;
-        // Select stretches from the newest backwards. A file must fit whole, whereas a log stretch can be shortened.
-        let mut first_selected = stretches.len();
-        for stretch in stretches.iter_mut().rev() {
-            let records = stretch.records();
-            if records > share {
-                match &mut stretch.content {
-                    StretchContent::Log { first } if share > 0 => *first = stretch.cursors.end.next - share,
-                    _ => break,
-                }
-            }
-            let selected = records.min(share);
-            budget -= selected;
-            share -= selected;
-            first_selected -= 1;
-        }
+        let share = budget / (partition_count - done) as u64;
+        let ShareSelection { first_selected, records } = select_newest(stretches, share);
+        budget -= records;
 
         // Report a gap if a skipped stretch may affect the value. Import files were selected only if they do.
         let is_needed =
@@ -118,6 +105,35 @@ fn within_limit(
         stretches.drain(..first_selected);
     }
     partitions.into_iter().flatten().collect()
+}
+
+/// The stretches of one partition that fit into its share of the record limit.
+struct ShareSelection {
+    /// The index of the oldest selected stretch. All later stretches are selected too.
+    first_selected: usize,
+    records: u64,
+}
+
+/// Selects up to `share` records, from the newest stretch backwards. A file must fit whole, whereas a log stretch is
+/// shortened to fit.
+fn select_newest(stretches: &mut [ScanStretch], share: u64) -> ShareSelection {
+    let mut room = share;
+    let mut first_selected = stretches.len();
+    for stretch in stretches.iter_mut().rev() {
+        let records = stretch.records();
+        if records <= room {
+            room -= records;
+        } else if room > 0
+            && let StretchContent::Log { first } = &mut stretch.content
+        {
+            *first = stretch.cursors.end.next - room;
+            room = 0;
+        } else {
+            break;
+        }
+        first_selected -= 1;
+    }
+    ShareSelection { first_selected, records: share - room }
 }
 
 async fn of_import(services: &NodeServices, bounds: &ScanBounds) -> Result<Vec<ScanStretch>, PastError> {
@@ -160,8 +176,8 @@ async fn of_partition(
             // The offsets of a damaged file are read from the log, like any other gap.
             Some((_, Err(PastError::Damaged(_)))) => {}
             Some((_, Err(error))) => return Err(error),
-            // There are no older files, or the record limit is reached.
-            _ => return Ok(walk.finish_with_log(start)),
+            // The record limit is reached, or there are no older files.
+            Some((_, Ok(_))) | None => return Ok(walk.finish_with_log(start)),
         }
     }
     Ok(walk.finish())

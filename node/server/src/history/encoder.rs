@@ -96,6 +96,24 @@ fn timestamp_builder() -> TimestampMicrosecondBuilder {
     TimestampMicrosecondBuilder::new().with_timezone(UTC)
 }
 
+/// The columns of a file, in the order in which `flush_batch` writes them.
+fn file_schema(source: &SourcePlan, fields: &[(usize, ColumnBuilder)], row_column: Option<&str>) -> Schema {
+    let timestamp_type = || DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into()));
+    let mut columns =
+        vec![Column::new("event_timestamp", timestamp_type(), false), Column::new("event_id", DataType::Utf8, true)];
+    columns.extend(fields.iter().map(|(slot, builder)| Column::new(&source.fields[*slot].name, builder.kind(), true)));
+    columns.extend([
+        Column::new("partition", DataType::Int32, false),
+        Column::new("offset", DataType::Int64, false),
+        Column::new("log_timestamp", timestamp_type(), true),
+        Column::new("applied_at", timestamp_type(), false),
+        Column::new("admit", DataType::Boolean, false),
+    ]);
+    columns.extend(row_column.map(|name| Column::new(name, DataType::Int32, false)));
+    columns.extend(RawColumns::schema(source));
+    Schema::new(columns)
+}
+
 impl EventEncoder {
     pub(super) fn new(source: &SourcePlan, partition: PartitionId) -> Result<Self, ParquetError> {
         let row_column = source.explode.as_ref().map(|_| "row");
@@ -108,25 +126,7 @@ impl EventEncoder {
             }
         }
 
-        let timestamp_type = || DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into()));
-        let declared =
-            fields.iter().map(|(slot, builder)| Column::new(&source.fields[*slot].name, builder.kind(), true));
-        let mut columns = vec![
-            Column::new("event_timestamp", timestamp_type(), false),
-            Column::new("event_id", DataType::Utf8, true),
-        ];
-        columns.extend(declared);
-        columns.extend([
-            Column::new("partition", DataType::Int32, false),
-            Column::new("offset", DataType::Int64, false),
-            Column::new("log_timestamp", timestamp_type(), true),
-            Column::new("applied_at", timestamp_type(), false),
-            Column::new("admit", DataType::Boolean, false),
-        ]);
-        columns.extend(row_column.map(|name| Column::new(name, DataType::Int32, false)));
-        columns.extend(RawColumns::schema(source));
-        let schema = Arc::new(Schema::new(columns));
-
+        let schema = Arc::new(file_schema(source, &fields, row_column));
         Ok(Self {
             writer: ArrowWriter::try_new(Vec::new(), Arc::clone(&schema), Some(history_format::properties()?))?,
             schema,

@@ -57,11 +57,12 @@ impl HistoryFileBuilder {
     }
 
     /// Excludes the records that are erased under the `later` plan.
+    ///
+    /// Tables and derived sources (`has_segments`) are exempt, because the erasure itself rewrites their logs in the
+    /// object store. For a derived source, the order matters too. The lookups of a record are stored separately and
+    /// without a key. So the record must stay until the erasure has used it to find them.
     pub(super) fn apply_erasures(&mut self, later: &Plan) {
         let decoder = self.segment.decoder();
-        // `has_segments` holds for tables and derived sources, which are exempt: their logs are in the object store,
-        // where the erasure rewrites them itself. A derived record must also not be erased early, because only the
-        // record tells whose its separately stored lookups are, and these must be erased first.
         if later.erasures.last_index() > decoder.plan().index
             && !later.sources.has_segments(decoder.partition().source())
         {
@@ -74,14 +75,14 @@ impl HistoryFileBuilder {
     /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
     /// day closes the file and is not added.
     pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
-        // `Some` if a later erasure applies to the record.
         let later_remains = self.eraser.as_mut().and_then(|eraser| eraser.erasure_matcher().remains(record));
+        let is_erased_later = later_remains.is_some();
         let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let mut rows_written = 0;
         // The closure is called for each accepted event. One record may contain several.
         let step = self.segment.record(record, applied_at, |event, applied| {
-            if failed.is_none() && later_remains.is_none() {
+            if failed.is_none() && !is_erased_later {
                 *failed = encoder.push(event, applied, rows_written, record).err();
                 rows_written += 1;
             }

@@ -161,22 +161,34 @@ impl RetentionTask {
                 needed_from = needed_from.min(processed.get(partition.in_source(derived)));
             }
 
-            let services = Arc::clone(&self.services);
-            let index = plan.index;
-            let trim = move |is_cancelled: &AtomicBool| {
-                let Some(log) = services.log.local() else { return anyhow::Ok(()) };
-                // New definitions may need older records.
-                while services.plans.latest().index == index && !is_cancelled.load(Ordering::Relaxed) {
-                    let deleted = log.trim(partition, needed_from, cutoff)?;
-                    if deleted == 0 {
-                        break;
-                    }
-                    services.metrics.local_log_deleted.inc_by(deleted);
-                }
-                Ok(())
-            };
-            background::run_cancellable(trim).await??;
+            self.trim_partition(plan, partition, needed_from, cutoff).await?;
         }
+        Ok(())
+    }
+
+    /// Deletes the events that are before both `needed_from` and `cutoff`. Stops if `plan` is replaced, because the new
+    /// definitions may need older records.
+    async fn trim_partition(
+        &self,
+        plan: &Plan,
+        partition: PartitionId,
+        needed_from: Offset,
+        cutoff: Timestamp,
+    ) -> anyhow::Result<()> {
+        let services = Arc::clone(&self.services);
+        let index = plan.index;
+        let trim = move |is_cancelled: &AtomicBool| {
+            let Some(log) = services.log.local() else { return anyhow::Ok(()) };
+            while services.plans.latest().index == index && !is_cancelled.load(Ordering::Relaxed) {
+                let deleted = log.trim(partition, needed_from, cutoff)?;
+                if deleted == 0 {
+                    break;
+                }
+                services.metrics.local_log_deleted.inc_by(deleted);
+            }
+            Ok(())
+        };
+        background::run_cancellable(trim).await??;
         Ok(())
     }
 

@@ -100,10 +100,11 @@ impl Node {
         let segment_logs = SegmentLogs::new(Arc::clone(&objects));
         settings.log = CombinedLog::for_plans(settings.log, Arc::clone(&segment_logs));
 
-        // Join the cluster and acquire the lease.
-        // At shutdown, `first_tasks` are stopped before anything else, because they start new work.
-        let mut first_tasks = Vec::new();
+        // At shutdown, the tasks that start new work are stopped before all other `tasks`.
+        let mut first_to_stop = Vec::new();
         let mut tasks = Vec::new();
+
+        // Join the cluster and acquire the lease.
         if let Some(members) = &settings.cluster_members {
             tasks.push(joining::prepare(members, &objects).await?);
         }
@@ -116,7 +117,7 @@ impl Node {
             acquire_lease(&settings, &objects, &barrier, &progress, command_sender, stored_control_log).await?;
         if let Some(members) = &settings.cluster_members {
             tasks.push(joining::store_name(members, Arc::clone(&objects), Arc::clone(&started.plans)));
-            first_tasks
+            first_to_stop
                 .push(peers::start_heartbeats(Arc::clone(members), ownership_task.ownership().replicas().clone()));
         }
 
@@ -137,12 +138,7 @@ impl Node {
             history::record_backlog(&*objects, &plan, &opened.progress).await;
         }
 
-        let plans = Arc::clone(&started.plans);
-        let dead_letter_file =
-            Arc::new(DeadLetterFile::open(&settings.data.dead_letters(), move || plans.format_level())?);
-        let plain_store = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &started.plans)?;
-        // The wrapper drops erased dead letters before they are written.
-        let dead_letters = Arc::new(ErasingLetters::new(plain_store, Arc::clone(&started.plans), Arc::clone(&objects)));
+        let (dead_letter_file, dead_letters) = open_dead_letters(&settings, &started.plans, &objects)?;
         let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier, &objects)?;
 
         // Start the shards and the log readers.
@@ -240,7 +236,7 @@ impl Node {
         // Start the background tasks.
         if has_effects {
             let ownership = parts.ownership.clone();
-            first_tasks.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
+            first_to_stop.extend([health.start(move || ownership.is_leased()), tables.start(), usage.start()]);
             let retention = RetentionTask {
                 retention: settings.local_retention,
                 services: Arc::clone(&services),
@@ -248,9 +244,9 @@ impl Node {
                 dead_letters: Arc::clone(&dead_letters) as _,
                 dead_letter_file: Arc::clone(&dead_letter_file),
             };
-            first_tasks.push(retention.start());
-            first_tasks.extend(derived.start());
-            first_tasks.extend([erasures.start(), janitor.start()]);
+            first_to_stop.push(retention.start());
+            first_to_stop.extend(derived.start());
+            first_to_stop.extend([erasures.start(), janitor.start()]);
         }
         let clock_check = ClockCheck::default();
         tasks.extend([
@@ -288,7 +284,7 @@ impl Node {
             running_readers: context.running_readers,
             supervisor,
             has_effects,
-            first_tasks,
+            first_tasks: first_to_stop,
             _tasks: tasks,
             ownership_task: Some(ownership_task),
             _data: settings.data,
@@ -382,6 +378,20 @@ async fn acquire_lease(
         LastStart::record_start(&settings.data.definitions_hash(), &settings.definitions, &started.plans);
     }
     Ok((started, ownership_task))
+}
+
+/// Opens the local dead-letter file, and the store to which new dead letters go. The store drops erased records, and
+/// writes the others to the configured topic, or else to the file.
+fn open_dead_letters(
+    settings: &NodeSettings,
+    plans: &Arc<PlanRegistry>,
+    objects: &Arc<dyn ObjectStore>,
+) -> Result<(Arc<DeadLetterFile>, Arc<ErasingLetters>), NodeStartError> {
+    let plans_for_file = Arc::clone(plans);
+    let file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters(), move || plans_for_file.format_level())?);
+    let plain_store = dead_letter_store(settings.dead_letters.as_ref(), &file, plans)?;
+    let erasing_store = Arc::new(ErasingLetters::new(plain_store, Arc::clone(plans), Arc::clone(objects)));
+    Ok((file, erasing_store))
 }
 
 fn dead_letter_store(

@@ -105,8 +105,11 @@ impl LoaderStatus {
 }
 
 impl ReadRouter {
-    /// Raises `at_least` to the end of the first load of each table in the read, so that no half-loaded table answers
-    /// (`docs/internals/protocols.md`, T R4). Also applies the requested offsets of a parent to its derived sources.
+    /// Prevents a half-loaded table from answering (`docs/internals/protocols.md`, T R4).
+    ///
+    /// A read waits until the state has reached the offsets `read.at_least`. This function raises them to the end of
+    /// the first load of each table in the read. Offsets that the client has requested for a parent source are applied
+    /// to its derived sources too.
     ///
     /// - `Err`: a first load has not ended, so the read fails immediately.
     /// - `Ok(Some(error))`: the read proceeds, and waits only for first loads. If that wait times out, the caller
@@ -137,6 +140,7 @@ impl ReadRouter {
             let first_load_end = self.progress.first_loads.read().get(&table.source).copied().ok_or_else(loading)?;
             let next = read.at_least.0.entry(partition).or_default();
             *next = first_load_end.max(*next);
+            // With requested offsets, a timeout need not be the table's fault.
             if !has_requested_offsets {
                 timeout_error = Some(loading());
             }

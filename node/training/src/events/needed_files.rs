@@ -70,8 +70,8 @@ impl NeededFiles {
         self.files.front().is_some_and(|first| first.name.from <= offset)
     }
 
-    /// Adds later files until a footer shows that no query can see the rest. To save requests, footers are checked at
-    /// exponentially growing intervals.
+    /// Adds later files until a footer shows that no query can see the rest. Each footer costs a request, so the last
+    /// file's footer is checked only after 0, 1, 3, 7, ... added files.
     async fn extend_to(
         &mut self,
         store: &dyn ObjectStore,

@@ -69,18 +69,7 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
                 // Point at a hop that the user has written, if either window has one.
                 let earlier_hop_at = level_origin.and_then(|earlier| earlier.hop_at);
                 let at = window.hop_at.or(earlier_hop_at).unwrap_or(window.at);
-                let message = if window.noun == HOP {
-                    format!(
-                        "the hop {} of window {} is not a multiple of the hop {} of a shorter window of this view; use hops that divide each other, for example 5s, 1m, 30m",
-                        window.hop, window.span, last.hop
-                    )
-                } else {
-                    format!(
-                        "the {} {} is not a multiple of {}, the hop of another window of this view; write a multiple, or define it in another view",
-                        window.noun, window.hop, last.hop
-                    )
-                };
-                errors.add(at, message);
+                errors.add(at, incompatible_hop_message(&window, last.hop));
                 return None;
             }
         }
@@ -91,4 +80,18 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
         level_origin = Some(window);
     }
     Some(levels)
+}
+
+fn incompatible_hop_message(window: &WindowRequirement, finer_hop: Span) -> String {
+    if window.noun == HOP {
+        format!(
+            "the hop {} of window {} is not a multiple of the hop {} of a shorter window of this view; use hops that divide each other, for example 5s, 1m, 30m",
+            window.hop, window.span, finer_hop
+        )
+    } else {
+        format!(
+            "the {} {} is not a multiple of {}, the hop of another window of this view; write a multiple, or define it in another view",
+            window.noun, window.hop, finer_hop
+        )
+    }
 }

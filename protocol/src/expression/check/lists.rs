@@ -84,12 +84,14 @@ impl TypeChecker<'_> {
     pub(super) fn list(&mut self, tree: &SyntaxTree) -> Option<CheckedItems> {
         self.first_list.get_or_insert(tree.at);
         match &tree.shape {
+            // A name that has fields is a list of records, which is represented by its indexes.
             SyntaxKind::Name(name) if let Some(first) = self.names.record_fields(name).first() => {
                 // The lists of all fields are equally long, so any of them supplies the indexes.
-                let any = self.named_list(tree.at, &field_name(name, first))?;
-                let expression = ListFunction::Indexes.call(vec![any], ValueType::Int);
+                let first_field_list = self.named_list(tree.at, &field_name(name, first))?;
+                let expression = ListFunction::Indexes.call(vec![first_field_list], ValueType::Int);
                 Some(CheckedItems { expression, records: Some(name.clone()) })
             }
+            // The name of a list of plain values.
             SyntaxKind::Name(name) if self.is_list(tree) => self.named_list(tree.at, name).map(Into::into),
             SyntaxKind::List(items) if items.is_empty() => self.reject(tree.at, "the list is empty; add a value"),
             SyntaxKind::List(items) => {
@@ -220,7 +222,7 @@ impl TypeChecker<'_> {
 
     /// Checks a call of a list function. The caller has already checked the number of arguments.
     pub(super) fn list_call(&mut self, function: ListFunction, trees: &[SyntaxTree]) -> Option<CheckedItems> {
-        // The number of arguments is right, so it tells the groups of functions apart.
+        // Only loops have three arguments. Of the functions with two, `split` takes texts and the others vectors.
         match (function, trees) {
             // `filter`, `map`, `exists` or `all`.
             (_, [list, variable, body]) => self.list_loop(function, list, variable, body),

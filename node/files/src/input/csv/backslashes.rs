@@ -1,8 +1,14 @@
 //! Converts Spark's default CSV dialect to standard CSV. Inside quotes, Spark writes `\"` and `\\`, while standard CSV
 //! writes `""` and a plain backslash.
 //!
-//! Both dialects agree up to the first backslash inside quotes. From there, the text is read ahead in both until only
-//! one fits. Spark's dialect is chosen only if the file would be malformed otherwise.
+//! The dialect is detected from the text, which is passed on unchanged up to the first backslash inside quotes. From
+//! there, the text is read ahead in both dialects until only one fits. Spark's dialect is chosen only if the file would
+//! be malformed otherwise:
+//!
+//! ```text
+//! "say \"hi\"",1   Spark: in standard CSV, `hi` would follow a closing quote
+//! "C:\temp",1      standard: Spark would have doubled the backslash
+//! ```
 
 use std::io::{self, BufRead, Cursor, Read};
 
@@ -17,7 +23,7 @@ enum CellState {
     Quoted,
     /// After a quote inside quotes.
     Closed,
-    /// After a backslash inside quotes, in Spark's reading.
+    /// After a backslash inside quotes, in Spark's dialect.
     Escaped,
 }
 
@@ -39,20 +45,20 @@ impl CellState {
     }
 }
 
-/// Follows both readings from a backslash inside quotes.
+/// Parses the text in both dialects side by side, starting at a backslash inside quotes.
 struct DialectTrial {
     separator: u8,
     standard: CellState,
     spark: CellState,
     has_escaped_quote: bool,
     /// Whether the text was invalid as standard CSV at or after the first escaped quote.
-    is_malformed: bool,
+    breaks_standard: bool,
 }
 
 impl DialectTrial {
     fn new(separator: u8) -> Self {
         let inside = CellState::Quoted;
-        Self { separator, standard: inside, spark: inside, has_escaped_quote: false, is_malformed: false }
+        Self { separator, standard: inside, spark: inside, has_escaped_quote: false, breaks_standard: false }
     }
 
     /// Consumes one byte. Returns whether the text uses Spark's escapes, or `None` while that is undecided.
@@ -60,15 +66,16 @@ impl DialectTrial {
         self.has_escaped_quote |= self.spark == CellState::Escaped && byte == b'"';
         let (standard, fits_standard) = self.standard.after(byte, self.separator, false);
         let (spark, fits_spark) = self.spark.after(byte, self.separator, true);
-        self.is_malformed |= self.has_escaped_quote && !fits_standard;
+        self.breaks_standard |= self.has_escaped_quote && !fits_standard;
         self.standard = standard;
         self.spark = spark;
 
         if !fits_spark {
             return Some(false);
         }
+        // Choose Spark's dialect only when the whole row has proved valid in that dialect.
         let ends_row = spark == CellState::Start && byte != self.separator;
-        (ends_row && self.is_malformed).then_some(true)
+        (ends_row && self.breaks_standard).then_some(true)
     }
 
     /// Whether the text uses Spark's escapes, judged at the end of the text (`has_ended`) or of the lookahead. `None`
@@ -82,8 +89,8 @@ impl DialectTrial {
             return None;
         }
 
-        // No row was malformed, so an unclosed cell decides. For example, `"a\""` is a whole cell for Spark, but stays
-        // open in standard CSV. For `"a\"`, it is the reverse.
+        // No complete row has told the dialects apart, so an unclosed cell decides. For example, `"a\""` is a whole
+        // cell for Spark, but stays open in standard CSV. For `"a\"`, it is the reverse.
         let fits_spark = !has_ended || self.spark == CellState::Start;
         let standard_has_open_quote = self.standard == CellState::Quoted;
         Some(fits_spark && standard_has_open_quote)
@@ -97,7 +104,7 @@ pub(super) struct StandardQuotes<R> {
     state: CellState,
     /// Whether the file uses Spark's escapes; `None` before the first backslash inside quotes.
     has_escapes: Option<bool>,
-    /// Set if both readings have fitted all that was read ahead.
+    /// Set if both dialects have fitted all that was read ahead.
     pub(super) is_unclear: bool,
     /// What was read ahead, in its final form.
     output: Cursor<Vec<u8>>,

@@ -31,10 +31,11 @@ pub(super) fn of_entity(
     // `result` is the index of the requested feature, if any. Aggregates are numbered first, then derived features.
     let aggregate = result.and_then(|result| Some((view.features.get(result)?, &reading.readings[result])));
     let derived = result.and_then(|result| view.derived.get(result.checked_sub(view.features.len())?));
-    let input = |(input, _)| match view.formula_input(input) {
+    let describe_input = |(number, _)| match view.formula_input(number) {
         FormulaInput::Request(at) => request_input(request, &view.request[at]),
         FormulaInput::Result(at) => own_input(request, &values[at]),
     };
+
     let mut own_window = None;
     let mut baseline = None;
     if let Some((feature, value)) = aggregate
@@ -43,6 +44,7 @@ pub(super) fn of_entity(
         own_window = Some(window(&bounds.own, note(feature.window, value.rounded)));
         baseline = bounds.baseline.as_ref().map(|times| window(times, String::new()));
     }
+
     let kind = match (aggregate, derived) {
         (Some(_), _) => "aggregate",
         (_, Some(_)) => "derived",
@@ -62,22 +64,26 @@ pub(super) fn of_entity(
         window: own_window,
         baseline,
         tiles: limited(tiles.iter().map(tile).collect(), aggregate.map(|(feature, _)| feature.window)),
-        inputs: derived.into_iter().flat_map(|derived| derived.formula.inputs()).map(input).collect(),
+        inputs: derived.into_iter().flat_map(|derived| derived.formula.inputs()).map(describe_input).collect(),
         version: version.map(|version| v1::ExplainedVersion {
             since_micros: version.since.0,
             offset: version.offset,
-            state: if version.is_deletion {
-                "deleted"
-            } else if version.has_expired {
-                "expired"
-            } else {
-                "row"
-            }
-            .to_owned(),
+            state: version_state(version.is_deletion, version.has_expired).to_owned(),
         }),
         inexact_reason: why_inexact(explainer, view, explanation, None),
         values,
         ..Default::default()
+    }
+}
+
+/// The state of a version of a table's row.
+fn version_state(is_deletion: bool, has_expired: bool) -> &'static str {
+    if is_deletion {
+        "deleted"
+    } else if has_expired {
+        "expired"
+    } else {
+        "row"
     }
 }
 

@@ -143,13 +143,9 @@ impl EventChecker {
             return Err(why);
         }
 
-        // The default key is the row key if the source has one, and otherwise the first entity key, preferring views
-        // with join keys. No default is set if a field reads the record key, because it would become that field's
-        // value.
+        // If a field reads the record key, a default key would become that field's value.
         if new.key.is_none() && !reads(decoder.source_plan(), RecordPart::Key) {
-            // `false` sorts first, so this is the first row with join keys, or else the first row.
-            let entity = || chunk.rows.iter().min_by_key(|row| row.key == key::KEYLESS).map(|row| row.key);
-            new.key = decoder.changed_row().map(|row| &row.key[..]).or_else(entity).map(producer_key);
+            new.key = default_key(decoder, &chunk);
         }
 
         let warnings = warning.into_iter().chain(rounding.lines(decoder.source_plan())).collect();
@@ -161,6 +157,17 @@ impl EventChecker {
         let fields = &self.0.source_plan().fields;
         self.0.unseen_slots().iter().filter_map(|slot| Some(fields.get(*slot)?.name.clone())).collect()
     }
+}
+
+/// The record key for the event that was just decoded into `chunk`. The key is the row key if the source has one, and
+/// otherwise the first entity key, preferring views with join keys.
+fn default_key(decoder: &RecordDecoder, chunk: &DecodedChunk) -> Option<Vec<u8>> {
+    if let Some(changed) = decoder.changed_row() {
+        return Some(producer_key(&changed.key[..]));
+    }
+    let with_join_keys = chunk.rows.iter().find(|row| row.key != key::KEYLESS);
+    let row = with_join_keys.or_else(|| chunk.rows.iter().next())?;
+    Some(producer_key(row.key))
 }
 
 /// The join key as producers write it: the text of its only part, or the canonical bytes of several.

@@ -46,6 +46,7 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
 
     let timeout = call_timeout(&headers);
     let ticket = service.node.router.admission().ticket(unsent.class(), timeout);
+    // Stop a little before the client's timeout, so that the reply can still arrive.
     let deadline = ticket.expires() - deadline_margin(timeout);
 
     service.node.metrics.record_request(client(&headers));
@@ -62,17 +63,18 @@ fn call(service: Arc<ReadService>, request: Request, unsent: Arc<UnsentReplies>)
         let message = received.as_ref().ok().and_then(|request| request.get(PREFIX_BYTES..));
         let has_many_keys = message.is_some_and(|message| BorrowedRequest::keys_exceed(message, FEW_KEYS_BYTES));
 
-        let shared = Arc::clone(&service);
+        let service_for_work = Arc::clone(&service);
         let work = async move {
             let request = received?;
             let message = unframed(&request)?;
-            let reply =
-                ticket.run(|| shared.answer(CallerIdentity::of(&extensions), message, &ticket, deadline)).await?;
+            let reply = ticket
+                .run(|| service_for_work.answer(CallerIdentity::of(&extensions), message, &ticket, deadline))
+                .await?;
             Ok(ReplyBody::new(reply, ReplyProtocol::Grpc, &ticket, unsent))
         };
         let work = work.instrument(log_span).boxed();
-        let failed = || Err(Status::internal("the read has failed; see the log of the node"));
-        let answer = if has_many_keys { in_own_task(work).await.unwrap_or_else(failed) } else { work.await };
+        let on_panic = || Err(Status::internal("the read has failed; see the log of the node"));
+        let answer = if has_many_keys { in_own_task(work).await.unwrap_or_else(on_panic) } else { work.await };
 
         service.node.metrics.record_read(ReadApi::Grpc, outcome(&answer), clock::monotonic() - begin);
         drop(trace_span);

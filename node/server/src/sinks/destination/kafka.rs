@@ -114,14 +114,7 @@ impl KafkaSink {
         let messages: Vec<_> = batch.records.iter().map(|record| format.encode(&plan, &batch.sink, record)).collect();
 
         let mut current = self.producer.lock();
-        let session = batch.transaction.as_ref().map(|transaction| transaction.session);
-        // A producer without transactions is created on demand. A transactional one comes only from `open`.
-        if session.is_none() && current.as_ref().is_none_or(|open| open.producer.is_broken()) {
-            let producer = SinkProducer::new(&cluster(context, to.connection.as_deref())?, None)?;
-            *current = Some(OpenProducer { producer, session, is_healthy: false });
-        }
-        let open = current.as_mut().filter(|open| open.session == session);
-        let OpenProducer { producer, is_healthy, .. } = open.context("the transactional producer was replaced")?;
+        let OpenProducer { producer, is_healthy, .. } = producer_for(&mut current, context, to, batch)?;
         if !*is_healthy {
             producer.check_topic(&to.topic)?;
         }
@@ -157,11 +150,12 @@ impl KafkaSink {
                 Err(error) => outcomes.push(Err(error)),
             }
         }
-        *is_healthy = outcomes.iter().all(Result::is_ok);
+        let is_all_delivered = outcomes.iter().all(Result::is_ok);
+        *is_healthy = is_all_delivered;
 
         // The positions are written in the same transaction, so they become visible exactly if the records do.
         if let Some(SinkTransaction { positions, .. }) = &batch.transaction {
-            if *is_healthy {
+            if is_all_delivered {
                 let key = format!("{}{}", id_prefix(context, &batch.sink), context.services.me.node);
                 let message = SinkMessage { key, payload: codec::encode(positions)?, headers: Vec::new() };
                 producer
@@ -170,10 +164,26 @@ impl KafkaSink {
                     .collect::<Result<(), _>>()?;
             }
             // Commits the transaction if all records were delivered, and aborts it otherwise.
-            producer.end(*is_healthy)?;
+            producer.end(is_all_delivered)?;
         }
         Ok(outcomes)
     }
+}
+
+/// The producer that may send `batch`. A producer without transactions is created on demand. A transactional one comes
+/// only from `open`, and must belong to the batch's session.
+fn producer_for<'p>(
+    current: &'p mut Option<OpenProducer>,
+    context: &SinkContext,
+    to: &KafkaDestination,
+    batch: &SinkBatch,
+) -> anyhow::Result<&'p mut OpenProducer> {
+    let session = batch.transaction.as_ref().map(|transaction| transaction.session);
+    if session.is_none() && current.as_ref().is_none_or(|open| open.producer.is_broken()) {
+        let producer = SinkProducer::new(&cluster(context, to.connection.as_deref())?, None)?;
+        *current = Some(OpenProducer { producer, session, is_healthy: false });
+    }
+    current.as_mut().filter(|open| open.session == session).context("the transactional producer was replaced")
 }
 
 /// Merges the latest positions of all nodes. Each node writes under its own key, which starts with the sink's `prefix`.

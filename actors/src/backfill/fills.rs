@@ -101,8 +101,10 @@ pub fn changes_lookups(
 /// derived source looks it up.
 #[must_use]
 pub fn advice_after_load(plan: &Plan, table: &str) -> Option<String> {
-    // Return `None` unless the name is that of a dated table.
-    plan.source_of(plan.view(table)?).table()?.dated.as_ref()?;
+    let is_dated = plan.source_of(plan.view(table)?).table()?.dated.is_some();
+    if !is_dated {
+        return None;
+    }
     let readers = plan
         .derivations()
         .derived_sources()
@@ -156,6 +158,25 @@ fn is_undated(plan: &Plan, view: &ViewPlan) -> bool {
     !plan.source_of(view).has_own_times()
 }
 
+/// Warns about the views among `added` that cannot tell what their rows were in the past. The derived source `name`
+/// begins to look these views up.
+fn warn_of_missing_past<'p>(
+    target: &Plan,
+    name: &str,
+    added: impl Iterator<Item = &'p ViewPlan>,
+    lines: &mut Vec<String>,
+) {
+    let (changing, others): (Vec<_>, Vec<_>) = added.partition(|view| target.sources.has_row_key(view.source));
+    lines.extend(changing.iter().map(|view| format!(
+        "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that",
+        view.name
+    )));
+    lines.extend(others.iter().filter(|view| is_undated(target, view)).map(|table| format!(
+        "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
+        table.name
+    )));
+}
+
 /// Warnings for the user about the lookups that `target` adds.
 #[must_use]
 pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
@@ -167,15 +188,7 @@ pub fn warnings(served: &Plan, target: &Plan) -> Vec<String> {
         let added = target.derivations().looked_up(id).filter(|view| {
             is_new || served.derivations().looked_up(id).all(|known| known.id != view.id || known.source != view.source)
         });
-        let (changing, others): (Vec<_>, Vec<_>) = added.partition(|view| target.sources.has_row_key(view.source));
-        lines.extend(changing.iter().map(|view| format!(
-            "the rows of `{}` change, so the lookups of `{name}` from before their first load are flagged; a new one can see a change that came just after its event, and needs a repair if a row is not older than that",
-            view.name
-        )));
-        lines.extend(others.iter().filter(|view| is_undated(target, view)).map(|table| format!(
-            "table `{}` has no `timestamp`, so the events of `{name}` from before its first load get the rows of that load",
-            table.name
-        )));
+        warn_of_missing_past(target, name, added, &mut lines);
 
         for view in target.derivations().looked_up(id).filter(|view| differs_from_history(served, target, view)) {
             let view = &view.name;

@@ -1,7 +1,8 @@
 //! Trigger rows: one per accepted event and sink, with the entity's key and the fields that the sink needs.
 //!
-//! Trigger rows travel in frames (batches of rows) like the rows of views, but no view aggregates them. The parts of a
-//! row are reused as follows:
+//! Trigger rows travel in frames (batches of rows) like the rows of views, but no view aggregates them. A view's row
+//! has a list of numbers, a list of texts, and two bit masks that mark its present and its bad values. A trigger row
+//! gives these parts other meanings:
 //!
 //! - The only number is the id of a view that accepted the event.
 //! - The texts are the `traceparent` header and then the sink's inputs: empty for null, or else `=` and the value.
@@ -137,7 +138,8 @@ impl TriggerProjector {
             let texts =
                 texts.filter(|buffer| self.rows.bytes() + buffer.texts().packed().len() <= 2 * TRIGGER_BYTES_MAX);
 
-            let trigger_head = RowHead { view: sink.trigger_view, present: 1, bad: texts.is_none().into(), ..*head };
+            let lacks_texts = texts.is_none();
+            let trigger_head = RowHead { view: sink.trigger_view, present: 1, bad: lacks_texts.into(), ..*head };
             self.rows.push(trigger_head, &view.key, &[view.view_id().0 as i64]);
             self.rows.set_texts(texts.unwrap_or_default().texts());
             if let Ok(Some(id)) = event.id {

@@ -26,7 +26,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
         self.fold(bounds, leaving);
         other.fold(bounds, leaving);
 
-        // The weight bounds the page's counts and sums. Both pages need the same form to be merged.
+        // A page's *weight* is an upper bound for its counts and sums. Widen both pages if their combined weight could
+        // overflow narrow cells, or if one is wide already, because only cells of the same form can be merged.
         self.add_weight_of(other);
         if !self.fits_narrow() || self.form() != other.form() {
             self.make_wide();
@@ -78,25 +79,27 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
         for level in (0..shape.levels.len()).rev() {
             let level_start = other.level_start(level);
-            for from in level_start..level_start + other.level_len(level) {
-                let (start, cells) = other.tile(from);
-                let to = self.find_or_insert(level, start);
-                shape.cells.merge(self.tile_mut(to), form, cells);
+            for other_tile in level_start..level_start + other.level_len(level) {
+                let (start, cells) = other.tile(other_tile);
+                let own_tile = self.find_or_insert(level, start);
+                shape.cells.merge(self.tile_mut(own_tile), form, cells);
                 if has_collections {
-                    self.memory.heap_mut().add_to_tile(to, |collections| merge(collections, other_heap.tile(from)));
+                    self.memory
+                        .heap_mut()
+                        .add_to_tile(own_tile, |collections| merge(collections, other_heap.tile(other_tile)));
                 }
                 // For exact windows, a tile also stores its individual rows, unless there are too many.
                 if !shape.exact {
                     continue;
                 }
                 let heap = self.memory.heap_mut();
-                match other_heap.rows(from).stored(shape) {
+                match other_heap.rows(other_tile).stored(shape) {
                     Some(rows) => {
                         for (row, texts) in rows {
-                            heap.add_row(to, shape, row, texts);
+                            heap.add_row(own_tile, shape, row, texts);
                         }
                     }
-                    None => heap.set_rows(to, TileRows::TooMany),
+                    None => heap.set_rows(own_tile, TileRows::TooMany),
                 }
             }
         }

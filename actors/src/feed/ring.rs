@@ -50,6 +50,7 @@ impl ChunkRing {
     /// Appends the chunk that begins at the head; drops the oldest if the buffer is full.
     pub(super) fn push(&mut self, chunk: Arc<DecodedChunk>) {
         debug_assert!(chunk.from == self.head.next, "chunks come without a hole");
+        // Count the new chunk's size first, so that the loop makes room for it.
         self.bytes += chunk.rows.bytes();
         while self.is_full()
             && let Some(oldest) = self.chunks.pop_front()
@@ -128,9 +129,8 @@ impl ChunkRing {
     }
 }
 
-/// The fingerprint of the last record before a position inside the chunk, which the subscriber compares with its own. A
-/// chunk has no fingerprints of its inner records, but all share one Kafka leader epoch. The other fields are then
-/// copied from the position.
+/// The fingerprint of the last record before a position inside the chunk. The subscriber compares the result with its
+/// own fingerprint, to detect that the two have read different logs.
 fn last_before(chunk: &DecodedChunk, position: &PartitionPosition) -> Option<RecordFingerprint> {
     let last_in_chunk = chunk.last_after?;
     let claimed = position.last?;
@@ -141,6 +141,9 @@ fn last_before(chunk: &DecodedChunk, position: &PartitionPosition) -> Option<Rec
         // The position is before all records of the chunk.
         chunk.last_before
     } else {
+        // The position is between two records, and a chunk stores no fingerprints of its inner records. Only the Kafka
+        // leader epoch is known, because all records of a chunk share it. The other fields repeat the subscriber's
+        // claim, so that just the epoch is compared.
         Some(RecordFingerprint { leader_epoch: last_in_chunk.leader_epoch, ..claimed })
     }
 }

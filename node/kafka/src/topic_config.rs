@@ -60,7 +60,8 @@ pub fn topic_cleanup(cluster: &KafkaCluster, topic: &str) -> Result<TopicCleanup
 
     let settings = match describe_one(cluster, topic) {
         Ok(settings) => settings,
-        // The client library also reports a refusal as empty settings, if it concerns a single topic.
+        // A refusal arrives in two forms: as a permanent error for the whole request, or as empty settings for a single
+        // topic. Convert the first form to the second, so that both get the warning below.
         Err(error) if error.is_permanent() => TopicConfig::new(),
         Err(error) => return Err(error.context(format!("the settings of topic `{topic}`"))),
     };

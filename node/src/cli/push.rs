@@ -91,20 +91,25 @@ fn read_event(input: impl Read) -> anyhow::Result<Vec<u8>> {
     Ok(payload)
 }
 
+/// Takes the event from `file` if there is one, and otherwise from the argument `event`. For both, `-` stands for
+/// standard input.
+fn read_payload(file: Option<&Path>, event: String) -> anyhow::Result<Vec<u8>> {
+    let is_stdin = file.map_or(event == "-", |file| file.as_os_str() == "-");
+    if is_stdin {
+        return read_event(std::io::stdin()).context("standard input");
+    }
+
+    let Some(file) = file else { return Ok(event.into_bytes()) };
+    let name = || file.display().to_string();
+    read_event(File::open(file).with_context(name)?).with_context(name)
+}
+
 pub(super) async fn run(arguments: PushArguments) -> anyhow::Result<ExitCode> {
     if !arguments.many.events.is_empty() {
         return many::run(&arguments).await;
     }
 
-    let payload = match (arguments.file, arguments.event.unwrap_or_default()) {
-        (Some(file), _) if file.as_os_str() != "-" => {
-            let name = || file.display().to_string();
-            read_event(File::open(&file).with_context(name)?).with_context(name)?
-        }
-        (None, event) if event != "-" => event.into_bytes(),
-        // The file or the event is `-`.
-        _ => read_event(std::io::stdin()).context("standard input")?,
-    };
+    let payload = read_payload(arguments.file.as_deref(), arguments.event.unwrap_or_default())?;
     // Several lines, or the name of a file, suggest that --events was meant.
     let looks_like_many =
         str::from_utf8(&payload).is_ok_and(|text| text.trim().contains('\n') || Path::new(text).exists());

@@ -1,13 +1,14 @@
-//! A training set as steps that an engine such as Spark runs as tasks. The engine moves `messages` between them.
+//! Builds a training set in steps, which an engine such as Spark runs as parallel tasks. A task reads an inbox and
+//! writes an outbox, and the engine delivers each message to its *target*, a task of a later step.
 //!
-//! The spine (the requested keys and times) is split into parts, the events into groups of files, and the keys into
-//! buckets. Events may also come from a *frame*: a data frame of the engine, whose parts are passed as files.
+//! The work is divided in three ways:
 //!
-//! - `decode` and `replay` compute the values, with the same code as on a single machine.
-//! - `spine` has the steps that run for each part of the spine, and `driver` those that run as a single task.
-//! - `clocks` serves *as-known* queries, which see only the records that had arrived by a *cutoff*. The step finds the
-//!   newest event time among these records.
-//! - `lookups` computes the values that derived sources read from other views and add to their events.
+//! - The *spine*, the list of requested keys and times, is split into *parts*. Each of its rows causes *queries*.
+//! - The events are split into *groups* of files. Events may also come from a *frame*, a data frame of the engine.
+//! - The keys are split into *buckets*. A bucket receives the decoded events and the queries of its keys, and computes
+//!   the values with the same code as on a single machine.
+//!
+//! `TrainingStep` describes each step. The steps run in this order:
 //!
 //! ```text
 //! begin, then for each round of joins:
@@ -17,8 +18,12 @@
 //! and at the end: finish, table
 //! ```
 //!
-//! For lookups, `decode` runs three times. The first run only sends the reads that its events need. The second decodes
-//! the looked-up sources, from which `answer` evaluates these reads. The third repeats the first with the answers.
+//! *Lookups* are the values that a derived source reads from other views and adds to its events. For lookups, `decode`
+//! runs three times. The first run only sends the reads that its events need. The second decodes the looked-up sources,
+//! from which `answer` evaluates these reads. The third repeats the first with the answers.
+//!
+//! `clocks` serves the queries that may see only the records that had arrived by a *cutoff*. The step finds the newest
+//! event time among these records.
 //!
 //! Invariant: the content that a step sends to a target depends only on the rows that it gets, not on their order in
 //! the spine. Queries are named by their content. So a task that is retried changes nothing.

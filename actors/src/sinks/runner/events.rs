@@ -40,19 +40,23 @@ pub(super) enum LogFetch {
 /// For each range, its new position and the triggers up to that position.
 type RangeSteps = BTreeMap<RangeId, (SinkPosition, Vec<EventTrigger>)>;
 
+/// A range, and how far it has applied the records of one partition.
+type AppliedRange = (RangeId, LogCursor);
 impl SinkRunner {
+    /// Returns a step for each range that can advance: the grant under which the node sends for the range, the new
+    /// position, and the events to evaluate. Also starts to fetch the rows that are not in memory.
     pub(super) fn plan_events(&mut self, context: &mut TickContext<'_>) -> Vec<PlannedStep> {
         let feed = context.feed;
         let mut steps = RangeSteps::new();
-        let mut missing = Vec::new();
+        let mut gaps = Vec::new();
         let rows_per_partition = EVALUATION_ROWS / feed.of_source(self.sink().source).count().max(1);
         for (partition, _) in feed.of_source(self.sink().source) {
             self.drop_unneeded_fetch(partition, feed);
             if let Some((from, until)) = self.collect(partition, rows_per_partition, feed, &mut steps) {
-                missing.push((partition, from, until));
+                gaps.push((partition, from, until));
             }
         }
-        self.start_fetches(missing, context);
+        self.start_fetches(gaps, context);
 
         let step = |(range, (position, triggers)): (RangeId, (_, Vec<_>))| {
             let work = if triggers.is_empty() { None } else { Some(RangeWork::Events(triggers)) };
@@ -99,15 +103,10 @@ impl SinkRunner {
         feed: &SinkFeed,
         steps: &mut RangeSteps,
     ) -> Option<(LogCursor, LogCursor)> {
-        // Ranges at the same cursor advance together, each at most to the offset that it has applied.
-        let mut groups: BTreeMap<LogCursor, Vec<(RangeId, LogCursor)>> = BTreeMap::new();
-        for (range, cursor) in &self.cursors {
-            let member = (*range, feed.applied(*range, partition));
-            groups.entry(cursor_in(&cursor.position, partition, feed)).or_default().push(member);
-        }
+        let mut groups = self.group_by_cursor(partition, feed);
 
         let fetched = if let Some(LogFetch::Done(chunks)) = self.fetches.get(&partition) { &chunks[..] } else { &[] };
-        let mut missing = None;
+        let mut first_gap = None;
         let mut rows = 0;
         // Each round advances the group with the lowest cursor by one chunk.
         while rows <= most_rows
@@ -117,50 +116,85 @@ impl SinkRunner {
             group.retain(|(_, applied)| applied.next > at.next);
             let Some(until) = group.iter().map(|(_, applied)| *applied).min() else { continue };
             // A chunk serves a range if it has the range's rows at the cursor, and the range has applied all of it.
-            let serves = |chunk: &TriggerChunk, (range, applied): &(RangeId, LogCursor)| {
+            let serves = |chunk: &TriggerChunk, (range, applied): &AppliedRange| {
                 chunk.covers(*range, at.next) && chunk.end.next <= applied.next
             };
             let mut chunks = fetched.iter().chain(feed.chunks_after(partition, at.next));
             let Some(chunk) =
                 chunks.find(|chunk| chunk.from <= at.next && group.iter().any(|member| serves(chunk, member)))
             else {
-                missing.get_or_insert((at, until));
+                first_gap.get_or_insert((at, until));
                 continue;
             };
 
             let (mut served, rest): (Vec<_>, Vec<_>) = group.into_iter().partition(|member| serves(chunk, member));
             served.sort_unstable();
-            for (range, _) in &served {
-                let (position, _) = steps
-                    .entry(*range)
-                    .or_insert_with(|| (SinkPosition::clone(&self.cursors[range].position), Vec::new()));
-                position.cursors.insert(partition, chunk.end);
-            }
-
+            self.advance_positions(&served, partition, chunk.end, steps);
             // A chunk counts as a row, so that empty chunks also end the loop.
             rows += 1;
-            for row in chunk.rows.iter().filter(|row| row.head.place.offset() >= at.next && self.is_triggered_by(row)) {
-                // A range is a prefix of the key hash, and all prefixes have the same length.
-                let (any_range, _) = served[0];
-                let range = RangeId::of(row.head.hash, any_range.bits);
-                if served.binary_search_by_key(&range, |(range, _)| *range).is_ok()
-                    && let Some((_, triggers)) = steps.get_mut(&range)
-                {
-                    let topic = feed.partitions[&partition].topic;
-                    triggers.extend(self.records_of(range, row).map(|corrects| EventTrigger {
-                        row: Arc::clone(row),
-                        topic,
-                        corrects,
-                    }));
-                    rows += 1;
-                }
-            }
+            let new_rows = chunk.rows.iter().filter(|row| row.head.place.offset() >= at.next);
+            rows += self.add_triggers(new_rows, &served, partition, feed, steps);
 
             // The served ranges join the group at the chunk's end, and the rest look for another chunk.
             groups.insert(at, rest);
             groups.entry(chunk.end).or_default().extend(served);
         }
-        missing
+        first_gap
+    }
+
+    /// Groups the ranges by the sink's cursor in `partition`. The ranges of a group need the same chunk next.
+    fn group_by_cursor(&self, partition: PartitionId, feed: &SinkFeed) -> BTreeMap<LogCursor, Vec<AppliedRange>> {
+        let mut groups: BTreeMap<LogCursor, Vec<AppliedRange>> = BTreeMap::new();
+        for (range, cursor) in &self.cursors {
+            let member = (*range, feed.applied(*range, partition));
+            groups.entry(cursor_in(&cursor.position, partition, feed)).or_default().push(member);
+        }
+        groups
+    }
+
+    /// Moves the planned positions of `ranges` to `end`. A range without a step gets one.
+    fn advance_positions(
+        &self,
+        ranges: &[AppliedRange],
+        partition: PartitionId,
+        end: LogCursor,
+        steps: &mut RangeSteps,
+    ) {
+        for (range, _) in ranges {
+            let (position, _) =
+                steps.entry(*range).or_insert_with(|| (SinkPosition::clone(&self.cursors[range].position), Vec::new()));
+            position.cursors.insert(partition, end);
+        }
+    }
+
+    /// Adds the triggers of the rows that belong to this sink and to one of `ranges`, and returns the number of such
+    /// rows. `ranges` must be sorted and not empty.
+    fn add_triggers<'r>(
+        &self,
+        rows: impl Iterator<Item = &'r Arc<TriggerRow>>,
+        ranges: &[AppliedRange],
+        partition: PartitionId,
+        feed: &SinkFeed,
+        steps: &mut RangeSteps,
+    ) -> usize {
+        let mut added = 0;
+        for row in rows.filter(|row| self.is_triggered_by(row)) {
+            // A range is a prefix of the key hash, and all prefixes have the same length.
+            let (any_range, _) = ranges[0];
+            let range = RangeId::of(row.head.hash, any_range.bits);
+            if ranges.binary_search_by_key(&range, |(range, _)| *range).is_ok()
+                && let Some((_, triggers)) = steps.get_mut(&range)
+            {
+                let topic = feed.partitions[&partition].topic;
+                triggers.extend(self.records_of(range, row).map(|corrects| EventTrigger {
+                    row: Arc::clone(row),
+                    topic,
+                    corrects,
+                }));
+                added += 1;
+            }
+        }
+        added
     }
 
     /// Whether the row is for this sink, possibly under earlier definitions. `since` differs if the sink was removed

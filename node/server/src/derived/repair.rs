@@ -98,22 +98,7 @@ async fn repair(
     due: &DueRepair,
 ) -> Result<(), ClassifiedError> {
     let services = &node.services;
-    let planned = match plan(node, served, source, due.views.clone()).await {
-        Err(error) if error.is_permanent() && due.views.len() > 1 => {
-            // The stored events may not reach back far enough to rebuild every view. Plan each view alone, and repair
-            // those for which that succeeds.
-            let mut possible = BTreeSet::new();
-            for view in &due.views {
-                let is_possible = plan(node, served, source, [view.clone()].into()).await.is_ok();
-                if is_possible {
-                    possible.insert(view.clone());
-                }
-            }
-            if possible.is_empty() { Err(error) } else { plan(node, served, source, possible).await }
-        }
-        planned => planned,
-    };
-
+    let planned = plan_for_possible_views(node, served, source, due).await;
     let begun = services.activate(&planned?.change, served.revision(), DEFAULT_ACTIVATION).await;
     let index = begun.map_err(ClassifiedError::unavailable)?.index;
     tracing::info!(source, %index, "a repair replaces approximate lookups");
@@ -125,6 +110,29 @@ async fn repair(
         .find(|activation| activation.index > index)
         .and_then(|activation| services.plans.entry(activation.index));
     outcome_of(next_entry.as_ref().map(|active| &active.entry.change))
+}
+
+/// Plans a repair of all views of `due`. If that is refused, plans one for the views that can be repaired.
+async fn plan_for_possible_views(
+    node: &DerivedSources,
+    served: &Arc<Plan>,
+    source: &str,
+    due: &DueRepair,
+) -> Result<PlannedChange, ClassifiedError> {
+    let refusal = match plan(node, served, source, due.views.clone()).await {
+        Err(error) if error.is_permanent() && due.views.len() > 1 => error,
+        outcome => return outcome,
+    };
+
+    // The stored events may not reach back far enough to rebuild every view, so try each view alone.
+    let mut possible = BTreeSet::new();
+    for view in &due.views {
+        let is_possible = plan(node, served, source, [view.clone()].into()).await.is_ok();
+        if is_possible {
+            possible.insert(view.clone());
+        }
+    }
+    if possible.is_empty() { Err(refusal) } else { plan(node, served, source, possible).await }
 }
 
 /// The outcome of a repair, given the next change in the control log. A transient error causes a prompt retry.

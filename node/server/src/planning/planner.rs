@@ -205,23 +205,7 @@ impl ChangePlanner {
         let level = self.services.plans.format_level();
         level.require(FormatLevel::BACKFILLS, "a backfill")?;
 
-        let request = BackfillRequest {
-            definitions: change.definitions.text().into(),
-            rebuild: change.rebuild.clone(),
-            import: change.import.as_ref().map(|new| new.change.clone()),
-            fill: change.fill.clone(),
-            ..BackfillRequest::default()
-        };
-        let mut draft = BackfillDraft {
-            services: &self.services,
-            served: &served,
-            change,
-            request,
-            warnings: Vec::new(),
-            losses: Vec::new(),
-            lacks_records: false,
-        };
-
+        let mut draft = BackfillDraft::new(&self.services, &served, change);
         let target = draft.compile()?;
         check_rebuild(&target, &change.rebuild)?;
         check_refill(&target, &change.fill)?;
@@ -234,31 +218,22 @@ impl ChangePlanner {
         // Compile again if staging has added tables to rebuild.
         let target = if draft.request.rebuild == change.rebuild { target } else { draft.compile()? };
 
-        // While the request has no clocks, every feature that lacks some past events counts as partial. This first
-        // check can therefore only rule a backfill out, which saves listing the event history.
-        let needs_backfill = |target: &Plan| change.import.is_some() || target.needs_backfill(&served);
-        if needs_backfill(&target) {
-            let past = PastEvents::list(&self.services, &served).await?;
+        if let Some(past) = draft.list_past_if_needed(&target).await? {
             draft.set_clocks(&past);
             let target_with_clocks = draft.add_fills()?;
 
             // The clocks may show that the missing events have left all windows.
-            if needs_backfill(&target_with_clocks) {
-                let start_offsets = draft.add_new_sources(&target_with_clocks).await?;
-                draft.add_partitions(&target_with_clocks, &past).await?;
-                draft.add_appended_import(&target_with_clocks).await?;
-                let final_target = draft.compile()?;
-                draft.check(&final_target)?;
+            if draft.needs_backfill(&target_with_clocks) {
+                let start_offsets = draft.add_reads(&target_with_clocks, &past).await?;
+                let target = draft.compile()?;
+                draft.check(&target)?;
 
                 let BackfillDraft { request, warnings, losses, .. } = draft;
                 // The served definitions stay in force during the backfill. The new ones are in `request`.
                 let served_definitions = self.services.plans.text(served.index).to_string();
                 let entry = ControlChange::backfill(level, served_definitions, start_offsets, request);
-                let corrected = corrected_views(&served, &final_target, &past);
-                return Ok((
-                    PlannedChange { served, target: final_target, change: entry, warnings, losses },
-                    corrected,
-                ));
+                let corrected = corrected_views(&served, &target, &past);
+                return Ok((PlannedChange { served, target, change: entry, warnings, losses }, corrected));
             }
         }
 
@@ -307,7 +282,40 @@ pub(super) fn new_or_changed_tables<'p>(served: &Plan, target: &'p Plan) -> Vec<
     target.tables().filter(|table| table.is_backfilled_at(target.index) || differs(table)).collect()
 }
 
-impl BackfillDraft<'_> {
+impl<'a> BackfillDraft<'a> {
+    fn new(services: &'a NodeServices, served: &'a Plan, change: &'a ChangeRequest) -> Self {
+        let request = BackfillRequest {
+            definitions: change.definitions.text().into(),
+            rebuild: change.rebuild.clone(),
+            import: change.import.as_ref().map(|new| new.change.clone()),
+            fill: change.fill.clone(),
+            ..BackfillRequest::default()
+        };
+        Self { services, served, change, request, warnings: Vec::new(), losses: Vec::new(), lacks_records: false }
+    }
+
+    fn needs_backfill(&self, target: &Plan) -> bool {
+        self.change.import.is_some() || target.needs_backfill(self.served)
+    }
+
+    /// Returns `None` if a backfill can be ruled out without knowing the past. `target` was compiled without clocks, so
+    /// every feature that lacks some past events counts as partial. `Some` therefore only means that a backfill may be
+    /// needed.
+    async fn list_past_if_needed(&self, target: &Plan) -> Result<Option<PastEvents<'a>>, ClassifiedError> {
+        if !self.needs_backfill(target) {
+            return Ok(None);
+        }
+        PastEvents::list(self.services, self.served).await.map(Some)
+    }
+
+    /// Schedules everything that the backfill reads. Returns the offsets at which the new sources begin.
+    async fn add_reads(&mut self, target: &Plan, past: &PastEvents<'_>) -> Result<OffsetVector, ClassifiedError> {
+        let start_offsets = self.add_new_sources(target).await?;
+        self.add_partitions(target, past).await?;
+        self.add_appended_import(target).await?;
+        Ok(start_offsets)
+    }
+
     fn compile(&self) -> Result<Plan, ClassifiedError> {
         Ok(self.change.definitions.plan_backfill(&self.request, self.served, self.services.plans.format_level())?)
     }
@@ -384,28 +392,38 @@ impl BackfillDraft<'_> {
         }
     }
 
-    /// Checks the topics of new sources, and records the end offsets that ingest must reach before the switch. Returns
-    /// the offsets at which the new sources begin.
-    async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ClassifiedError> {
-        let progress = &self.services.progress;
-        // A pending source is in the served plan but not in force, for example because only an earlier backfill has
-        // added it. The node already tracks the log ends of such a source.
+    /// Records the end offsets of the *pending* sources. Such a source is in the served plan but not in force, for
+    /// example because only an earlier backfill has added it. The node already tracks its log ends.
+    fn add_pending_ends(&mut self) {
         let is_pending = |partition: &PartitionId| {
             self.served.source(partition.source()).is_some_and(|source| source.past.is_pending)
         };
-        self.request.ends.0.extend(progress.log_ends().0.into_iter().filter(|(partition, _)| is_pending(partition)));
+        let log_ends = self.services.progress.log_ends();
+        self.request.ends.0.extend(log_ends.0.into_iter().filter(|(partition, _)| is_pending(partition)));
+    }
+
+    /// Fails if Kafka lacks the topic of a new source. Skips the sources whose log is in the object store, as
+    /// *segments*.
+    async fn require_topics(&self, new_sources: &[SourcePlan]) -> Result<(), ClassifiedError> {
+        let Some(cluster) = self.services.kafka.clone() else { return Ok(()) };
+        let in_kafka = new_sources.iter().filter(|source| !source.has_segments());
+        let topics: Vec<String> = in_kafka.map(|source| source.topic.clone()).collect();
+        let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
+        required.await.map_err(ClassifiedError::internal)??;
+        Ok(())
+    }
+
+    /// Checks the topics of new sources, and records the end offsets that ingest must reach before the switch. Returns
+    /// the offsets at which the new sources begin.
+    async fn add_new_sources(&mut self, target: &Plan) -> Result<OffsetVector, ClassifiedError> {
+        self.add_pending_ends();
 
         // New sources are appended to the list, so their ids start at this count.
         let known_count = self.served.sources.len();
         if target.sources.len() == known_count {
             return Ok(OffsetVector::default());
         }
-        if let Some(cluster) = self.services.kafka.clone() {
-            let new = target.sources[known_count..].iter().filter(|source| !source.has_segments());
-            let topics: Vec<String> = new.map(|source| source.topic.clone()).collect();
-            let required = background::run(move || topics.iter().try_for_each(|topic| require_topic(&cluster, topic)));
-            required.await.map_err(ClassifiedError::internal)??;
-        }
+        self.require_topics(&target.sources[known_count..]).await?;
 
         // Ask the log for the first and end offsets of each new partition. If a topic has deleted records, also
         // estimate the time of the newest deleted event.

@@ -87,7 +87,8 @@ impl TopicSource {
             self.cleanup = Some((Instant::now(), topic_cleanup(cluster, self.log.name(partition)).map_err(waiting)?));
         }
         let cleanup = match self.log.local() {
-            // The embedded log may have trimmed events before a source with `row_key` began to share them.
+            // A source with `row_key` can share its records with an event source. The embedded log may have trimmed
+            // these records before the sharing began, so always assume that old records can be missing.
             Some(log) => {
                 TopicCleanup { tombstone_retention: log.tombstone_retention().map_err(failed)?, has_retention: true }
             }
@@ -137,15 +138,16 @@ impl TopicSource {
 
         let mut progressed = Instant::now();
         // The first error of `take`, which the poll callback cannot return.
-        let mut taken = Ok(());
-        while !unfinished.is_empty() && taken.is_ok() {
+        let mut take_result = Ok(());
+        while !unfinished.is_empty() && take_result.is_ok() {
             check()?;
             let polled = consumer.poll(POLL_WAIT, &mut |event| {
                 let (partition, next) = match event {
                     LogEvent::Record(partition, record) => {
-                        if taken.is_ok() && unfinished.get(&partition.number()).is_some_and(|end| record.offset < *end)
+                        if take_result.is_ok()
+                            && unfinished.get(&partition.number()).is_some_and(|end| record.offset < *end)
                         {
-                            taken = take(partition.number(), &record);
+                            take_result = take(partition.number(), &record);
                             progressed = Instant::now();
                         }
                         (partition, record.offset + 1)
@@ -169,6 +171,6 @@ impl TopicSource {
                 return Err(waiting("the topic delivers no records, although it has more; check the brokers"));
             }
         }
-        taken
+        take_result
     }
 }

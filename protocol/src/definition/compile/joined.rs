@@ -1,7 +1,17 @@
 //! Resolves the joins, keys and results of joined views.
 //!
-//! A joined view computes its results at read time from other views, its joins. A join uses either the join keys of the
-//! request, or a `key` of formulas over request values and over the joins without `key`.
+//! A joined view computes its results at read time from other views, its *joins*:
+//!
+//! ```text
+//! joins:
+//!   paid: spend
+//!   merchant: { view: merchants, key: { merchant_id: paid.shop } }
+//! derived:
+//!   category: merchant.category
+//! ```
+//!
+//! The join `paid` has no `key`, so it reads the view `spend` with the join keys of the request. The join `merchant`
+//! computes its key by a formula. Such a formula may use request values and the results of joins without `key`.
 
 use std::collections::BTreeMap;
 
@@ -67,6 +77,7 @@ fn resolve(
             None => None,
             Some(parts) => Some(resolve_key(draft, join, parts, &views[view], &mut resolver, errors)?),
         };
+        // For a join with a `key`, this module's `resolve_all` replaces `read` later.
         Some(JoinPlan { name: join.name.value.clone(), view, key, read: view })
     });
     let joins: Vec<Option<JoinPlan>> = joins.collect();

@@ -33,8 +33,7 @@ pub(super) struct SlotResolver<'p> {
     pub(super) sink: SinkPlan,
     plan: &'p Plan,
     fields: FieldResolver<'p>,
-    /// Whether feature names refer to their values before the event. Set while the second check of `becomes` is
-    /// resolved.
+    /// Whether feature names refer to their values before the event; see `add_conditions`.
     reads_previous: bool,
 }
 
@@ -56,14 +55,7 @@ impl<'p> SlotResolver<'p> {
             views.push(self.add_view(*at, feature.view, errors)?);
         }
 
-        for field in &record.fields {
-            // A join key is a column already.
-            if self.find(&field.value).is_none() {
-                self.check_unused(field.at, &field.value, errors)?;
-                let wanted = self.fields.class(&field.value).unwrap_or(TypeClass::Text);
-                self.field_slot(field, &field.value, Some(wanted), errors)?;
-            }
-        }
+        self.add_field_columns(record, errors)?;
 
         let first_feature = self.sink.slots.len();
         for ((at, feature), view) in features.iter().zip(&views) {
@@ -91,20 +83,36 @@ impl<'p> SlotResolver<'p> {
             }
         }
 
-        // With a table or a joined view, the event's offset does not determine the values. `tokens` then has the
-        // offsets at which each view was read.
+        self.add_tokens();
+        Some(())
+    }
+
+    fn add_field_columns(&mut self, record: &RecordDraft, errors: &mut ErrorCollector) -> Option<()> {
+        for field in &record.fields {
+            // A join key is a column already.
+            if self.find(&field.value).is_none() {
+                self.check_unused(field.at, &field.value, errors)?;
+                let wanted = self.fields.class(&field.value).unwrap_or(TypeClass::Text);
+                self.field_slot(field, &field.value, Some(wanted), errors)?;
+            }
+        }
+        Some(())
+    }
+
+    /// Adds a slot for the *tokens*, the offsets at which each view was read. Only a sink with a table or a joined view
+    /// needs them, because otherwise the event's offset determines the values.
+    fn add_tokens(&mut self) {
         let is_table_or_joined = |view: &SinkView| {
             self.plan.views.get(view.view).is_none_or(|stored| self.plan.sources.has_table_log(stored.source))
         };
         if self.has_events() && self.sink.views.iter().any(is_table_or_joined) {
             self.sink.tokens = Some(self.push(SinkPlan::TOKENS, ResultType::Scalar(ValueType::Text)));
         }
-
-        Some(())
     }
 
+    /// Adds the conditions `where` and `becomes`. `becomes` selects the events that make a condition true, and so is
+    /// added twice: it must hold for the current values, and must not hold for the previous ones.
     pub(super) fn add_conditions(&mut self, draft: &SinkDraft, errors: &mut ErrorCollector) {
-        // `becomes` is added twice: it must hold for the current values, and must not hold for the previous ones.
         for (tree, reads_previous) in [(&draft.filter, false), (&draft.becomes, false), (&draft.becomes, true)] {
             let Some(tree) = tree else { continue };
             self.reads_previous = reads_previous;
@@ -444,6 +452,7 @@ impl NameResolver for SlotResolver<'_> {
         fields
     }
 
+    /// Expressions may call `event_time()` in every sink, even if no event triggers its records.
     fn has_event(&self) -> bool {
         true
     }

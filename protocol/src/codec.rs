@@ -3,9 +3,12 @@
 //! Layout: magic `FGR1`, kind u16, version u16, body length u32, crc32c of the body u32 (all little-endian), body in
 //! bincode 2 `standard()`. Clients never see bincode.
 //!
-//! A partition position may have a fingerprint of its last log record, which detects a log that has changed. From
-//! format level 3 on, these fingerprints are appended to the body as a list. Only the newest version of each kind has
-//! that list, so a record without fingerprints is written exactly as earlier releases wrote it.
+//! Some records contain positions in the log. A position may have a *fingerprint* of its last log record, which detects
+//! a log that has changed. Fingerprints were added in format level 3, so they are not encoded with the other fields,
+//! but appended to the body as a list.
+//!
+//! The list raises the version in the header. For example, a manifest with fingerprints has version 2. A manifest
+//! without any has version 1, and exactly the bytes that earlier releases wrote.
 
 use bincode::config;
 use serde::de::DeserializeOwned;
@@ -262,18 +265,29 @@ pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
         false => decode_prefix::<_, OBJECT_BYTES_MAX>(body, T::NAME)?,
     };
     if !trailer.is_empty() {
-        let fingerprints: FingerprintList = decode_body(trailer, T::NAME)?;
-        // A list is only valid if the header has a higher version than the record would have without it.
-        let is_newer = version > record.version();
-        let slots = record.fingerprint_slots();
-        if !is_newer || slots.len() != fingerprints.len() {
-            return Err(CodecError::Body(T::NAME));
-        }
-        for (slot, fingerprint) in slots.into_iter().zip(fingerprints) {
-            *slot = fingerprint;
-        }
+        restore_fingerprints(&mut record, version, trailer)?;
     }
     Ok(record)
+}
+
+/// Decodes the list of fingerprints in `trailer`, the rest of the body, and puts each into its position in `record`.
+fn restore_fingerprints<T: StoredRecord>(
+    record: &mut T,
+    header_version: u16,
+    trailer: &[u8],
+) -> Result<(), CodecError> {
+    let fingerprints: FingerprintList = decode_body(trailer, T::NAME)?;
+    // A list is only valid if the header has a higher version than the record would have without it.
+    let allows_list = header_version > record.version();
+    let slots = record.fingerprint_slots();
+    if !allows_list || slots.len() != fingerprints.len() {
+        return Err(CodecError::Body(T::NAME));
+    }
+
+    for (slot, fingerprint) in slots.into_iter().zip(fingerprints) {
+        *slot = fingerprint;
+    }
+    Ok(())
 }
 
 /// Encodes a value without a header, for a file that has its own frames and checksums. `name` is for messages.

@@ -4,6 +4,9 @@
 //! a period, the weight grows from 1 to 2. A read adds the sums of the periods, doubling them for each newer period,
 //! and divides by the weight of the evaluation time.
 //!
+//! For example, with a half-life of one hour, a row at 10:30 has the weight 1.41. A read at 11:30 has the same weight
+//! within its own period, which is one period newer and so counts double. The row contributes 1.41 / 2.82 = 0.5.
+//!
 //! A row's weight depends only on its own time, and all arithmetic is integral up to the final division. The result is
 //! therefore the same for any order of rows.
 
@@ -107,7 +110,8 @@ pub(crate) fn add(total: &mut MeasureAccumulator, cell: &MeasureAccumulator, hal
     total.weighted_squares = total.weighted_squares.saturating_add(squares);
 }
 
-/// The decayed count at `t`, from the total over all half-lives.
+/// The decayed count at `t`, from the total over all half-lives. `add` has doubled the current period `HALVINGS` times,
+/// so the weight of `t` is doubled as often.
 pub(super) fn count(total: &MeasureAccumulator, decay: ExponentialDecay, t: Timestamp) -> f64 {
     signed(total.weights, U256::from(weight(decay, t)) << HALVINGS)
 }

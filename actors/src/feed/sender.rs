@@ -1,14 +1,16 @@
-//! The sending side of a partition's feed. Each subscription names a set of key ranges, has an id (its *generation*),
-//! and has a *cursor*: the position after the last frame of rows sent. Rows are filtered by the subscribed set only,
-//! never by the sender's idea of which node holds a range (`docs/internals/protocols.md`, trace A6).
+//! The sending side of a partition's *feed*: one node decodes the partition, and sends the rows in batches (*frames*)
+//! to the nodes that need them.
 //!
-//! A ring buffer holds the most recent decoded chunks, with the rows of all ranges, so it can also serve new or changed
-//! sets.
+//! A *subscription* asks for the rows of a set of key ranges, and is identified by its *generation*. Rows are filtered
+//! by that set only, never by the sender's idea of which node holds a range (`docs/internals/protocols.md`, trace A6).
 //!
-//! A subscription is *live* while its cursor is in the ring buffer, and *ahead* while it is past the head. Otherwise a
-//! *replay* reads the log again from the subscriber's position, which reproduces lateness, maximum event time and
-//! counters. A replay ends at a chunk boundary of the ring buffer, where the subscription becomes live without gap or
-//! overlap.
+//! The decoder delivers *chunks*, each with all rows of an interval of offsets. A ring buffer holds the most recent
+//! chunks. A subscription's *cursor*, the position after its last frame, determines how it is served:
+//!
+//! - Inside the buffer, the subscription is *live*, and gets its frames from there.
+//! - Past the newest chunk, the subscription is *ahead*, and waits for the decoder.
+//! - Before the oldest chunk, a *replay* reads the log again from the cursor. The replay ends at a chunk boundary of
+//!   the buffer, where the subscription becomes live without gap or overlap.
 //!
 //! The *credit* limits a subscription's unacknowledged frames. Nothing blocks: a subscriber without credit gets no
 //! rows, and needs a replay once its cursor has left the buffer.

@@ -1,5 +1,12 @@
 //! The keys of all objects in the store. Paths are defined only here.
 //!
+//! The list below uses these terms:
+//!
+//! - The *control log* is the numbered list of changes to the cluster. A *decision* activates or aborts an entry.
+//! - An *incarnation* is one run of a node's process, and its *lease* is its time-limited right to write.
+//! - A *range* is a share of the key hashes. A *manifest* names the range's owner and the *parts* of its snapshot.
+//! - A *derived source* adds looked-up fields to events, and a *fill* computes those lookups for past events.
+//!
 //! ```text
 //! control/00000000000000000007            entry 7 of the control log
 //! control/00000000000000000007.decision   its decision
@@ -8,6 +15,7 @@
 //! topic/payments                          id of the topic when it was first read
 //! ends/log                                log end offsets over time, for the staleness of restored state
 //! ends/first                              log end offsets at the first start, if the topics had records
+//! ends/history                            how far the event history is complete
 //! schema/7                                the schema with the id 7
 //! schema/7@5f1c09a2d4e3b876               the same for one topic, if `schema/7` belongs to another
 //! schema-use/00002/7                       empty; source 2 has used that schema
@@ -24,6 +32,7 @@
 //! import/source=payments/5f1c09a2d4e3b876/00000000000000012345   imported rows; `index` lists these files
 //! health/0000499536/0000000002-00000000000000000005   what incarnation 5 of node 2 has served in that hour since 1970
 //! health/reference                        what served values are compared with
+//! usage/reads                             when features were last read
 //! table/00002/00000000000000012345        the segment of the table log of source 2 that begins at this offset
 //! derived/00003/0000001/00000000000000012345   the same for partition 1 of the derived source 3
 //! lookups/enriched/5f1c09a2d4e3b876       lookups that a fill has computed
@@ -33,9 +42,6 @@
 //! copy/record                             in a copy of a store: whether it is complete
 //! ```
 //! Numbers are zero-padded, so listings are in numeric order.
-//!
-//! An *incarnation* is one run of a node's process. A *derived source* adds looked-up fields to the events of another
-//! source, and a *fill* computes those lookups for past events.
 
 use std::fmt;
 

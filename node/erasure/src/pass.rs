@@ -118,6 +118,7 @@ impl RunningPass<'_> {
         // Register the stored lookups of derived sources first: their indexes, and then their blocks.
         let is_block = |object: &ListedObject| matches!(object.key, ObjectKey::LookupBlock(..));
         let mut fill_objects = self.store.run(list(self.store.objects, ObjectPrefix::Lookups))?;
+        // `false` sorts before `true`.
         fill_objects.sort_by_key(is_block);
         for object in &fill_objects {
             if let Err(error) = self.examiner.note_fill(&object.key) {
@@ -222,7 +223,8 @@ impl RunningPass<'_> {
         Ok(())
     }
 
-    /// A checkpoint never passes an object with a problem, because a resumed pass would not report it.
+    /// Stores the pending replacements, and records that all objects up to `last` are done. After a problem, no more
+    /// progress is recorded, because a resumed pass would skip the object and not report it.
     fn save_checkpoint(&mut self, last: &ObjectKey) -> anyhow::Result<()> {
         self.write_all()?;
         self.next_checkpoint = self.examined + CHECKPOINT_OBJECTS_MIN.max(self.examined / CHECKPOINT_DIVISOR);

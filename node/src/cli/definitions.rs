@@ -51,22 +51,27 @@ pub(super) fn validate(arguments: &ValidateArguments) -> anyhow::Result<ExitCode
         return super::block_on(async { preflight::run(&input, &address).await.map(|()| ExitCode::SUCCESS) });
     }
 
-    match input.read().and_then(|files| Ok((files.plan()?, files))) {
-        Ok((plan, files)) => match arguments.output {
-            OutputFormat::Json => {
-                let mut report = as_json(&plan);
-                report["definitions"] = files.text().into();
-                say!("{report}");
+    let (plan, files) = match input.read().and_then(|files| Ok((files.plan()?, files))) {
+        Ok(compiled) => compiled,
+        Err(error) => {
+            // Only mistakes in the definitions are printed as a result. `?` returns any other error.
+            let mistakes: DefinitionErrors = error.downcast()?;
+            return Ok(print_errors(&mistakes, "valid", arguments.output));
+        }
+    };
+
+    match arguments.output {
+        OutputFormat::Json => {
+            let mut report = as_json(&plan);
+            report["definitions"] = files.text().into();
+            say!("{report}");
+        }
+        OutputFormat::Table => {
+            show(&plan);
+            for warning in definition::warnings(&plan) {
+                remark!("{}: warning: {warning}", input.name());
             }
-            OutputFormat::Table => {
-                show(&plan);
-                for warning in definition::warnings(&plan) {
-                    remark!("{}: warning: {warning}", input.name());
-                }
-            }
-        },
-        // Only mistakes in the definitions are printed as a result. `?` returns any other error.
-        Err(error) => return Ok(print_errors(&error.downcast()?, "valid", arguments.output)),
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

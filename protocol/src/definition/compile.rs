@@ -1,6 +1,6 @@
 //! Compiles a draft (parsed definitions) to a plan.
 //!
-//! - `fields`, `view`, `sequence`, `table`, `derived`, `joined`, `service` and `sink` resolve names and types.
+//! - `fields`, `view`, `sequence`, `table`, `derived_feature`, `joined`, `service` and `sink` resolve names and types.
 //! - `constant` parses numbers, and `wide` finds the expressions that need 38 digits.
 //! - `canonical` computes stable ids, and `planning` and `ladder` lay out the state of each view.
 //! - `derived_source` orders the derived sources, and `lookups` resolves each of them.
@@ -63,28 +63,12 @@ pub(super) fn plan(
         .map(|source| FieldResolver::new(source.and_then(|source| source.fields.as_deref()), errors))
         .collect();
 
-    // Resolve the views and tables, except the views of derived sources. `placed` pairs each view with its source
-    // index.
+    // `placed` pairs each view with the index of its source.
     let placed: Vec<(usize, &ViewDraft)> =
         draft.views.iter().flatten().filter_map(|view| Some((find_source(view, &sources, errors)?, view))).collect();
-    let is_derived = |at: usize| sources[at].is_some_and(|source| matches!(source.kind, SourceKindDraft::Derived(_)));
-    let mut resolved = Vec::new();
-    for &(at, view) in placed.iter().filter(|(at, _)| !is_derived(*at)) {
-        let Some(resolved_view) = view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors) else {
-            continue;
-        };
-        if sources[at].is_some_and(|source| source.row_key().is_some()) {
-            row_key::check_view(view, &resolved_view, errors);
-        }
-        resolved.push(resolved_view);
-    }
-
+    let resolved = resolve_plain_views(draft, &sources, &placed, &mut fields, errors);
     let origin = table::PlanOrigin { previous, index, backfill };
-    let mut tables = Vec::new();
-    for (at, source) in sources.iter().enumerate() {
-        let Some(source) = *source else { continue };
-        tables.extend(table::resolve(draft, SourceId(at as u16), source, &mut fields[at], origin, errors));
-    }
+    let tables = resolve_tables(draft, &sources, &mut fields, origin, errors);
 
     if let (Some(project), Some(previous)) = (&draft.project, previous) {
         unchanged::check(project, &sources, previous, errors);
@@ -92,7 +76,9 @@ pub(super) fn plan(
     service::check_views(draft, errors);
 
     let mut source_plans = plan_sources(&sources, &mut fields, origin, errors);
-    if source_plans.iter().enumerate().any(|(at, plan)| plan.is_none() && !is_derived(at)) {
+    let has_invalid_source =
+        source_plans.iter().zip(&sources).any(|(plan, source)| plan.is_none() && !is_derived(*source));
+    if has_invalid_source {
         return None;
     }
 
@@ -120,6 +106,47 @@ pub(super) fn plan(
 
     let source_plans: Vec<SourcePlan> = source_plans.into_iter().collect::<Option<_>>()?;
     Some(assemble(draft, source_plans, views, &fields, origin, errors))
+}
+
+fn is_derived(source: Option<&SourceDraft>) -> bool {
+    source.is_some_and(|source| matches!(source.kind, SourceKindDraft::Derived(_)))
+}
+
+/// Resolves the names and types of the views whose sources are not derived. Leaves out the views that do not resolve.
+fn resolve_plain_views(
+    draft: &DefinitionsDraft,
+    sources: &[Option<&SourceDraft>],
+    placed: &[(usize, &ViewDraft)],
+    fields: &mut [FieldResolver<'_>],
+    errors: &mut ErrorCollector,
+) -> Vec<view::ResolvedView> {
+    let mut resolved = Vec::new();
+    for &(at, view) in placed.iter().filter(|(at, _)| !is_derived(sources[*at])) {
+        let Some(resolved_view) = view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors) else {
+            continue;
+        };
+        if sources[at].is_some_and(|source| source.row_key().is_some()) {
+            row_key::check_view(view, &resolved_view, errors);
+        }
+        resolved.push(resolved_view);
+    }
+    resolved
+}
+
+/// A table is both a source and a view. Returns the view of each table among `sources`.
+fn resolve_tables(
+    draft: &DefinitionsDraft,
+    sources: &[Option<&SourceDraft>],
+    fields: &mut [FieldResolver<'_>],
+    origin: table::PlanOrigin<'_>,
+    errors: &mut ErrorCollector,
+) -> Vec<ViewPlan> {
+    let mut tables = Vec::new();
+    for (at, source) in sources.iter().enumerate() {
+        let Some(source) = *source else { continue };
+        tables.extend(table::resolve(draft, SourceId(at as u16), source, &mut fields[at], origin, errors));
+    }
+    tables
 }
 
 /// The plan of each source, by id. An entry is `None` if the source is invalid or wrongly omitted, or if it is a

@@ -131,11 +131,12 @@ impl SourcePlan {
     }
 
     /// The key definitions that a reader of this source's past must apply for `erasures`.
+    ///
+    /// The result has the former definitions and the current ones, because the cluster erases from its files by both. A
+    /// source with `row_key` has only the former ones, since its definitions never apply to earlier erasures.
     fn former_keys_for(&self, erasures: &ErasureList) -> Vec<FormerKeys> {
         let mut source = self.clone();
-        // The cluster also erases from its files by its current key definitions. Noting the latest erasure again, in a
-        // copy of the source, adds these definitions to the former ones. With `row_key`, definitions never apply to
-        // earlier erasures (see `note_erasure`).
+        // Noting the latest erasure again appends the current definitions to the copy's `former`.
         if !source.has_row_key() && !erasures.is_empty() {
             source.note_erasure(erasures.last_index());
         }
@@ -167,9 +168,10 @@ impl SourcePlan {
     /// Adds the fields that earlier definitions of the `erased` join keys read, unless they are already extracted.
     fn add_former_fields(&mut self, former: &[FormerKeys], erased: &BTreeSet<String>) {
         let current_fallbacks = self.past.keys.fallbacks.clone();
-        let fallbacks = former.iter().flat_map(|earlier| &earlier.fallbacks).chain(&current_fallbacks);
+        let former_fallbacks = former.iter().flat_map(|earlier| &earlier.fallbacks);
         let former_keys = former.iter().flat_map(|earlier| earlier.keys.iter().map(|key| (&earlier.source, key)));
-        let fallback_keys = fallbacks.map(|fallback| (&fallback.source, &fallback.key));
+        let fallback_keys =
+            former_fallbacks.chain(&current_fallbacks).map(|fallback| (&fallback.source, &fallback.key));
 
         // Each key comes with the version of the source whose fields it refers to.
         for (source, key) in former_keys.chain(fallback_keys).filter(|(_, key)| erased.contains(&key.join_key)) {

@@ -2,6 +2,7 @@
 //! (`docs/internals/protocols.md`, section A, rule R4).
 //!
 //! A *group* is a set of key ranges at one offset, identified by its generation. `shared` is the frontier's generation.
+//! Identifiers call a merge a *join*.
 //!
 //! Groups merge only at equal offsets, but they advance in frames (batches of rows), which may end at different
 //! offsets. So the leading group waits when the distance is at most one frame. If the other group overtakes it, that
@@ -65,18 +66,33 @@ impl FeedReceiver {
         }
 
         self.join_equals(now, out);
-        let close = self.groups.keys().any(|id| self.is_ahead(*id));
-        self.joining = match (self.joining, close) {
-            (JoinState::Backoff(until), _) if now < until => JoinState::Backoff(until),
-            (_, false) => JoinState::Apart,
-            (JoinState::Waiting(since), true) if now - since < JOIN_HOLD_MAX => JoinState::Waiting(since),
-            (JoinState::Waiting(_), true) => JoinState::Backoff(now + JOIN_HOLD_BACKOFF),
-            (JoinState::Apart | JoinState::Backoff(_), true) => {
-                self.statistics.join_waits += 1;
-                JoinState::Waiting(now)
-            }
-        };
+        self.update_wait(now);
         self.request_skipped(now, out);
+    }
+
+    /// Starts a wait when two groups have come close. A wait that lasts too long ends in a backoff, so that a stuck
+    /// group cannot hold up the other one.
+    fn update_wait(&mut self, now: Timestamp) {
+        if matches!(self.joining, JoinState::Backoff(until) if now < until) {
+            return;
+        }
+        let are_groups_close = self.groups.keys().any(|id| self.is_ahead(*id));
+        if !are_groups_close {
+            self.joining = JoinState::Apart;
+            return;
+        }
+
+        match self.joining {
+            JoinState::Apart | JoinState::Backoff(_) => {
+                self.statistics.join_waits += 1;
+                self.joining = JoinState::Waiting(now);
+            }
+            JoinState::Waiting(since) => {
+                if now - since >= JOIN_HOLD_MAX {
+                    self.joining = JoinState::Backoff(now + JOIN_HOLD_BACKOFF);
+                }
+            }
+        }
     }
 
     /// Merges the frontier with all groups at the same offset. Returns whether any were merged.

@@ -176,10 +176,14 @@ impl ControlLogReplay {
         if let Some(genesis) = decode(objects, &key)? {
             self.log = Some(StoredControlLog::begin(genesis)?);
         }
-        match (&mut self.log, objects.keys().next()) {
-            (Some(log), _) => log.follow(objects),
-            (None, Some(witness)) => Err(ControlLogDamage::Missing { key, witness: witness.clone() }),
-            (None, None) => Ok(()),
+        if let Some(log) = &mut self.log {
+            return log.follow(objects);
+        }
+
+        // No genesis was found. Any other object proves that it is lost.
+        match objects.keys().next() {
+            Some(witness) => Err(ControlLogDamage::Missing { key, witness: witness.clone() }),
+            None => Ok(()),
         }
     }
 
@@ -377,19 +381,16 @@ impl StoredControlLog {
 
         let manifest = manifests.readable.get(&origin)?;
         let uses_parent = origin != range;
-        if all_offsets(&manifest.positions).covers(&backfills.required) {
-            // No entry follows a split until all children have manifests (PROTOCOLS H4). So if one has followed, a
-            // child that has only its parent's manifest has lost its own. The parent's snapshot has all backfilled
-            // rows, so the child can still be rebuilt, like a range that was never claimed.
-            let has_entry_after_split = self.split.is_some_and(|split| split.index < self.history.latest().index);
-            return (uses_parent && has_entry_after_split).then_some(SnapshotLoss::Unclaimed(key));
+        let has_backfilled_rows = all_offsets(&manifest.positions).covers(&backfills.required);
+        if uses_parent {
+            return self.loss_of_child(key, has_backfilled_rows);
+        }
+        if has_backfilled_rows {
+            return None;
         }
 
-        // The snapshot lacks backfilled rows. Either the child's own manifest is lost, or the lease with the newer
-        // offsets is lost, or the manifest is too old.
-        if uses_parent {
-            return Some(SnapshotLoss::Missing(key));
-        }
+        // The range's own snapshot lacks backfilled rows. Either the lease with the newer offsets is lost, or the
+        // manifest is too old.
         if let Some(owner) = manifest.owner
             && manifests.without_lease.contains(&owner)
         {
@@ -397,6 +398,19 @@ impl StoredControlLog {
         }
         let last_backfill = backfills.switched.last()?;
         Some(SnapshotLoss::Outdated { manifest: key, backfill: last_backfill.0 })
+    }
+
+    /// The loss of a range that has only its parent's manifest. `key` names the absent manifest of the range itself.
+    fn loss_of_child(&self, key: ObjectKey, parent_has_backfilled_rows: bool) -> Option<SnapshotLoss> {
+        if !parent_has_backfilled_rows {
+            return Some(SnapshotLoss::Missing(key));
+        }
+
+        // Directly after a split, a child has no manifest yet, and nothing is lost. But no entry follows a split until
+        // all children have manifests (PROTOCOLS H4), so a later entry proves a loss. The child can then still be
+        // rebuilt from its parent, like a range that was never claimed.
+        let has_entry_after_split = self.split.is_some_and(|split| split.index < self.history.latest().index);
+        has_entry_after_split.then_some(SnapshotLoss::Unclaimed(key))
     }
 }
 

@@ -64,6 +64,7 @@ impl KeySet {
 
     /// Whether the set was fetched before a JWT was issued or, if that time is unknown, before the current call.
     pub(super) fn precedes(&self, issued: Option<Timestamp>, now: Timestamp) -> bool {
+        // The call may already have waited for a fetch, so count back by the longest such wait.
         let call_start = now - Span::seconds(CALLER_WAIT.as_secs() as i64);
         self.fetched < issued.unwrap_or(call_start)
     }
@@ -177,7 +178,8 @@ impl IssuerKeys {
     /// Fetches unless the last fetch is recent, and waits briefly.
     pub(crate) async fn refresh(self: &Arc<Self>) {
         self.start_fetch();
-        let _ = tokio::time::timeout(CALLER_WAIT, self.last_fetch.lock()).await; // the call is then refused
+        // A running fetch holds the lock. After a timeout, the caller still lacks the key and refuses the call.
+        let _ = tokio::time::timeout(CALLER_WAIT, self.last_fetch.lock()).await;
     }
 
     fn start_fetch(self: &Arc<Self>) {

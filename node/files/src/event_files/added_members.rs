@@ -18,7 +18,8 @@ use crate::input::{members, names};
 #[derive(Default)]
 pub(super) struct AddedMembers<'a> {
     declared: Vec<DeclaredMember<'a>>,
-    /// Whether the first row needs added members. If not, rows that have all declared names are not parsed here.
+    /// Whether the first row needs added members. Later rows then probably do too, so `extend` parses each row without
+    /// trying the quick check `has_all_members`.
     expects_additions: bool,
 }
 
@@ -32,15 +33,9 @@ struct DeclaredMember<'a> {
     constant: Option<TableCell<'a>>,
 }
 
-impl<'a> AddedMembers<'a> {
-    /// `first` is the file's first row. `is_tabular` means that the file is a JSON array of rows, whose names are
-    /// matched as loosely as CSV columns, without a warning.
-    pub(super) fn new(
-        file: &EventFile<'a>,
-        first: &JsonMembers<'_>,
-        is_tabular: bool,
-        feed: &mut EventFeed<'_, '_>,
-    ) -> anyhow::Result<Self> {
+impl<'a> DeclaredMember<'a> {
+    /// The top-level members of the payload that the fields of the file's source read.
+    fn all(file: &EventFile<'a>, is_tabular: bool) -> Vec<Self> {
         let declared = named_slots(file.source).enumerate().filter_map(|(slot, (name, field))| {
             // The first step of a field's path is the top-level member that it reads.
             let (RecordPart::Payload, [PathStep::Name(step), rest @ ..]) = (field.from, &*field.path) else {
@@ -53,9 +48,22 @@ impl<'a> AddedMembers<'a> {
             });
             let reads_whole_member = rest.is_empty();
             let field_name = (is_tabular && reads_whole_member).then_some(name);
-            Some(DeclaredMember { name: step, key: format!("\"{step}\":"), field: field_name, constant })
+            Some(Self { name: step, key: format!("\"{step}\":"), field: field_name, constant })
         });
-        let added = Self { declared: declared.collect(), expects_additions: false };
+        declared.collect()
+    }
+}
+
+impl<'a> AddedMembers<'a> {
+    /// `first` is the file's first row. `is_tabular` means that the file is a JSON array of rows, whose names are
+    /// matched as loosely as CSV columns, without a warning.
+    pub(super) fn new(
+        file: &EventFile<'a>,
+        first: &JsonMembers<'_>,
+        is_tabular: bool,
+        feed: &mut EventFeed<'_, '_>,
+    ) -> anyhow::Result<Self> {
+        let added = Self { declared: DeclaredMember::all(file, is_tabular), expects_additions: false };
 
         for member in added.declared.iter().filter(|member| !is_tabular && !first.contains_key(member.name)) {
             if let Some(alias) = added.alias(member, first) {

@@ -263,14 +263,14 @@ impl<'p> FieldColumn<'p> {
         if !self.rest.is_empty() {
             fields.push(self.read_nested(&*column.array, row, is_untyped));
         } else if is_untyped {
-            fields.push(self.field(self.typed(column.cell(row), true)));
+            fields.push(self.decode_cell(self.typed(column.cell(row), /* is_untyped */ true)));
         } else {
             // Writing the field in place, inside the inlined closure, saves a copy for each cell.
-            let field = fields.push_mut(DecodedField::Missing);
+            let appended = fields.push_mut(DecodedField::Missing);
             column.with_cell(
                 row,
                 #[inline(always)]
-                |cell| *field = self.field(self.typed(cell, false)),
+                |cell| *appended = self.decode_cell(self.typed(cell, /* is_untyped */ false)),
             );
         }
     }
@@ -287,7 +287,7 @@ impl<'p> FieldColumn<'p> {
             }
             rest = inner;
         }
-        self.inside(TableCell::of(array, row), rest, is_untyped)
+        self.follow_path(TableCell::of(array, row), rest, is_untyped)
     }
 
     /// Reads the field from a cell that is no longer part of an Arrow column. Such a cell holds a struct as JSON.
@@ -302,24 +302,24 @@ impl<'p> FieldColumn<'p> {
             }
             rest = inner;
         }
-        self.inside(cell, rest, is_untyped)
+        self.follow_path(cell, rest, is_untyped)
     }
 
     /// Follows the remaining path inside a cell.
-    fn inside<'a>(&self, cell: TableCell<'a>, rest: &[PathStep], is_untyped: bool) -> DecodedField<'a> {
+    fn follow_path<'a>(&self, cell: TableCell<'a>, rest: &[PathStep], is_untyped: bool) -> DecodedField<'a> {
         match self.typed(cell, is_untyped) {
             // Only JSON is searched for the rest of the path. Any other cell is the value itself, as in a column `user`
             // that holds the field at `user.id`.
             TableCell::Nested(json) | TableCell::Text(json) if !rest.is_empty() && json.starts_with(['{', '[']) => {
                 follow_json(&json, rest)
             }
-            cell => self.field(cell),
+            cell => self.decode_cell(cell),
         }
     }
 
     /// Converts a cell to the decoder's type for a value.
     #[inline(always)]
-    fn field<'a>(&self, cell: TableCell<'a>) -> DecodedField<'a> {
+    fn decode_cell<'a>(&self, cell: TableCell<'a>) -> DecodedField<'a> {
         match cell {
             TableCell::Null => DecodedField::Null,
             TableCell::Text(text) => DecodedField::Text(text),
